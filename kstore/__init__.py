@@ -11,7 +11,7 @@ The layers, lowest first. A layer imports only lower layers (`tests/test_layerin
 0. errors, error_names, model, clock, config_def, text_file, rate_limited_logger, _version   shared by all layers
 1. `src/`                             C, without Python
 2. _native                            typed wrappers of C, and system calls that Python lacks
-3. log, protocol                      one partition on disk; messages and framing
+3. log, protocol, security            one partition on disk; messages and framing; certificates and logins
 4. replica, coordinator, cluster      leader and high watermark; groups; metadata image and metadata log
 5. client                             requests to other brokers
 6. server                             sockets, tasks, timers, request handlers

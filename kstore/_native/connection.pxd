@@ -67,6 +67,8 @@ cdef class Connection:
     cdef readonly object peer
     cdef readonly object client_id
     cdef readonly object listener_name
+    cdef public object principal
+    cdef public object permissions
     cdef readonly bint closed
     # Bytes have moved since the last `release_idle`.
     cdef readonly bint progressed

@@ -115,6 +115,12 @@ class Connection:
         has a histogram of the response times for each API key.
         """
 
+    principal: str
+    """The client's identity, as ACLs name it. "User:ANONYMOUS" unless a certificate or a login has proven another."""
+
+    permissions: Any
+    """The decisions of the authorizer about this client, from its first request that needs one."""
+
     @property
     def peer(self) -> tuple[str, int]: ...
     @property

@@ -259,6 +259,8 @@ cdef class Connection:
         self.sock = sock
         self.peer = peer
         self.listener_name = listener_name
+        self.principal = "User:ANONYMOUS"
+        self.permissions = None
         self.client_id = None
         self.loop = loop
         self.dispatch = dispatch
