@@ -211,6 +211,10 @@ class InvalidTimestampError(KafkaError):
     record_errors: Sequence[tuple[int, str]] = ()  # index in the batch and message of each bad record (KIP-467)
 
 
+class UnsupportedSaslMechanismError(KafkaError):
+    code = 33
+
+
 class IllegalSaslStateError(KafkaError):
     """A SASL request on a listener without SASL, or after the login."""
 
@@ -346,6 +350,12 @@ class KafkaStorageError(RetriableError):
 
 class LogDirNotFoundError(KafkaError):
     code = 57
+
+
+class SaslAuthenticationError(KafkaError):
+    """A failed login. The message never contains a password or a token."""
+
+    code = 58
 
 
 class UnknownProducerIdError(KafkaError):

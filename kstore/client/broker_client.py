@@ -4,16 +4,30 @@ All failures raise BrokerUnreachableError. The broker may have processed the req
 """
 
 import asyncio
+import logging
 import socket
+import ssl
 from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
 from struct import Struct
-from typing import cast
+from typing import TYPE_CHECKING, TypeAlias, cast
 
 from kstore.client.connection import ClientConnection, Response
-from kstore.errors import BrokerUnreachableError, KstoreError
+from kstore.errors import BrokerUnreachableError, KstoreError, SaslAuthenticationError
 from kstore.protocol.schema import Message
+from kstore.rate_limited_logger import RateLimitedLogger
 
+if TYPE_CHECKING:
+    from kstore.security.client_security import ClientSecurity
+    from kstore.security.jaas import Login
+
+refusals = RateLimitedLogger(logging.getLogger(__name__))
+
+# Called for each new connection, because certificates change at run time. It returns None for PLAINTEXT.
+FindSecurity: TypeAlias = "Callable[[], ClientSecurity | None]"
+
+# Includes the TLS handshake and the login.
 CONNECT_TIMEOUT_S = 10
 # Value of SO_LINGER (on, for 0 seconds): close resets the connection, and the system sends nothing more.
 DISCARD_UNSENT = Struct("ii").pack(1, 0)
@@ -60,6 +74,19 @@ class _Link(asyncio.BufferedProtocol):
         self._transport.write(self._connection.request(request, version))
         return waiting
 
+    async def log_in(self, mechanism: str, login: "Login") -> None:
+        """Raises SaslAuthenticationError or BrokerUnreachableError after it has closed the socket."""
+        from kstore.client.login import VERSION, LoginRequests
+
+        requests, response = LoginRequests(mechanism, login), None
+        try:
+            # In a thread, because SCRAM hashes the password for some milliseconds.
+            while (request := await asyncio.to_thread(requests.next_request, response)) is not None:
+                response = await self.ask(request, VERSION)
+        except BaseException:
+            self.close("the login failed")
+            raise
+
     def set_receive_buffer(self, size: int) -> None:
         self._set_option(socket.SO_RCVBUF, size)
 
@@ -84,16 +111,17 @@ class _Link(asyncio.BufferedProtocol):
 
 
 class BrokerClient:
-    def __init__(self, host: str, port: int, *, client_id: str, receive_buffer: int = -1) -> None:
+    def __init__(self, host: str, port: int, *, client_id: str, receive_buffer: int = -1, security: FindSecurity = lambda: None) -> None:
         """`receive_buffer` is the size of the socket's buffer in bytes, -1 for the system's default."""
         self.host = host
         self.port = port
         self._receive_buffer = receive_buffer
         self._client_id = client_id
+        self._find_security = security
         self._link: _Link | None = None
         self._close_count = 0
         self._connecting = asyncio.Lock()
-        self._attempt: asyncio.Future[tuple[asyncio.Transport, _Link]] | None = None
+        self._attempt: asyncio.Future[_Link] | None = None
 
     async def ask(self, request: Message, version: int, *, timeout_ms: int) -> Response:
         """Sends a request and returns the response. Raises BrokerUnreachableError. A time-out closes the connection,
@@ -128,11 +156,14 @@ class BrokerClient:
 
     async def _connect(self) -> _Link | None:
         """None if `close` is called meanwhile."""
-        loop = asyncio.get_running_loop()
-        connecting = loop.create_connection(lambda: _Link(self._client_id), self.host, self.port)
-        attempt = self._attempt = asyncio.ensure_future(connecting)
+        attempt = self._attempt = asyncio.ensure_future(self._open())
         try:
-            _, link = await asyncio.wait_for(attempt, CONNECT_TIMEOUT_S)
+            link = await asyncio.wait_for(attempt, CONNECT_TIMEOUT_S)
+        except (ssl.SSLError, SaslAuthenticationError) as error:
+            # Callers retry quietly, but this failure needs an operator.
+            reason = f"failed authentication with {self.host}:{self.port}: {error}"
+            refusals.log((self.host, self.port), logging.ERROR, "%s", reason)
+            raise BrokerUnreachableError(reason) from None
         except (OSError, TimeoutError) as error:
             raise BrokerUnreachableError(f"{self.host}:{self.port} cannot be reached: {error}") from None
         except asyncio.CancelledError:
@@ -144,6 +175,15 @@ class BrokerClient:
             self._attempt = None
         if self._receive_buffer > 0:
             link.set_receive_buffer(self._receive_buffer)
+        return link
+
+    async def _open(self) -> _Link:
+        security = self._find_security()
+        _, link = await asyncio.get_running_loop().create_connection(
+            lambda: _Link(self._client_id), self.host, self.port, ssl=security.tls if security else None
+        )
+        if security is not None and security.login is not None:
+            await link.log_in(security.mechanism, security.login)
         return link
 
     def close(self) -> None:

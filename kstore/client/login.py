@@ -1,0 +1,33 @@
+"""The requests of a SASL login, without the socket (KIP-152; SaslClientAuthenticator.java)."""
+
+from kstore.client.connection import Response
+from kstore.error_names import error_name
+from kstore.errors import NONE, SaslAuthenticationError
+from kstore.protocol.messages.sasl_authenticate import SaslAuthenticateRequest
+from kstore.protocol.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
+from kstore.protocol.schema import Message
+from kstore.security.jaas import Login
+from kstore.security.sasl import SaslClient
+
+# Of both requests. Kafka has it since 2.2.
+VERSION = 1
+
+
+class LoginRequests:
+    def __init__(self, mechanism: str, login: Login) -> None:
+        self._client = SaslClient(mechanism, login)
+
+    def next_request(self, response: Response | None) -> Message | None:
+        """`response` is None at first. Returns None when the login is complete. Raises SaslAuthenticationError."""
+        mechanism = self._client.mechanism
+        if response is None:
+            return SaslHandshakeRequest(mechanism=mechanism)
+        if isinstance(response, SaslHandshakeResponse):
+            if response.error_code != NONE:
+                enabled = ", ".join(response.mechanisms) or "no SASL"
+                raise SaslAuthenticationError(f"{mechanism} is not enabled; the listener has {enabled}")
+            return SaslAuthenticateRequest(auth_bytes=self._client.first_token())
+        if response.error_code != NONE:
+            raise SaslAuthenticationError(response.error_message or error_name(response.error_code))
+        token = self._client.respond(bytes(response.auth_bytes))
+        return None if token is None else SaslAuthenticateRequest(auth_bytes=token)

@@ -1,0 +1,220 @@
+"""Key stores and trust stores from Kafka's `ssl.*` keys: PEM files, PEM in the configuration, and PKCS12.
+
+The first bytes of a file decide its format, because keytool writes PKCS12 also into `.jks` files. `cryptography` is
+imported only for PKCS12 and encrypted keys. Every failure is a ConfigError with the key, the file and the cause
+(KIP-651; DefaultSslEngineFactory.java).
+"""
+
+import base64
+import re
+import shlex
+import ssl
+import warnings
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, NamedTuple
+
+from kstore.errors import ConfigError
+from kstore.security.certificate import Certificate, parse_certificate
+
+if TYPE_CHECKING:
+    from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
+
+KEYSTORE, KEY, CHAIN = "ssl.keystore.location", "ssl.keystore.key", "ssl.keystore.certificate.chain"
+TRUSTSTORE, TRUSTED = "ssl.truststore.location", "ssl.truststore.certificates"
+KEY_PASSWORD, KEYSTORE_PASSWORD = "ssl.key.password", "ssl.keystore.password"
+
+JAVA_FORMATS = {b"\xfe\xed\xfe\xed": "JKS", b"\xce\xce\xce\xce": "JCEKS"}
+PKCS12_START = re.compile(rb"\x30[\x80-\x84]")
+PEM_BEGIN = re.compile(r"-BEGIN\s+([A-Z0-9 ]+)-+")
+PEM_BODY = re.compile(r"([A-Za-z0-9+/=\s]+)-+END")
+MAX_FILE_BYTES = 16 * 1024 * 1024
+
+
+@dataclass(frozen=True)
+class KeyStore:
+    source: str  # key and file, for messages
+    key_pem: str = field(repr=False)  # not encrypted
+    chain: list[Certificate]  # the key's own certificate first
+
+    @property
+    def chain_pem(self) -> str:
+        return _to_pem(self.chain)
+
+
+class TrustStore(NamedTuple):
+    source: str
+    certificates: list[Certificate]
+
+    @property
+    def pem(self) -> str:
+        return _to_pem(self.certificates)
+
+
+@dataclass(frozen=True, repr=False)
+class _Pkcs12:
+    key_pem: str | None
+    own: list[Certificate]  # the key's certificate, if there is one
+    others: list[Certificate]
+    with_alias: list[Certificate]  # the others that are entries, and not only a part of the key's chain
+
+
+def read_key_store(settings: Mapping[str, str]) -> KeyStore | None:
+    """None if `settings` name no key."""
+    path, key, chain = settings.get(KEYSTORE), settings.get(KEY), settings.get(CHAIN)
+    if key or chain:
+        if path:
+            raise ConfigError(f"{KEYSTORE} and {KEY if key else CHAIN} are both set; leave one out")
+        if not key or not chain:
+            raise ConfigError(f"{KEY} and {CHAIN} belong together, but {CHAIN if key else KEY} is not set")
+        with _reading(CHAIN):
+            certificates = _pem_certificates(chain)
+        with _reading(KEY):
+            return KeyStore(KEY, _pem_key(key, settings), certificates)
+    if not path:
+        return None
+    with _reading(source := f"{KEYSTORE}: {path}"):
+        data = _read_file(path)
+        if not PKCS12_START.match(data):
+            text = data.decode("latin-1")
+            return KeyStore(source, _pem_key(text, settings), _pem_certificates(text))
+        store = _pkcs12(data, settings, KEYSTORE_PASSWORD)
+        if store.key_pem is None or not store.own:
+            raise ValueError("has no private key with a certificate")
+        if settings.get(KEY_PASSWORD) not in (None, "", settings.get(KEYSTORE_PASSWORD)):
+            raise ValueError(f"{KEY_PASSWORD} is wrong: the key has the password of the store")
+        return KeyStore(source, store.key_pem, _chain(store.own[0], store.others))
+
+
+def read_trust_store(settings: Mapping[str, str]) -> TrustStore | None:
+    """None if `settings` name no trusted certificates."""
+    path, text = settings.get(TRUSTSTORE), settings.get(TRUSTED)
+    if text:
+        if path:
+            raise ConfigError(f"{TRUSTSTORE} and {TRUSTED} are both set; leave one out")
+        with _reading(TRUSTED):
+            return TrustStore(TRUSTED, _pem_certificates(text))
+    if not path:
+        return None
+    with _reading(source := f"{TRUSTSTORE}: {path}"):
+        data = _read_file(path)
+        if not PKCS12_START.match(data):
+            return TrustStore(source, _pem_certificates(data.decode("latin-1")))
+        store = _pkcs12(data, settings, "ssl.truststore.password")
+        # Java trusts the certificate of a key, but not the authorities in its chain.
+        trusted = store.own + store.with_alias if store.own else store.others
+        if not trusted:
+            raise ValueError("has no certificate")
+        return TrustStore(source, trusted)
+
+
+@contextmanager
+def _reading(source: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise ConfigError(f"{source}: cannot be read: {error.strerror}") from None
+    except ValueError as error:
+        raise ConfigError(f"{source}: {error}") from None
+
+
+def _read_file(path: str) -> bytes:
+    with open(path, "rb") as file:
+        data = file.read(MAX_FILE_BYTES)
+    if kind := JAVA_FORMATS.get(data[:4]):
+        raise ValueError(
+            f"has Java's format {kind}. Convert it to PKCS12, which Kafka reads too: keytool -importkeystore"
+            f" -srckeystore {shlex.quote(path)} -destkeystore {shlex.quote(path + '.p12')} -deststoretype PKCS12"
+        )
+    if not PKCS12_START.match(data) and b"-BEGIN" not in data:
+        raise ValueError("is neither PEM nor PKCS12" if data else "is empty")
+    return data
+
+
+def _pem_blocks(text: str, kind: str) -> Iterator[tuple[str, bytes]]:
+    """Labels and contents. In a properties file the lines of a block are joined."""
+    for begin in PEM_BEGIN.finditer(text):
+        if begin[1].endswith(kind):
+            body = PEM_BODY.match(text, begin.end())
+            if body is None or len("".join(body[1].split())) % 4:
+                raise ValueError(f"a {kind.lower()} is damaged")
+            yield begin[1], base64.b64decode(body[1])
+
+
+def _pem_certificates(text: str) -> list[Certificate]:
+    blocks = list(_pem_blocks(text, "CERTIFICATE"))
+    if not blocks:
+        raise ValueError("has no certificate")
+    try:
+        return [parse_certificate(der) for _, der in blocks]
+    except ValueError:
+        raise ValueError("a certificate is damaged") from None
+
+
+def _pem_key(text: str, settings: Mapping[str, str]) -> str:
+    if "Proc-Type: 4,ENCRYPTED" in text:
+        raise ValueError("the private key has OpenSSL's old encryption; convert it with openssl pkcs8 -topk8")
+    blocks = list(_pem_blocks(text, "PRIVATE KEY"))
+    if len(blocks) != 1:
+        raise ValueError("has more than one private key" if blocks else "has no private key")
+    ((label, der),) = blocks
+    if not label.startswith("ENCRYPTED"):
+        return ssl.DER_cert_to_PEM_cert(der).replace(" CERTIFICATE-", f" {label}-")
+    if not settings.get(KEY_PASSWORD):
+        raise ValueError(f"the private key is encrypted, and {KEY_PASSWORD} is not set")
+    from cryptography.exceptions import UnsupportedAlgorithm
+    from cryptography.hazmat.primitives.serialization import load_der_private_key
+
+    try:
+        return _key_to_pem(load_der_private_key(der, settings[KEY_PASSWORD].encode()))
+    except (ValueError, TypeError, UnsupportedAlgorithm):
+        raise ValueError(f"{KEY_PASSWORD} is wrong, or the private key is damaged") from None
+
+
+def _pkcs12(data: bytes, settings: Mapping[str, str], password_key: str) -> _Pkcs12:
+    from cryptography.exceptions import UnsupportedAlgorithm
+    from cryptography.hazmat.primitives.serialization import Encoding, pkcs12
+
+    password = settings.get(password_key, "")
+    if "\0" in password:
+        raise ValueError(f"{password_key} has a character of value 0")
+    try:
+        # The warnings are about encodings that Java accepts.
+        with warnings.catch_warnings(action="ignore"):
+            store = pkcs12.load_pkcs12(data, password.encode() or None)
+    except (ValueError, TypeError, UnsupportedAlgorithm):
+        raise ValueError(f"{password_key} is {'wrong' if password else 'not set'}, or the file is damaged") from None
+
+    def parse(entry: pkcs12.PKCS12Certificate) -> Certificate:
+        return parse_certificate(entry.certificate.public_bytes(Encoding.DER))
+
+    others = store.additional_certs
+    return _Pkcs12(
+        _key_to_pem(store.key) if store.key else None,
+        [parse(store.cert)] if store.cert else [],
+        [parse(entry) for entry in others],
+        # keytool names the members of a chain by their subjects.
+        [parse(entry) for entry in others if entry.friendly_name not in (None, parse(entry).subject.encode())],
+    )
+
+
+def _chain(own: Certificate, others: Iterable[Certificate]) -> list[Certificate]:
+    """A certificate and its issuers. A store may contain unrelated certificates too."""
+    issuers: dict[str, Certificate] = {}
+    for other in others:
+        issuers.setdefault(other.subject, other)
+    chain = [own]
+    while (issuer := issuers.get(chain[-1].issuer)) and issuer not in chain:
+        chain.append(issuer)
+    return chain
+
+
+def _key_to_pem(key: "PrivateKeyTypes") -> str:
+    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+    return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
+
+
+def _to_pem(certificates: Iterable[Certificate]) -> str:
+    return "".join(ssl.DER_cert_to_PEM_cert(certificate.der) for certificate in certificates)
