@@ -103,12 +103,9 @@ def broker_keys_without_effect() -> str:
 
 
 def refused_broker_keys() -> str:
-    def reason(name: str) -> str:
-        return (REFUSALS.get(name) or REFUSALS[name.partition(".")[0]]).partition(";")[0]
-
     return table(
         ("key", "default", "reason"),
-        ((f"`{key.name}`", shown_default(key), reason(key.name)) for key in broker_keys() if key.effect == REFUSED),
+        ((f"`{key.name}`", shown_default(key), REFUSALS[key.name]) for key in broker_keys() if key.effect == REFUSED),
     )
 
 

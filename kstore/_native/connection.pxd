@@ -117,6 +117,12 @@ cdef class Connection:
     # A request has to be complete before the next one is handled.
     cdef bint muted
 
+    # A TlsStream or None. It has no C type, so that a broker without TLS does not load its module.
+    cdef object tls
+    # `on_tls_input` is scheduled.
+    cdef bint decrypting
+    cdef public object on_token
+
     cdef int receive(self) except -2
     cdef Py_ssize_t next_capacity(self)
     cdef Py_ssize_t frame_length(self)
@@ -144,4 +150,9 @@ cdef class Connection:
     cdef object join_run(self)
     cdef void warm(self, object part)
     cdef void wait_writable(self)
+    cdef int stop_writing(self) except -1
     cdef void update_reading(self)
+    cdef int receive_encrypted(self, Py_ssize_t room) except -2
+    cdef int drain_encrypted(self) except -1
+    cdef Py_ssize_t gather(self, bytearray scratch) except -1
+    cdef int read_slice(self, object part, char *to, Py_ssize_t size) except -1

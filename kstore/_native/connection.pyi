@@ -8,6 +8,7 @@ from typing import Any
 
 from kstore._native.durations import Durations
 from kstore._native.poller import Poller
+from kstore._native.tls_stream import TlsStream
 from kstore.errors import InvalidRequestError
 
 PENDING: object
@@ -103,6 +104,7 @@ class Connection:
         max_frame: int,
         readers: Executor | None = None,
         durations: list[Durations] | None = None,
+        tls: TlsStream | None = None,
     ) -> None:
         """All connections of an event loop should have the same Turns as `end_turn`.
 
@@ -117,6 +119,9 @@ class Connection:
 
     principal: str
     """The client's identity, as ACLs name it. "User:ANONYMOUS" unless a certificate or a login has proven another."""
+
+    on_token: Callable[[bytes], bytes | None] | None
+    """If set, frames have no request header (after SaslHandshake 0). It gets each one and returns the response."""
 
     permissions: Any
     """The decisions of the authorizer about this client, from its first request that needs one."""
@@ -146,6 +151,12 @@ class Connection:
         """True if the client waits for the broker: for a response, or for memory to read its request."""
 
     def open(self) -> None: ...
+    def hand_over(self, *, dispatch: Callable[[Request], Any], budget: MemoryBudget, max_frame: int) -> None:
+        """Replaces the handler and the limits from the next frame on, before and after a login. Clears `on_token`."""
+
+    def close_with(self, response: bytes | None) -> None:
+        """Sends a last frame if the socket takes it at once, and closes the connection."""
+
     def close(self, reason: str | None = None) -> None: ...
     def mute(self) -> None:
         """Dispatches no further request until `unmute`. The buffer of the current request does not change."""

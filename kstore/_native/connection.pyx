@@ -26,7 +26,8 @@ from libc.string cimport memcpy, memmove
 
 from kstore._native.durations cimport Durations
 from kstore._native.hot_messages cimport RequestHeader, read_request_header
-from kstore._native.libkstore cimport KS_ETRUNCATED, ks_frame_claim, ks_frame_length
+from kstore._native.libkstore cimport KS_ENOTCACHED, KS_ETRUNCATED, ks_file_read, ks_frame_claim, ks_frame_length
+from kstore._native.status cimport raise_status
 from kstore._native.system_clock cimport now_ns
 
 from collections import deque
@@ -58,6 +59,7 @@ cdef enum:
     LONGEST_TURN_NS = 10 * 1000 * 1000
     # Maximum number of bytes that are sent in one turn.
     MAX_SENT_A_TURN = 8 * 1024 * 1024
+    MAX_ENCRYPTED_A_TURN = 2 * 1024 * 1024
     # Small responses are joined up to this size, and sent with one system call.
     JOINED = 64 * 1024
     # Bytes of a file that are checked to be in the page cache, and then sent. The check takes some microseconds.
@@ -253,10 +255,12 @@ cdef class Turns:
 cdef class Connection:
     def __cinit__(
         self, *, sock, peer, listener_name, loop, dispatch, end_turn, on_close, MemoryBudget budget,
-        Py_ssize_t max_frame, readers=None, list durations=None,
+        Py_ssize_t max_frame, readers=None, list durations=None, tls=None,
     ):
         self.fd = sock.fileno()
         self.sock = sock
+        self.tls = tls
+        self.on_token = None
         self.peer = peer
         self.listener_name = listener_name
         self.principal = "User:ANONYMOUS"
@@ -279,13 +283,28 @@ cdef class Connection:
         self.out_size = 0
         self.writing = self.reading = self.flushing = self.resuming = self.closed = self.filled = False
         self.waits_for_memory = self.turn_is_over = False
-        self.warming = self.warmed = self.muted = False
+        self.warming = self.warmed = self.muted = self.decrypting = False
         self.progressed = True
         self.requests = 0
 
     def open(self):
         """Starts to read."""
         self.update_reading()
+
+    def hand_over(self, *, dispatch, MemoryBudget budget not None, Py_ssize_t max_frame):
+        self.budget.change(self, self.capacity, 0)
+        self.budget.leave(self)
+        budget.pool_of(self.capacity).used += counted(self.capacity)
+        self.budget = budget
+        self.dispatch = dispatch
+        self.max_frame = max_frame
+        self.on_token = None
+
+    def close_with(self, bytes response):
+        if not self.closed:
+            self.queue(response)
+            self.drain()
+            self.close()
 
     def close(self, reason=None):
         """Closes the socket. Waiting requests get no response. May be called twice."""
@@ -297,6 +316,10 @@ cdef class Connection:
         if self.writing:
             self.loop.remove_writer(self.fd)
         self.reading = self.writing = False
+        if self.tls is not None:
+            self.tls.close()
+        # OpenSSL's memory and an unfinished login must not wait for the garbage collector.
+        self.tls = self.dispatch = self.on_token = None
         self.sock.close()
         pending, self.pending = self.pending, deque()
         for request in pending:
@@ -363,6 +386,8 @@ cdef class Connection:
             remainder = 4 + self.frame_length() - (self.end - self.start)
             if LONG_REMAINDER <= remainder < room:
                 room = remainder
+        if self.tls is not None:
+            return self.receive_encrypted(room)
         to = PyByteArray_AS_STRING(self.inbuf) + self.end
         with nogil:
             received = recv(self.fd, to, room, MSG_DONTWAIT)
@@ -529,6 +554,9 @@ cdef class Connection:
         """Returns the API key if the request has its response, NOT_ANSWERED if it waits or has failed."""
         cdef Request request
         try:
+            if self.on_token is not None:
+                self.queue(self.on_token(bytes(self.inbuf[position:limit])))
+                return NOT_ANSWERED
             request = self.read_header(position, limit)
             answer = self.dispatch(request)
         except InvalidRequestError as error:
@@ -641,6 +669,8 @@ cdef class Connection:
         cdef const char *data
         if self.warming:
             return 0
+        if self.tls is not None:
+            return self.drain_encrypted()
         while self.out_index < len(self.out):
             part = self.out[self.out_index]
             if type(part) is bytes:
@@ -687,9 +717,7 @@ cdef class Connection:
                 return 0
         self.out.clear()
         self.out_index = 0
-        if self.writing:
-            self.writing = False
-            self.loop.remove_writer(self.fd)
+        self.stop_writing()
         return 1
 
     cdef object join_run(self):
@@ -729,9 +757,18 @@ cdef class Connection:
             self.writing = True
             self.loop.add_writer(self.fd, self.on_writable)
 
+    cdef int stop_writing(self) except -1:
+        if self.writing:
+            self.writing = False
+            self.loop.remove_writer(self.fd)
+        return 0
+
     cdef void update_reading(self):
         """Reads from the socket unless responses are unsent, too many requests wait, or there is no memory."""
         cdef bint wanted = not (self.writing or self.warming or self.waits_for_memory or self.is_full())
+        if self.tls is not None and wanted and not self.decrypting and self.tls.has_input():
+            self.decrypting = True
+            self.loop.call_soon(self.on_tls_input)
         if wanted == self.reading:
             return
         self.reading = wanted
@@ -739,6 +776,87 @@ cdef class Connection:
             self.loop.add_reader(self.fd, self.on_readable)
         else:
             self.loop.remove_reader(self.fd)
+
+    # TLS
+
+    def on_tls_input(self):
+        """Reads bytes that had no room in the buffer. The socket does not report them again."""
+        self.decrypting = False
+        if self.reading:
+            self.on_readable()
+
+    cdef int receive_encrypted(self, Py_ssize_t room) except -2:
+        cdef Py_ssize_t received
+        try:
+            received = self.tls.receive(self.inbuf, self.end, room)
+        except OSError as error:
+            self.close(f"TLS: {error}")
+            return -1
+        if received <= 0:
+            return received
+        self.end += received
+        return 1
+
+    cdef int drain_encrypted(self) except -1:
+        """As `drain`. At most one scratch buffer is encrypted ahead of the socket."""
+        cdef Py_ssize_t size, sent_now = 0
+        try:
+            while self.tls.flush() and sent_now < MAX_ENCRYPTED_A_TURN:
+                if self.out_index == len(self.out):
+                    self.out.clear()
+                    self.out_index = 0
+                    self.stop_writing()
+                    return 1
+                size = self.gather(self.tls.scratch)
+                if size == 0 and self.out_index < len(self.out):
+                    self.stop_writing()
+                    self.warm(self.out[self.out_index])
+                    return 0
+                self.tls.encrypt(size)
+                self.progressed = True
+                sent_now += size
+        except ConnectionError:
+            self.close()
+        except (OSError, CorruptRecordError) as error:
+            self.close(f"cannot send: {error}")
+        else:
+            self.wait_writable()
+        return 0
+
+    cdef Py_ssize_t gather(self, bytearray scratch) except -1:
+        """Moves queued responses to `scratch`, until it is full or a file is not cached. Returns their size."""
+        cdef Py_ssize_t filled = 0, size, taken
+        cdef char *to = PyByteArray_AS_STRING(scratch)
+        while self.out_index < len(self.out) and filled < len(scratch):
+            part = self.out[self.out_index]
+            size = len(part)
+            taken = min(size - self.out_sent, len(scratch) - filled)
+            if type(part) is bytes:
+                memcpy(to + filled, PyBytes_AS_STRING(part) + self.out_sent, taken)
+                self.out_size -= taken
+            elif not self.read_slice(part, to + filled, taken):
+                break
+            filled += taken
+            self.out_sent += taken
+            if self.out_sent == size:
+                self.out[self.out_index] = None
+                self.out_index += 1
+                self.out_sent = 0
+        return filled
+
+    cdef int read_slice(self, object part, char *to, Py_ssize_t size) except -1:
+        """Copies the next bytes of a file. Returns 0 if they are not in the page cache."""
+        cdef int fd = part.fileno()
+        cdef long long copied, position = part.position + self.out_sent
+        with nogil:
+            copied = ks_file_read(fd, <uint8_t *>to, size, position, self.warmed)
+        self.warmed = False
+        if copied == KS_ENOTCACHED:
+            return 0
+        raise_status(copied, part.path)
+        if copied < size:
+            raise CorruptRecordError(f"{part.path} ends before position {position + size}")
+        return 1
 
 
 cdef int forget(Request request) except -1:

@@ -11,9 +11,10 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from struct import Struct
-from typing import TYPE_CHECKING, TypeAlias, cast
+from typing import TYPE_CHECKING, Self, TypeAlias, cast
 
 from kstore.client.connection import ClientConnection, Response
+from kstore.cluster.image import BrokerEndpoint
 from kstore.errors import BrokerUnreachableError, KstoreError, SaslAuthenticationError
 from kstore.protocol.schema import Message
 from kstore.rate_limited_logger import RateLimitedLogger
@@ -24,8 +25,8 @@ if TYPE_CHECKING:
 
 refusals = RateLimitedLogger(logging.getLogger(__name__))
 
-# Called for each new connection, because certificates change at run time. It returns None for PLAINTEXT.
-FindSecurity: TypeAlias = "Callable[[], ClientSecurity | None]"
+# Gets the name of a listener, and returns None for PLAINTEXT.
+FindSecurity: TypeAlias = "Callable[[str], ClientSecurity | None]"
 
 # Includes the TLS handshake and the login.
 CONNECT_TIMEOUT_S = 10
@@ -111,17 +112,24 @@ class _Link(asyncio.BufferedProtocol):
 
 
 class BrokerClient:
-    def __init__(self, host: str, port: int, *, client_id: str, receive_buffer: int = -1, security: FindSecurity = lambda: None) -> None:
+    def __init__(self, host: str, port: int, *, client_id: str, receive_buffer: int = -1) -> None:
         """`receive_buffer` is the size of the socket's buffer in bytes, -1 for the system's default."""
         self.host = host
         self.port = port
         self._receive_buffer = receive_buffer
         self._client_id = client_id
-        self._find_security = security
+        self._find_security: Callable[[], ClientSecurity | None] = lambda: None
         self._link: _Link | None = None
         self._close_count = 0
         self._connecting = asyncio.Lock()
         self._attempt: asyncio.Future[_Link] | None = None
+
+    @classmethod
+    def to(cls, endpoint: BrokerEndpoint, security: FindSecurity, *, client_id: str, receive_buffer: int = -1) -> Self:
+        """A client with TLS and SASL as needed. Each connection calls `security`, because certificates change."""
+        client = cls(endpoint.host, endpoint.port, client_id=client_id, receive_buffer=receive_buffer)
+        client._find_security = lambda: security(endpoint.listener)
+        return client
 
     async def ask(self, request: Message, version: int, *, timeout_ms: int) -> Response:
         """Sends a request and returns the response. Raises BrokerUnreachableError. A time-out closes the connection,

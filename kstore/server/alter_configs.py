@@ -12,20 +12,21 @@ from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.topic_changes import TooManyRecordsError, check_size, config_records
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.config_def import ConfigKey
-from kstore.errors import InvalidRequestError, KafkaError, UnknownTopicOrPartitionError
+from kstore.errors import ConfigError, InvalidRequestError, KafkaError, UnknownTopicOrPartitionError
 from kstore.log.topic_keys import TOPIC_KEYS
 from kstore.protocol.messages.metadata_records import ConfigRecord
 from kstore.protocol.schema import Message
 from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.server.config.config_keys import find_broker_key
 from kstore.server.config.dynamic_config import (
     changes_between,
     check_broker,
     check_broker_name,
     check_topic,
-    find_broker_key,
     find_topic_key,
     usable_dynamic,
 )
+from kstore.server.config.stored_passwords import from_stored, is_encrypted, to_stored
 from kstore.server.context import Context
 
 FindKey = Callable[[str], ConfigKey | None]
@@ -73,6 +74,11 @@ async def change_configs(context: Context, wishes: Sequence[Wish], *, validate_o
         return [error] * len(wishes)
     if not validate_only:
         log_unknown_keys(records)
+        accepted = {(wish.resource_type, wish.name) for wish, refusal in zip(wishes, refusals, strict=True) if refusal is None}
+        unchanged = accepted - {(record.resource_type, record.resource_name) for record in records}
+        if context.secured_listeners is not None and (BROKER_RESOURCE, str(context.node_id)) in unchanged:
+            # The same location is set again after a store has been replaced on the disk.
+            context.secured_listeners.reload(context.config)
     return refusals
 
 
@@ -102,13 +108,26 @@ def decide_one(context: Context, image: ClusterImage, wish: Wish) -> list[Config
             raise UnknownTopicOrPartitionError(f"there is no topic {wish.name!r}")
     elif wish.resource_type == BROKER_RESOURCE:
         check_broker_name(wish.name, context.node_id)
-        per_broker = wish.name != ""
-        after = wish.after(stored, find_broker_key)
-        usable = usable_dynamic(stored, per_broker=per_broker)
-        check_broker(touched_or(usable, after, stored), context.config, per_broker=per_broker)
+        try:
+            after = decide_broker(context, stored, wish)
+        except ConfigError as error:
+            raise InvalidRequestError(str(error)) from None
     else:
         raise InvalidRequestError(f"kstore configures topics (2) and brokers (4), not {wish.resource_type}")
     return config_records(wish.resource_type, wish.name, changes_between(stored, after))
+
+
+def decide_broker(context: Context, stored: Mapping[str, str], wish: Wish) -> dict[str, str]:
+    """The new configuration in its stored form. Raises KafkaError, ConfigError."""
+    config, per_broker = context.config, wish.name != ""
+    wished = wish.after(stored, find_broker_key)
+    kept = {name: text for name, text in wished.items() if stored.get(name) == text}
+    new = {name: text for name, text in wished.items() if name not in kept}
+    usable = from_stored(usable_dynamic(kept, per_broker=per_broker), config)
+    changed = check_broker(usable | new, config, per_broker=per_broker)
+    if per_broker and context.secured_listeners is not None:
+        context.secured_listeners.load(changed)
+    return kept | {name: to_stored(name, text, config) for name, text in new.items()}
 
 
 def touched_or(known: Mapping[str, object], after: Mapping[str, str], stored: Mapping[str, str]) -> dict[str, str]:

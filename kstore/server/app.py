@@ -25,7 +25,7 @@ from kstore.cluster.image import BROKER_RESOURCE, ClusterImage
 from kstore.cluster.standalone_election import claim_leadership
 from kstore.cluster.topic_changes import rewritten_configs
 from kstore.cluster.topic_names import GROUPS_TOPIC, TRANSACTIONS_TOPIC
-from kstore.errors import KafkaStorageError, KstoreError
+from kstore.errors import ConfigError, KafkaStorageError, KstoreError
 from kstore.log.dirs.manager import LogManager
 from kstore.replica.manager import ReplicaManager
 from kstore.replica.throttle import ReplicationQuotas
@@ -105,6 +105,8 @@ class App:
                 readers=context.cold_reads,
             )
             undo.callback(self.listeners.close)
+            if context.secured_listeners is not None:
+                self.listeners.secure(context.secured_listeners, context.users.credential)
             self.listeners.bind()
             context.advertised = self._advertised()
             if context.cluster is None:
@@ -133,6 +135,12 @@ class App:
         context.cluster_id, context.node_id = self.logs.cluster_id or "", self.logs.node_id
         self.config = self.config.with_node_id(context.node_id)
         context.config = self._effective(image)
+        context.secured_listeners = None
+        if context.config.has_secured_listener:
+            # Imported only with TLS or SASL.
+            from kstore.server.authentication.secured_listeners import SecuredListeners
+
+            context.secured_listeners = SecuredListeners(context.config, self.clock, os.environ)
         self.logs.load_all(
             now_ms,
             lambda topic: log_config(context.config, image.topic_config(topic)),
@@ -168,7 +176,7 @@ class App:
             context.replicas.alive = set()
             context.replicas.is_elsewhere = cluster.controller_request_handler.is_known
             context.deliver.replication = cluster
-            others = context.transactions.other_brokers = OtherBrokers(cluster, context.node_id)
+            others = context.transactions.other_brokers = OtherBrokers(cluster, context.node_id, context.client_security)
             cluster.controller_request_handler.on_brokers_failed = others.on_brokers_failed
             cluster.config_listener.reconfigure_broker = self._reconfigure
             cluster.controller_request_handler.on_topics_deleted = context.groups.on_topics_deleted
@@ -199,7 +207,13 @@ class App:
 
     def _reconfigure(self, image: ClusterImage) -> None:
         """Applies a changed broker configuration. The topics apply it to existing logs."""
-        config = self.context.config = self.listeners.config = self._effective(image)
+        try:
+            config = self.context.config = self.listeners.config = self._effective(image)
+        except ConfigError as error:
+            log.error("the changed configuration is not applied: %s", error)
+            return
+        if self.context.secured_listeners is not None:
+            self.context.secured_listeners.reload(config)
         self.logs.reconfigure(log_config(config, {}), producer_id_expiration_ms=config.producer_id_expiration_ms)
         self.logs.cleaner.reconfigure(cleaner_config(config))
 
@@ -232,6 +246,8 @@ class App:
             await cluster.finish_controller()
             cluster.stop()
         self.listeners.close()
+        if self.listeners.authenticator is not None:
+            await self.listeners.authenticator.wait_closed()
         if cluster is not None:
             # The cluster need not wait for this broker's disks to elect another controller.
             await cluster.close()

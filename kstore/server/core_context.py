@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kstore.clock import Clock
 from kstore.cluster.metadata_log import MetadataLog
@@ -17,6 +17,10 @@ from kstore.server.requests.flusher import Flusher
 from kstore.server.topic_stats import Traffic
 from kstore.server.topics.catalog import Catalog
 from kstore.server.topics.producer_ids import ProducerIds
+
+if TYPE_CHECKING:
+    from kstore.security.client_security import ClientSecurity
+    from kstore.server.authentication.secured_listeners import SecuredListeners
 
 
 class CoreContext:
@@ -37,6 +41,7 @@ class CoreContext:
         "node_id",
         "producer_ids",
         "replicas",
+        "secured_listeners",
         "start_task",
         "topics",
         "traffic",
@@ -59,7 +64,13 @@ class CoreContext:
     node_id: int
     producer_ids: ProducerIds
     replicas: ReplicaManager
+    # None if all listeners are PLAINTEXT.
+    secured_listeners: "SecuredListeners | None"
     # Runs a coroutine in the background and logs its failure.
     start_task: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
     topics: Catalog
     traffic: Traffic
+
+    def client_security(self, listener: str) -> "ClientSecurity | None":
+        """For a new connection to this listener of another broker. This broker's own configuration decides."""
+        return None if self.secured_listeners is None else self.secured_listeners.client_security(listener)

@@ -21,12 +21,18 @@ class Tls(NamedTuple):
     truststore: str | None = None
     check_hostname: bool = True
 
+    def __repr__(self) -> str:
+        return f"Tls(keystore={self.keystore!r}, truststore={self.truststore!r})"
+
 
 class Login(NamedTuple):
     """SASL with DIGEST-MD5 (ZooKeeper's DigestLoginModule)."""
 
     username: str
     password: str
+
+    def __repr__(self) -> str:
+        return f"Login(username={self.username!r})"
 
 
 class Security(NamedTuple):

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.client.broker_client import BrokerClient
 from kstore.client.connection import Response
-from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage
+from kstore.cluster.image import BROKER_RESOURCE, BrokerEndpoint, BrokerImage, ClusterImage
 from kstore.cluster.zk.admin_znodes import AdminZnodes
 from kstore.cluster.zk.configs import ConfigStore
 from kstore.cluster.zk.log_dir_events import EVENT_PREFIX, log_dir_event_json
@@ -40,6 +40,7 @@ from kstore.server.cluster.peer_check import check_peers
 from kstore.server.cluster.replica_fetchers import ReplicaFetchers
 from kstore.server.config.control_plane import control_plane_endpoint, inter_broker_endpoint
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.config.stored_passwords import with_new_secret
 from kstore.server.controller.controller_election import ControllerElection
 
 if TYPE_CHECKING:
@@ -109,7 +110,17 @@ class ClusterMember:
             )
         logs.write_owner(cluster_id, await self._find_broker_id(logs), version=0)
         self._incarnation = continue_incarnation(logs.dirs, self._boot_id)
+        if self._config.value("password.encoder.old.secret"):
+            await self._encrypt_with_new_secret(logs.node_id)
         await self.config_listener.read_all(logs.node_id)
+
+    async def _encrypt_with_new_secret(self, broker_id: int) -> None:
+        resource = (BROKER_RESOURCE, str(broker_id))
+        while True:
+            stored = (await self.configs.read([resource]))[resource]
+            configs = with_new_secret(stored.configs, self._config)
+            if configs == stored.configs or await self.configs.write(resource, configs, stored.version):
+                return
 
     async def _find_broker_id(self, logs: LogManager) -> int:
         """The id from the configuration or the log directories, else a new one (KafkaServer.getOrGenerateBrokerId)."""
@@ -128,7 +139,7 @@ class ClusterMember:
         if any(log_dir.has_lost_batches for log_dir in dirs):
             self._incarnation = start_incarnation(dirs, self._boot_id)
         brokers = await self.store.brokers()
-        await check_peers(brokers.values(), self._config.inter_broker_listener, node_id=self._context.node_id)
+        await check_peers(brokers.values(), self._context.config, self._context.client_security)
         await self._register()
 
     async def join(self) -> None:
@@ -137,7 +148,7 @@ class ClusterMember:
         await self.controller.check()
 
     async def _register(self) -> None:
-        endpoints = [BrokerEndpoint(each.listener, each.host, each.port) for each in self._context.advertised.values()]
+        endpoints = [BrokerEndpoint(each.listener, each.host, each.port, self._config.protocols[each.listener]) for each in self._context.advertised.values()]
         # The znode of a killed process stays until its session expires.
         loop = self._context.loop
         deadline = loop.time() + 2 * self._config.zookeeper_session_timeout_ms / 1000
@@ -278,7 +289,7 @@ class ClusterMember:
         client = self._clients.get(key)
         if client is None:
             name = f"broker-{self._context.node_id}-to-controller"
-            client = self._clients[key] = BrokerClient(endpoint.host, endpoint.port, client_id=name)
+            client = self._clients[key] = BrokerClient.to(endpoint, self._context.client_security, client_id=name)
         return await client.ask(request, version, timeout_ms=timeout_ms)
 
     def on_controller_changed(self, controller_id: int) -> None:

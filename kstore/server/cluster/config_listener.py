@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.zk.configs import Resource
 from kstore.errors import CorruptMetadataError, SessionLostError
+from kstore.server.config.config_keys import without_secrets
 from kstore.server.interfaces import ClusterBroker
 from kstore.server.topics.catalog import log_config
 
@@ -133,5 +134,6 @@ class ConfigListener:
                     partition.log.update_config(wanted)
                     # Without flush.messages the high watermark no longer waits for a flush.
                     self._context.deliver(partition.on_flush())
-        log.info("configuration changed, resource=%s config=%s", name or "all brokers", dict(config))
+        shown = without_secrets(config) if kind == BROKER_RESOURCE else dict(config)
+        log.info("configuration changed, resource=%s config=%s", name or "all brokers", shown)
         self._on_change()

@@ -252,8 +252,8 @@ class FetchTask:
             if config.is_set("replica.socket.receive.buffer.bytes"):
                 # Kafka's default of 64 KiB slows down a follower that has much to catch up.
                 receive_buffer = config.replica_socket_receive_buffer_bytes
-            client = self._client = BrokerClient(
-                endpoint.host, endpoint.port, client_id=name, receive_buffer=receive_buffer
+            client = self._client = BrokerClient.to(
+                endpoint, self._context.client_security, client_id=name, receive_buffer=receive_buffer
             )
         return client
 

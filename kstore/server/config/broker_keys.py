@@ -12,20 +12,24 @@ real ones.
 REASONS = {
     "cluster": "it matters to a member of a cluster only, which zookeeper.connect makes",
     "cores": "partitions are recovered on all cores, and each task waits its own interval first",
+    "formats": "the first bytes of a store show whether it is PEM or PKCS12",
     "later": "kstore does not do this yet",
     "loop": "one event loop does the work of these threads and queues",
     "magic": "kstore keeps records of format version 2 only and never converts them",
+    "mechanisms": "it belongs to GSSAPI or OAUTHBEARER, which kstore does not have",
     "metrics": "kstore loads no reporters and keeps its own figures",
     "newgroups": "kstore has groups of the classic protocol only",
+    "openssl": "kstore uses OpenSSL instead of Java's providers",
     "plugins": "kstore cannot load Java classes",
     "purgatory": "waiting requests are forgotten when they are answered",
     "quorum": "this broker is its own controller and the only voter",
     "quotas": "kstore has no quotas yet",
     "replication": "kstore does not do this between brokers yet",
-    "security": "kstore has no authentication yet, and every listener is PLAINTEXT",
     "tiers": "kstore has no remote storage",
+    "tokens": "kstore has no delegation tokens",
     "transactions": "kstore has no two-phase commit",
     "unstable": "kstore offers no unfinished APIs",
+    "versions": "ssl.enabled.protocols chooses the versions of TLS",
     "zookeeper": "kstore speaks with ZooKeeper in its own way and has no need of it, or does not do it yet",
 }
 
@@ -36,6 +40,7 @@ add.partitions.to.txn.retry.backoff.ms int 20 ro,4 1..
 advertised.listeners string - broker
 alter.log.dirs.replication.quota.window.num int 11 ro 1..
 alter.log.dirs.replication.quota.window.size.seconds int 1 ro 1..
+authorizer.class.name string '' ro
 auto.create.topics.enable boolean true ro
 broker.id int -1 ro
 broker.id.generation.enable boolean true ro,3
@@ -45,6 +50,7 @@ compression.lz4.level int 9 cluster 1..17
 compression.type string producer cluster uncompressed|zstd|lz4|snappy|gzip|producer
 compression.zstd.level int 3 cluster -131072..22
 config.providers list '' ro,4
+connection.failed.authentication.delay.ms int 100 ro 0..
 connections.max.idle.ms long 600000 ro
 controller.listener.names string - ro
 controller.quorum.bootstrap.servers list '' ro
@@ -138,11 +144,28 @@ replica.socket.timeout.ms int 30000 ro
 replication.quota.window.num int 11 ro 1..
 replication.quota.window.size.seconds int 1 ro 1..
 reserved.broker.max.id int 1000 ro,3 0..
+sasl.enabled.mechanisms list GSSAPI broker
+sasl.jaas.config password - broker
+sasl.server.max.receive.size int 524288 ro
 security.inter.broker.protocol string PLAINTEXT ro PLAINTEXT|SSL|SASL_PLAINTEXT|SASL_SSL
 socket.listen.backlog.size int 50 ro 1..
 socket.receive.buffer.bytes int 102400 ro
 socket.request.max.bytes int 104857600 ro 1..
 socket.send.buffer.bytes int 102400 ro
+ssl.allow.dn.changes boolean false ro
+ssl.allow.san.changes boolean false ro
+ssl.cipher.suites list '' broker
+ssl.client.auth string none broker required|requested|none
+ssl.enabled.protocols list TLSv1.2,TLSv1.3 broker
+ssl.key.password password - broker
+ssl.keystore.certificate.chain password - broker
+ssl.keystore.key password - broker
+ssl.keystore.location string - broker
+ssl.keystore.password password - broker
+ssl.principal.mapping.rules string DEFAULT ro
+ssl.truststore.certificates password - broker
+ssl.truststore.location string - broker
+ssl.truststore.password password - broker
 transaction.abort.timed.out.transaction.cleanup.interval.ms int 10000 ro 1..
 transaction.max.timeout.ms int 900000 ro 1..
 transaction.partition.verification.enable boolean true cluster
@@ -171,79 +194,16 @@ zookeeper.ssl.truststore.password password - ro,3
 zookeeper.ssl.truststore.type string - ro,3
 """,
     "refused": """
-authorizer.class.name string '' ro
+connections.max.reauth.ms long 0 ro
+delegation.token.master.key password - ro,3
+delegation.token.secret.key password - ro
+principal.builder.class class org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder broker
 sasl.client.callback.handler.class class - ro
-sasl.enabled.mechanisms list GSSAPI broker
-sasl.jaas.config password - broker
-sasl.kerberos.kinit.cmd string /usr/bin/kinit broker
-sasl.kerberos.min.time.before.relogin long 60000 broker
-sasl.kerberos.principal.to.local.rules list DEFAULT broker
-sasl.kerberos.service.name string - broker
-sasl.kerberos.ticket.renew.jitter double 0.05 broker
-sasl.kerberos.ticket.renew.window.factor double 0.8 broker
 sasl.login.callback.handler.class class - ro
 sasl.login.class class - ro
-sasl.login.connect.timeout.ms int - ro
-sasl.login.read.timeout.ms int - ro
-sasl.login.refresh.buffer.seconds short 300 broker
-sasl.login.refresh.min.period.seconds short 60 broker
-sasl.login.refresh.window.factor double 0.8 broker
-sasl.login.refresh.window.jitter double 0.05 broker
-sasl.login.retry.backoff.max.ms long 10000 ro
-sasl.login.retry.backoff.ms long 100 ro
-sasl.mechanism.controller.protocol string GSSAPI ro
-sasl.mechanism.inter.broker.protocol string GSSAPI broker
-sasl.oauthbearer.assertion.algorithm string RS256 ro,4 i:ES256|RS256
-sasl.oauthbearer.assertion.claim.aud string - ro,4
-sasl.oauthbearer.assertion.claim.exp.seconds int 300 ro,4 0..86400
-sasl.oauthbearer.assertion.claim.iss string - ro,4
-sasl.oauthbearer.assertion.claim.jti.include boolean false ro,4
-sasl.oauthbearer.assertion.claim.nbf.seconds int 60 ro,4 0..3600
-sasl.oauthbearer.assertion.claim.sub string - ro,4
-sasl.oauthbearer.assertion.file string - ro,4
-sasl.oauthbearer.assertion.private.key.file string - ro,4
-sasl.oauthbearer.assertion.private.key.passphrase password - ro,4
-sasl.oauthbearer.assertion.template.file string - ro,4
-sasl.oauthbearer.client.credentials.client.id string - ro,4
-sasl.oauthbearer.client.credentials.client.secret password - ro,4
-sasl.oauthbearer.clock.skew.seconds int 30 ro
-sasl.oauthbearer.expected.audience list - ro
-sasl.oauthbearer.expected.issuer string - ro
-sasl.oauthbearer.jwks.endpoint.refresh.ms long 3600000 ro
-sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms long 10000 ro
-sasl.oauthbearer.jwks.endpoint.retry.backoff.ms long 100 ro
-sasl.oauthbearer.jwks.endpoint.url string - ro
-sasl.oauthbearer.jwt.retriever.class class org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever ro,4
-sasl.oauthbearer.jwt.validator.class class org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator ro,4
-sasl.oauthbearer.scope string - ro,4
-sasl.oauthbearer.scope.claim.name string scope ro
-sasl.oauthbearer.sub.claim.name string sub ro
-sasl.oauthbearer.token.endpoint.url string - ro
 sasl.server.callback.handler.class class - ro
-sasl.server.max.receive.size int 524288 ro
-ssl.allow.dn.changes boolean false ro
-ssl.allow.san.changes boolean false ro
-ssl.cipher.suites list '' broker
-ssl.client.auth string none broker required|requested|none
-ssl.enabled.protocols list TLSv1.2,TLSv1.3 broker
-ssl.endpoint.identification.algorithm string https broker
+security.providers string - ro
 ssl.engine.factory.class class - broker
-ssl.key.password password - broker
-ssl.keymanager.algorithm string SunX509 broker
-ssl.keystore.certificate.chain password - broker
-ssl.keystore.key password - broker
-ssl.keystore.location string - broker
-ssl.keystore.password password - broker
-ssl.keystore.type string JKS broker
-ssl.principal.mapping.rules string DEFAULT ro
-ssl.protocol string TLSv1.3 broker
-ssl.provider string - broker
-ssl.secure.random.implementation string - broker
-ssl.trustmanager.algorithm string PKIX broker
-ssl.truststore.certificates password - broker
-ssl.truststore.location string - broker
-ssl.truststore.password password - broker
-ssl.truststore.type string JKS broker
 """,
     "cores": """
 log.initial.task.delay.ms long 30000 ro,i 0..
@@ -385,6 +345,7 @@ metadata.log.segment.ms long 604800000 ro
 metadata.max.idle.interval.ms int 500 ro 0..
 metadata.max.retention.bytes long 104857600 ro
 metadata.max.retention.ms long 604800000 ro
+sasl.mechanism.controller.protocol string GSSAPI ro
 server.max.startup.time.ms long 9223372036854775807 ro,i 0..
 unclean.leader.election.interval.ms long 300000 ro,i 1..
 """,
@@ -404,6 +365,14 @@ controlled.shutdown.retry.backoff.ms long 5000 ro,3
 inter.broker.protocol.version string 3.9-IV0 ro,3 @release
 leader.imbalance.check.interval.seconds long 300 ro 1..
 leader.imbalance.per.broker.percentage int 10 ro,3
+password.encoder.cipher.algorithm string AES/CBC/PKCS5Padding ro,3
+password.encoder.iterations int 4096 ro,3 1024..
+password.encoder.key.length int 128 ro,3 8..
+password.encoder.keyfactory.algorithm string - ro,3
+password.encoder.old.secret password - ro,3
+password.encoder.secret password - ro,3
+sasl.mechanism.inter.broker.protocol string GSSAPI broker
+ssl.endpoint.identification.algorithm string https broker
 unclean.leader.election.enable boolean false cluster
 """,
     "replication": """
@@ -411,22 +380,65 @@ request.timeout.ms int 30000 ro
 socket.connection.setup.timeout.max.ms long 30000 ro
 socket.connection.setup.timeout.ms long 10000 ro
 """,
-    "security": """
-connection.failed.authentication.delay.ms int 100 ro 0..
-connections.max.reauth.ms long 0 ro
+    "formats": """
+ssl.keystore.type string JKS broker
+ssl.truststore.type string JKS broker
+""",
+    "mechanisms": """
+sasl.kerberos.kinit.cmd string /usr/bin/kinit broker
+sasl.kerberos.min.time.before.relogin long 60000 broker
+sasl.kerberos.principal.to.local.rules list DEFAULT broker
+sasl.kerberos.service.name string - broker
+sasl.kerberos.ticket.renew.jitter double 0.05 broker
+sasl.kerberos.ticket.renew.window.factor double 0.8 broker
+sasl.login.connect.timeout.ms int - ro
+sasl.login.read.timeout.ms int - ro
+sasl.login.refresh.buffer.seconds short 300 broker
+sasl.login.refresh.min.period.seconds short 60 broker
+sasl.login.refresh.window.factor double 0.8 broker
+sasl.login.refresh.window.jitter double 0.05 broker
+sasl.login.retry.backoff.max.ms long 10000 ro
+sasl.login.retry.backoff.ms long 100 ro
+sasl.oauthbearer.assertion.algorithm string RS256 ro,4 i:ES256|RS256
+sasl.oauthbearer.assertion.claim.aud string - ro,4
+sasl.oauthbearer.assertion.claim.exp.seconds int 300 ro,4 0..86400
+sasl.oauthbearer.assertion.claim.iss string - ro,4
+sasl.oauthbearer.assertion.claim.jti.include boolean false ro,4
+sasl.oauthbearer.assertion.claim.nbf.seconds int 60 ro,4 0..3600
+sasl.oauthbearer.assertion.claim.sub string - ro,4
+sasl.oauthbearer.assertion.file string - ro,4
+sasl.oauthbearer.assertion.private.key.file string - ro,4
+sasl.oauthbearer.assertion.private.key.passphrase password - ro,4
+sasl.oauthbearer.assertion.template.file string - ro,4
+sasl.oauthbearer.client.credentials.client.id string - ro,4
+sasl.oauthbearer.client.credentials.client.secret password - ro,4
+sasl.oauthbearer.clock.skew.seconds int 30 ro
+sasl.oauthbearer.expected.audience list - ro
+sasl.oauthbearer.expected.issuer string - ro
+sasl.oauthbearer.jwks.endpoint.refresh.ms long 3600000 ro
+sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms long 10000 ro
+sasl.oauthbearer.jwks.endpoint.retry.backoff.ms long 100 ro
+sasl.oauthbearer.jwks.endpoint.url string - ro
+sasl.oauthbearer.jwt.retriever.class class org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever ro,4
+sasl.oauthbearer.jwt.validator.class class org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator ro,4
+sasl.oauthbearer.scope string - ro,4
+sasl.oauthbearer.scope.claim.name string scope ro
+sasl.oauthbearer.sub.claim.name string sub ro
+sasl.oauthbearer.token.endpoint.url string - ro
+""",
+    "openssl": """
+ssl.keymanager.algorithm string SunX509 broker
+ssl.provider string - broker
+ssl.secure.random.implementation string - broker
+ssl.trustmanager.algorithm string PKIX broker
+""",
+    "tokens": """
 delegation.token.expiry.check.interval.ms long 3600000 ro 1..
 delegation.token.expiry.time.ms long 86400000 ro 1..
-delegation.token.master.key password - ro,3
 delegation.token.max.lifetime.ms long 604800000 ro 1..
-delegation.token.secret.key password - ro
-password.encoder.cipher.algorithm string AES/CBC/PKCS5Padding ro,3
-password.encoder.iterations int 4096 ro,3 1024..
-password.encoder.key.length int 128 ro,3 8..
-password.encoder.keyfactory.algorithm string - ro,3
-password.encoder.old.secret password - ro,3
-password.encoder.secret password - ro,3
-principal.builder.class class org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder broker
-security.providers string - ro
+""",
+    "versions": """
+ssl.protocol string TLSv1.3 broker
 """,
     "tiers": """
 follower.fetch.last.tiered.offset.enable boolean false cluster,4

@@ -1,8 +1,6 @@
 """Checks a configuration before anything is opened: errors, and keys without effect.
 
-A key that asks for security which kstore does not have stops the start, because the broker would be open otherwise. So
-does a key that needs a larger cluster. All errors of a file are reported together, each with its line, its key and a
-valid value.
+All errors of a file are reported together, each with its line, its key and a valid value.
 """
 
 from collections.abc import Sequence
@@ -10,18 +8,30 @@ from collections.abc import Sequence
 from kstore.errors import InvalidConfigError
 from kstore.server.config.config_keys import (
     CLASS_KEYS,
+    base_name,
     broker_key,
     closest_key,
+    find_broker_key,
     is_plugin_key,
+    is_security_key,
     reason_for,
     split_listener_prefix,
 )
 from kstore.server.config.properties_file import Property
 
+# These keys stop the start of a secured broker, because it might accept clients that Kafka refuses.
+NO_CLASSES = "kstore cannot load Java classes"
 REFUSALS = {
-    "authorizer.class.name": "kstore has no authorizer yet; leave it out and guard the broker by other means",
-    "ssl": "kstore has no TLS yet; leave it out and keep the listeners PLAINTEXT",
-    "sasl": "kstore has no SASL yet; leave it out and keep the listeners PLAINTEXT",
+    "connections.max.reauth.ms": "kstore has no re-authentication",
+    "delegation.token.master.key": "kstore has no delegation tokens",
+    "delegation.token.secret.key": "kstore has no delegation tokens",
+    "principal.builder.class": NO_CLASSES,
+    "sasl.client.callback.handler.class": NO_CLASSES,
+    "sasl.login.callback.handler.class": NO_CLASSES,
+    "sasl.login.class": NO_CLASSES,
+    "sasl.server.callback.handler.class": NO_CLASSES,
+    "security.providers": NO_CLASSES,
+    "ssl.engine.factory.class": NO_CLASSES,
 }
 
 
@@ -41,7 +51,13 @@ def faults_in(properties: Sequence[Property]) -> list[str]:
     """A line for each key that kstore cannot start with, as it stands in file or arguments."""
     has_plugin = any(entry.key in CLASS_KEYS and entry.value.strip() for entry in properties)
     faults = []
+    previous = None
     for entry in properties:
+        if previous and previous.is_sensitive and not _looks_like_key(entry.key):
+            # The line is not shown, because it is probably a part of the secret.
+            faults.append(f"{entry.origin}: is no key; if it continues {previous.name}, end the line before it with \\")
+            continue
+        previous = find_broker_key(entry.key)
         fault = _fault_of(entry.key, entry.value, may_be_plugins=has_plugin)
         if "\0" in entry.value:
             fault = f"{entry.key}: has a character of value 0"
@@ -50,21 +66,20 @@ def faults_in(properties: Sequence[Property]) -> list[str]:
     return faults
 
 
+def _looks_like_key(name: str) -> bool:
+    return ("." in name and name[0].isalpha()) or name in GONE or broker_key(name) is not None
+
+
 def _fault_of(name: str, text: str, *, may_be_plugins: bool) -> str | None:
-    if prefixed := split_listener_prefix(name):
-        # A mechanism may stand between listener and key: listener.name.x.plain.sasl.jaas.config.
-        if ".sasl." in prefixed.name:
-            return f"{name}: {REFUSALS['sasl']}"
-        fault = _fault_of(prefixed.name, text, may_be_plugins=may_be_plugins)
-        return fault and name.removesuffix(prefixed.name) + fault
+    if (base := base_name(name)) != name:
+        fault = _fault_of(base, text, may_be_plugins=may_be_plugins)
+        return fault and name.removesuffix(base) + fault
     key = broker_key(name)
     if key is None:
         if name in GONE:
             # With a plugin's class configured the key may be the plugin's own: notes_on names the successor.
             return None if may_be_plugins else f"{name}: {_successor(name, text)}"
         return None if is_plugin_key(name) else _unknown(name, may_be_plugins)
-    if key.effect == "refused" and (text.strip() or name.startswith(("ssl.", "sasl."))):
-        return f"{name}: {REFUSALS.get(name) or REFUSALS[name.partition('.')[0]]}"
     try:
         key.parse(text)
     except InvalidConfigError as error:
@@ -92,17 +107,17 @@ def notes_on(properties: Sequence[Property]) -> list[str]:
         if name.startswith("config.providers."):
             continue
         prefixed = split_listener_prefix(name)
-        base_name = prefixed.name if prefixed else name
-        key = broker_key(base_name)
+        base = base_name(name)
+        key = broker_key(base)
         if key:
             reason = reason_for(key)
-        elif base_name in GONE:
-            reason = _successor(base_name, text)
+        elif base in GONE:
+            reason = _successor(base, text)
         else:
             reason = "it belongs to a plugin, and kstore loads none"
         if in_cluster and key and key.effect == "cluster":
             reason = None
-        if prefixed and reason is None and prefixed.name != "max.connections":
+        if prefixed and reason is None and prefixed.name != "max.connections" and not is_security_key(name):
             reason = "kstore has this setting for all listeners together"
         if reason:
             notes.append(f"{name} has no effect: {reason}")

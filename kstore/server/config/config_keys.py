@@ -5,6 +5,7 @@ Keys that Kafka hands to a plugin, such as an authorizer's `super.users`, are kn
 """
 
 import re
+from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -82,6 +83,32 @@ def broker_key_names() -> list[str]:
 def split_listener_prefix(name: str) -> ListenerKey | None:
     match = re.fullmatch(r"listener\.name\.([^.]+)\.(.+)", name)
     return ListenerKey(match[1].lower(), match[2]) if match else None
+
+
+def base_name(name: str) -> str:
+    """`name` without the listener, and the mechanism that may follow it: `listener.name.out.plain.sasl.jaas.config`."""
+    prefixed = split_listener_prefix(name)
+    if prefixed is None:
+        return name
+    rest = prefixed.name.partition(".")[2]
+    return rest if rest.startswith(("sasl.", "connections.max.reauth.ms")) else prefixed.name
+
+
+def find_broker_key(name: str) -> ConfigKey | None:
+    """The definition of the configuration `name`, which may have a listener's prefix."""
+    return broker_key(base_name(name))
+
+
+def is_security_key(name: str) -> bool:
+    """True for the keys that decide how clients authenticate."""
+    key = find_broker_key(name)
+    return key is not None and (key.name.startswith(("ssl.", "sasl.")) or key.effect == "refused")
+
+
+def without_secrets(configs: Mapping[str, str]) -> dict[str, str]:
+    """A broker's configuration for the log. An unknown key may be a secret of a plugin."""
+    keys = {name: find_broker_key(name) for name in configs}
+    return {name: "(hidden)" if key is None or key.is_sensitive else configs[name] for name, key in keys.items()}
 
 
 def is_plugin_key(name: str) -> bool:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from kstore.config_def import ConfigKey
 from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS
-from kstore.server.config.config_keys import broker_key, broker_key_names, split_listener_prefix
+from kstore.server.config.config_keys import broker_key, broker_key_names, find_broker_key
 from kstore.server.config.server_config import ServerConfig
 
 # DescribeConfigsResponse.ConfigSource
@@ -103,8 +103,7 @@ def describe_cluster_default(config: ServerConfig, names: Collection[str] | None
 def _foreign_key(name: str) -> ConfigKey:
     """The definition of a key outside the table. A listener's key has that of its base key. A plugin's key may be a
     secret."""
-    prefixed = split_listener_prefix(name)
-    base = broker_key(prefixed.name) if prefixed else None
+    base = find_broker_key(name)
     return base._replace(name=name) if base else ConfigKey(name, "unknown", None)
 
 

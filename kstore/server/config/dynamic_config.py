@@ -6,6 +6,7 @@ A change is worked out on what is there and checked as a whole: one bad key refu
 """
 
 import logging
+import os
 from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 
@@ -13,8 +14,11 @@ from kstore.cluster.image import ClusterImage
 from kstore.config_def import ConfigKey
 from kstore.errors import ConfigError, InvalidConfigError, InvalidRequestError
 from kstore.log.topic_keys import TOPIC_KEYS, validate
-from kstore.server.config.config_keys import broker_key, split_listener_prefix
+from kstore.server.config.config_keys import find_broker_key, is_security_key, split_listener_prefix
+from kstore.server.config.endpoints import parse_endpoints, parse_protocol_map
+from kstore.server.config.properties_file import Property
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.config.stored_passwords import from_stored
 
 log = logging.getLogger(__name__)
 
@@ -41,6 +45,8 @@ THREAD_KEYS = {
 
 # Kafka can change these while it runs; kstore binds its listeners once.
 ONLY_AT_START = {"advertised.listeners", "listener.security.protocol.map", "listeners"}
+# These need a listener's prefix at run time (SslConfigs.RECONFIGURABLE_CONFIGS).
+STORE_KEYS = ("ssl.key.password", "ssl.keystore.", "ssl.truststore.")
 
 
 class Operation(NamedTuple):
@@ -116,35 +122,30 @@ def find_topic_key(name: str) -> ConfigKey | None:
     return TOPIC_KEYS.get(name)
 
 
-def find_broker_key(name: str) -> ConfigKey | None:
-    """The definition of the configuration `name`, without a prefix `listener.name.<listener>.`."""
-    prefixed = split_listener_prefix(name)
-    return broker_key(prefixed.name if prefixed else name)
-
-
 def check_broker_name(name: str, broker_id: int) -> None:
     """`name` is empty for all brokers, or this broker's id. Raises InvalidRequestError."""
     if name and not (name.isdecimal() and name.isascii() and int(name) == broker_id):
         raise InvalidRequestError(f"broker {name!r} is not this one, {broker_id}, nor empty for all")
 
 
-def check_broker(configs: Mapping[str, str], config: ServerConfig, *, per_broker: bool) -> None:
+def check_broker(configs: Mapping[str, str], config: ServerConfig, *, per_broker: bool) -> ServerConfig:
     """Validates a dynamic configuration of this broker, or of the whole cluster if `per_broker` is False.
 
-    Raises InvalidRequestError.
+    Returns the effective configuration with it. Raises InvalidRequestError.
     """
     for name, text in configs.items():
         if fault := _broker_fault(name, text, per_broker=per_broker):
             raise InvalidRequestError(fault)
     try:
         if per_broker:
-            changed = config.with_dynamic(config.cluster, configs)
+            changed = config.with_dynamic(config.cluster, _with_provided_passwords(configs, config))
         else:
             changed = config.with_dynamic(configs, config.broker)
     except ConfigError as error:
         raise InvalidRequestError(str(error)) from error
     for name in sorted(THREAD_KEYS):
         _check_threads(name, before=config.value(name), after=changed.value(name))
+    return changed
 
 
 def _broker_fault(name: str, text: str, *, per_broker: bool) -> str | None:
@@ -153,13 +154,14 @@ def _broker_fault(name: str, text: str, *, per_broker: bool) -> str | None:
         # A plugin or a tool may read it; Kafka stores it, too.
         is_of_listener = split_listener_prefix(name) is not None
         return f"{name}: has to be set for each broker" if is_of_listener and not per_broker else None
-    if key.mode == "ro":
+    is_of_listener = name != key.name and is_security_key(name)
+    if key.mode == "ro" and not is_of_listener:
         return f"{name}: is only read when a broker starts"
     if name in ONLY_AT_START:
         return f"{name}: kstore binds its listeners when it starts"
-    if key.effect == "refused":
-        return f"{name}: kstore has no TLS and no SASL yet"
-    if not per_broker and key.mode == "broker":
+    if name.startswith(STORE_KEYS):
+        return f"{name}: has to be set for one listener, as listener.name.<listener>.{name}"
+    if not per_broker and (key.mode == "broker" or is_of_listener):
         return f"{name}: has to be set for each broker"
     try:
         key.parse(text)
@@ -182,9 +184,14 @@ def usable_dynamic(configs: Mapping[str, str], *, per_broker: bool) -> dict[str,
 
 
 def effective_config(started_with: ServerConfig, image: ClusterImage, broker_id: int) -> ServerConfig:
-    """The effective configuration: dynamic changes override the configuration of the start."""
+    """The effective configuration: dynamic changes override the configuration of the start.
+
+    Raises ConfigError if stored keys for TLS or SASL cannot take effect, because the file may be more permissive.
+    """
     cluster = usable_dynamic(image.configs.get((BROKER, ""), {}), per_broker=False)
-    broker = usable_dynamic(image.configs.get((BROKER, str(broker_id)), {}), per_broker=True)
+    stored = from_stored(image.configs.get((BROKER, str(broker_id)), {}), started_with)
+    _check_stored_listeners(stored, started_with)
+    broker = _with_provided_passwords(usable_dynamic(stored, per_broker=True), started_with)
     if not cluster and not broker:
         return started_with
     try:
@@ -192,4 +199,38 @@ def effective_config(started_with: ServerConfig, image: ClusterImage, broker_id:
     except ConfigError as error:
         # Each value was right when it was set; the file has changed since.
         log.warning("the configuration changed at run time does not fit the one of the file: %s", error)
-        return started_with
+    security = {name: text for name, text in broker.items() if is_security_key(name)}
+    return started_with.with_dynamic({}, security) if security else started_with
+
+
+def _check_stored_listeners(stored: Mapping[str, str], config: ServerConfig) -> None:
+    """kstore binds the listeners of the file. Raises ConfigError if Kafka has secured or closed one at run time."""
+    keys = "listeners", "listener.security.protocol.map"
+    if not any(key in stored for key in keys):
+        return
+    listeners, protocol_map = (stored.get(key, config.value(key)) for key in keys)
+    try:
+        protocols = {each.listener: parse_protocol_map(protocol_map)[each.listener] for each in parse_endpoints(listeners)}
+    except (InvalidConfigError, KeyError):
+        return  # Kafka ignores them too
+    if set(protocols.values()) != {"PLAINTEXT"} and not config.protocols.items() <= protocols.items():
+        raise ConfigError(
+            f"the listeners were changed at run time, and kstore reads them only from the file: write {keys[0]}="
+            f"{listeners} and {keys[1]}={protocol_map} there"
+        )
+
+
+def _with_provided_passwords(configs: Mapping[str, str], config: ServerConfig) -> Mapping[str, str]:
+    """Resolves `${file:...}` in passwords. Other values are left, because clients can read them. Raises ConfigError."""
+    if "config.providers" not in config.static:
+        return configs
+    from kstore.server.config.config_providers import resolved
+
+    providers = [entry for entry in config.properties if entry.key.startswith("config.providers")]
+    passwords = [
+        Property(name, text, "dynamic configuration")
+        for name, text in configs.items()
+        if (key := find_broker_key(name)) and key.is_sensitive
+    ]
+    found = resolved(providers + passwords, os.environ)[len(providers) :]
+    return {**configs, **{entry.key: entry.value for entry in found}}

@@ -1,6 +1,6 @@
 """Listeners: the addresses to bind and to advertise, from `listeners` and related keys.
 
-Each listener has a name, and a protocol from `listener.security.protocol.map` (KIP-103). kstore supports PLAINTEXT.
+Each listener has a name, and a protocol from `listener.security.protocol.map` (KIP-103).
 """
 
 import re

@@ -17,6 +17,10 @@ class Property(NamedTuple):
     value: str
     origin: str  # file and line, or the argument that it came from
 
+    def __repr__(self) -> str:
+        """Without the value, which may be a password."""
+        return f"Property({self.key!r}, origin={self.origin!r})"
+
 
 def read_properties(path: str, encoding: str = "latin-1") -> list[Property]:
     """The keys and values of the file at `path`, in order. Raises ConfigError."""

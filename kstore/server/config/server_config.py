@@ -18,7 +18,7 @@ from kstore.errors import ConfigError, InvalidConfigError
 from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS, broker_default
 from kstore.replica.read_replica import SELECTORS
 from kstore.server.config.config_check import faults_in, notes_on
-from kstore.server.config.config_keys import broker_key, split_listener_prefix
+from kstore.server.config.config_keys import broker_key, is_security_key, split_listener_prefix
 from kstore.server.config.endpoints import Endpoint, parse_endpoints, parse_ip_overrides, parse_protocol_map
 from kstore.server.config.properties_file import Property, parse_overrides, read_properties
 
@@ -37,7 +37,6 @@ DURATIONS = (("segment.ms", 1), ("segment.jitter.ms", 0))
 
 MIB = 1024 * 1024
 
-UNTIL = "until it has TLS and SASL"
 META_PROPERTIES = "meta.properties"
 PORT_ARGUMENT = "--port"
 IPV4_LOOPBACK = "127.0.0.1"
@@ -51,6 +50,7 @@ class ServerConfig:
     node_id: int  # -1: the id in meta.properties
     listeners: tuple[Endpoint, ...]  # those to bind: a controller's listener is not among them
     advertised_listeners: tuple[Endpoint, ...]  # the same names in the same order
+    protocols: dict[str, str]  # listener -> security protocol
     is_for_localhost: bool  # the one listener is of `--port`: it serves localhost, however that resolves
     log_dirs: tuple[str, ...]
     metadata_dir: str
@@ -72,6 +72,7 @@ class ServerConfig:
     auto_leader_rebalance_enable: bool
     broker_id_generation_enable: bool
     broker_rack: str | None
+    connection_failed_authentication_delay_ms: int
     connections_max_idle_ms: int
     controlled_shutdown_enable: bool
     controlled_shutdown_max_retries: int
@@ -177,6 +178,7 @@ class ServerConfig:
         self._faults: list[str] = []
         self._set_identity()
         self._set_listeners()
+        self._check_security()
         self._set_limits()
         self._set_groups()
         self._set_storage()
@@ -211,6 +213,15 @@ class ServerConfig:
             return self
         found = Property("node.id", str(node_id), META_PROPERTIES)
         return ServerConfig([*self.properties, found], defaults=self.defaults, cluster=self.cluster, broker=self.broker)
+
+    @property
+    def given(self) -> dict[str, str]:
+        """All keys that are set, with their effective values."""
+        return self.static | self.cluster | self.broker
+
+    @property
+    def has_secured_listener(self) -> bool:
+        return any(protocol != "PLAINTEXT" for protocol in self.protocols.values())
 
     def default_of(self, key: ConfigKey) -> str | None:
         if key.name == "queued.max.request.bytes" and int(self.static.get("socket.request.max.bytes", 0)):
@@ -277,22 +288,31 @@ class ServerConfig:
         self.is_for_localhost = is_of_port and all(endpoint.host == IPV4_LOOPBACK for endpoint in listeners)
         if not self.listeners and not self._faults:
             self._fault("listeners", "none is left for clients; write for example PLAINTEXT://:9092")
-        self._check_protocols()
+        self._set_protocols()
         advertised = listeners
         if self.value("advertised.listeners"):
             advertised = self._parsed("advertised.listeners", parse_endpoints)
         self._set_advertised({each.listener: each for each in advertised if each.listener not in controllers})
 
-    def _check_protocols(self) -> None:
+    def _set_protocols(self) -> None:
         protocols = self._parsed("listener.security.protocol.map", parse_protocol_map)
+        self.protocols = {}
         for endpoint in self.listeners:
-            protocol = protocols.get(endpoint.listener)
-            if protocol is None:
+            if endpoint.listener in protocols:
+                self.protocols[endpoint.listener] = protocols[endpoint.listener]
+            else:
                 self._fault("listeners", f"{endpoint.listener} is not in listener.security.protocol.map")
-            elif protocol != "PLAINTEXT":
-                self._fault("listeners", f"{endpoint} is {protocol}; kstore has PLAINTEXT only, {UNTIL}")
-        if self.value("security.inter.broker.protocol") != "PLAINTEXT":
-            self._fault("security.inter.broker.protocol", f"kstore has PLAINTEXT only, {UNTIL}")
+        wanted = self.value("security.inter.broker.protocol")
+        name = (self.value("inter.broker.listener.name") or wanted).upper()
+        if wanted not in ("PLAINTEXT", self.protocols.get(name)):
+            self._fault("security.inter.broker.protocol", f"there is no listener {name} with the protocol {wanted}")
+
+    def _check_security(self) -> None:
+        if self.has_secured_listener or any(map(is_security_key, self.given)):
+            # A broker without such keys does not import it.
+            from kstore.server.config.listener_security import check_security
+
+            self.warnings += check_security(self.given, self.protocols, self._fault)
 
     def _set_advertised(self, advertised: Mapping[str, Endpoint]) -> None:
         names = [endpoint.listener for endpoint in self.listeners]

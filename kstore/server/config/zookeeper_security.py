@@ -2,18 +2,22 @@
 
 Files are PEM: `keystore` has the key and its certificates, `truststore` the trusted certificates. Kafka reads the same
 files (type PEM). TLS 1.2 and 1.3 are available, as in Python's ssl module.
+
+Name and password come from the section Client of the JAAS file that KAFKA_OPTS names. `-Dzookeeper.sasl.clientconfig`
+names another section, `-Dzookeeper.sasl.client=false` none (JaasUtils.java).
 """
 
 from collections.abc import Callable, Mapping
 
 from kstore.cluster.zk.connection_diagnosis import check_files
-from kstore.cluster.zk.security import NO_SECURITY, Security, Tls
+from kstore.cluster.zk.security import NO_SECURITY, Login, Security, Tls
 from kstore.config_def import KeyValue
-from kstore.errors import InvalidConfigError
-from kstore.server.config.zookeeper_login import login_from
+from kstore.errors import ConfigError
 
 PREFIX = "zookeeper.ssl."
 OFFERED = {"TLSv1.2", "TLSv1.3"}
+# ZooKeeper takes name and password from any of them.
+LOGIN_MODULES = ("DigestLoginModule", "PlainLoginModule", "ScramLoginModule")
 
 Fault = Callable[[str, str], None]
 
@@ -23,7 +27,7 @@ def zookeeper_security(value: Callable[[str], KeyValue], environment: Mapping[st
     tls = _tls(value, fault) if value("zookeeper.ssl.client.enable") else None
     try:
         login = login_from(environment)
-    except InvalidConfigError as error:
+    except ConfigError as error:
         fault("zookeeper.connect", str(error))
         return NO_SECURITY
     set_acl = bool(value("zookeeper.set.acl"))
@@ -34,6 +38,26 @@ def zookeeper_security(value: Callable[[str], KeyValue], environment: Mapping[st
             " zookeeper.ssl.keystore.location",
         )
     return Security(tls, login, set_acl)
+
+
+def login_from(environment: Mapping[str, str]) -> Login | None:
+    """None if no JAAS file is named, or it has no section for ZooKeeper. Raises ConfigError."""
+    if "KAFKA_OPTS" not in environment:
+        return None
+    from kstore.security.jaas import LOGIN_FILE, login_of, read_section, system_properties
+
+    properties = system_properties(environment)
+    if properties.get("zookeeper.sasl.client", "true").lower() == "false":
+        return None
+    section = properties.get("zookeeper.sasl.clientconfig", "Client")
+    modules = read_section(properties, section)
+    if modules is None:
+        return None
+    source = f"{properties[LOGIN_FILE]}: {section}"
+    if modules and not modules[0].name.endswith(LOGIN_MODULES):
+        raise ConfigError(f"{source} is a login by {modules[0].name}; kstore has DigestLoginModule only")
+    login = login_of(modules, source)
+    return Login(login.username, login.password)
 
 
 def _tls(value: Callable[[str], KeyValue], tell: Fault) -> Tls:

@@ -37,7 +37,7 @@ class Channel:
         self._broker_id = broker.id
         self._on_response = on_response
         self._loop = context.loop
-        self._client = BrokerClient(endpoint.host, endpoint.port, client_id=f"controller-{context.node_id}")
+        self._client = BrokerClient.to(endpoint, context.client_security, client_id=f"controller-{context.node_id}")
         self._queue: asyncio.Queue[tuple[BrokerRequest, asyncio.Future[Response]]] = asyncio.Queue()
         # Responses that have not arrived yet, in the order of their requests.
         self.pending: dict[asyncio.Future[Response], None] = {}

@@ -149,7 +149,7 @@ class PlanExecutor:
         """Raises NotControllerError."""
         brokers = dict(self._term.decisions().image.brokers)
         endpoints = {id: channel.endpoint for id, channel in self._channels.items()}
-        ends = await query_log_ends(queries, endpoints, timeout_ms=1000 * LOG_END_TIMEOUT_S)
+        ends = await query_log_ends(queries, endpoints, self._context.client_security, timeout_ms=1000 * LOG_END_TIMEOUT_S)
         return LogEndReplies(queries, brokers, ends)
 
     async def _elect_by_log_end(self, decisions: ControllerDecisions, *, replies: LogEndReplies) -> None:

@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 
-from kstore.client.broker_client import BrokerClient
+from kstore.client.broker_client import BrokerClient, FindSecurity
 from kstore.cluster.image import BrokerEndpoint, BrokerImage
 from kstore.cluster.last_replica_standing import NO_EPOCHS, NO_RECORDS, LogEnd, LogEndQuery
 from kstore.errors import NONE, BrokerUnreachableError, InvalidRequestError, OffsetOutOfRangeError
@@ -74,7 +74,7 @@ class EpochSearch:
 
 
 async def query_log_ends(
-    queries: Mapping[TopicPartition, LogEndQuery], endpoints: Mapping[int, BrokerEndpoint], *, timeout_ms: int
+    queries: Mapping[TopicPartition, LogEndQuery], endpoints: Mapping[int, BrokerEndpoint], security: FindSecurity, *, timeout_ms: int
 ) -> LogEnds:
     """Partition -> broker id -> log end, from the brokers that reply in time."""
     ends: LogEnds = {}
@@ -87,7 +87,7 @@ async def query_log_ends(
         def on_end(key: TopicPartition, end: LogEnd) -> None:
             ends.setdefault(key, {})[broker_id] = end
 
-        client = BrokerClient(endpoint.host, endpoint.port, client_id="controller-comparing")
+        client = BrokerClient.to(endpoint, security, client_id="controller-comparing")
         try:
             async with asyncio.timeout(timeout_ms / 1000):
                 await find_log_ends(client, own, on_end, timeout_ms=timeout_ms)

@@ -47,6 +47,10 @@ def collect(context: Context, listeners: Listeners) -> Iterable[Metric]:
         *flushes(context),
         *info(context),
     ]
+    if listeners.authenticator is not None:
+        from kstore.server.metrics.authentication_metrics import authentication_metrics
+
+        told += authentication_metrics(listeners.authenticator, context.clock.now_ms())
     return chain(told, describe_groups(count_groups(context)), describe_transactions(copy_transactions(context)))
 
 

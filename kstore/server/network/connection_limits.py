@@ -24,10 +24,14 @@ class ConnectionLimits:
         self._by_ip: Counter[str] = Counter()
         self._by_listener: Counter[str] = Counter()
 
+    @property
+    def total(self) -> int:
+        return self._by_listener.total()
+
     def refusal(self, ip: str, listener: str, config: ServerConfig) -> str | None:
         """Why one more connection is too many, or None."""
         limit = config.max_connections
-        if self._by_listener.total() >= limit:
+        if self.total >= limit:
             return f"max.connections is {limit}"
         of_listener = config.listener_connection_limits.get(listener, limit)
         if self._by_listener[listener] >= of_listener:

@@ -11,7 +11,7 @@ import logging
 import socket
 from collections.abc import Callable
 from concurrent.futures import Executor
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kstore._native.connection import Connection, MemoryBudget, Turns
 from kstore._native.durations import Durations
@@ -25,6 +25,12 @@ from kstore.server.descriptors import is_kept
 from kstore.server.network.binding import LOCALHOST, listening_sockets
 from kstore.server.network.connection_limits import ConnectionLimits, host_names, limits_of_hosts
 from kstore.server.network.old_clients import OldClientError, OldClients
+
+if TYPE_CHECKING:
+    from kstore._native.tls_stream import TlsStream
+    from kstore.security.sasl import FindCredential
+    from kstore.server.authentication.authenticator import Authenticator
+    from kstore.server.authentication.secured_listeners import SecuredListeners
 
 log = logging.getLogger(__name__)
 
@@ -59,6 +65,7 @@ class Listeners:
         # In the order in which they came.
         self.connections: dict[Connection, None] = {}
         self.endpoints: list[Endpoint] = []
+        self.authenticator: Authenticator | None = None
         # By API key: how long requests took until their answers were there.
         self.durations = [Durations() for _ in range(HIGHEST_API_KEY + 1)]
         self._budget = MemoryBudget(config.queued_max_request_bytes)
@@ -84,6 +91,14 @@ class Listeners:
     def request_memory(self) -> int:
         """Bytes of buffers that unfinished requests hold."""
         return self._budget.used
+
+    def secure(self, listeners: "SecuredListeners", find_credential: "FindCredential") -> None:
+        """To be called before `accept_all` if a listener has TLS or SASL."""
+        from kstore.server.authentication.authenticator import Authenticator
+
+        self.authenticator = Authenticator(
+            listeners, self, loop=self._loop, dispatch=self._dispatch, find_credential=find_credential
+        )
 
     def bind(self) -> None:
         """Binds every listener; `endpoints` then has the real ports. Nothing is accepted yet. Raises OSError."""
@@ -137,6 +152,8 @@ class Listeners:
 
     def close(self) -> None:
         self.stop_accepting()
+        if self.authenticator is not None:
+            self.authenticator.close()
         for connection in list(self.connections):
             connection.close()
         if self._poller is not None:
@@ -146,6 +163,8 @@ class Listeners:
     def sweep(self) -> None:
         """To be called every SWEEP_MS."""
         self._look_up_hosts()
+        if self.authenticator is not None:
+            self.authenticator.sweep()
         if self._warnings > WARNINGS_A_SWEEP:
             log.warning("closed %d more connections", self._warnings - WARNINGS_A_SWEEP)
         self._warnings = 0
@@ -185,7 +204,7 @@ class Listeners:
                     return
                 # This client has gone before it was let in.
                 continue
-            if is_kept(client.fileno(), len(self.connections) + 1):
+            if is_kept(client.fileno(), self._limits.total + 1):
                 self._rarely.log("kept", logging.WARNING, "closed new connections on %s: no file descriptors", endpoint)
                 client.close()
                 continue
@@ -209,7 +228,7 @@ class Listeners:
         if (listening, endpoint) in self._sockets:
             self._loop.add_reader(listening, self._accept, listening, endpoint)
 
-    def _warn(self, message: str, *values: object) -> None:
+    def warn(self, message: str, *values: object) -> None:
         self._warnings += 1
         if self._warnings <= WARNINGS_A_SWEEP:
             log.warning(message, *values)
@@ -217,18 +236,29 @@ class Listeners:
     def _open(self, client: socket.socket, ip: str, port: int, endpoint: Endpoint) -> None:
         refused = self._limits.refusal(ip, endpoint.listener, self.config)
         if refused is not None:
-            self._warn("closed a new connection from %s:%d: %s", ip, port, refused)
+            self.warn("closed a new connection from %s:%d: %s", ip, port, refused)
             client.close()
             return
         client.setblocking(False)
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        self._limits.opened(ip, endpoint.listener)
+        if self.config.protocols[endpoint.listener] == "PLAINTEXT":
+            self.add_connection(client, (ip, port), endpoint.listener).open()
+        else:
+            assert self.authenticator is not None
+            self.authenticator.accept(client, (ip, port), endpoint.listener)
+
+    def add_connection(
+        self, client: socket.socket, peer: tuple[str, int], listener: str, tls: "TlsStream | None" = None
+    ) -> Connection:
+        """The connection reads nothing before its `open`."""
         if self._poller is None:
             self._poller = Poller(self._loop, self._turns)
         connection = Connection(
             sock=client,
-            peer=(ip, port),
-            listener_name=endpoint.listener,
+            peer=peer,
+            listener_name=listener,
             loop=self._poller,
             dispatch=self._dispatch,
             end_turn=self._turns,
@@ -237,10 +267,19 @@ class Listeners:
             budget=self._budget,
             max_frame=self.config.socket_request_max_bytes,
             durations=self.durations,
+            tls=tls,
         )
-        self._limits.opened(ip, endpoint.listener)
         self.connections[connection] = None
-        connection.open()
+        return connection
+
+    def admit(self, connection: Connection) -> None:
+        """Passes the requests of a connection to the dispatcher, after its login."""
+        connection.hand_over(dispatch=self._dispatch, budget=self._budget, max_frame=self.config.socket_request_max_bytes)
+
+    def discard(self, client: socket.socket, peer: tuple[str, int], listener: str) -> None:
+        """Closes a socket whose handshake has failed."""
+        client.close()
+        self._limits.closed(peer[0], listener)
 
     def _closed(self, connection: Connection, reason: str | InvalidRequestError | None) -> None:
         ip, port = connection.peer
@@ -248,7 +287,9 @@ class Listeners:
         is_logged = isinstance(reason, OldClientError) and not self._old_clients.add(ip, client_id)
         if reason is not None and not is_logged:
             client = f" (client {client_id!r})" if client_id else ""
-            self._warn("closed the connection from %s:%d%s: %s", ip, port, client, reason)
+            self.warn("closed the connection from %s:%d%s: %s", ip, port, client, reason)
+        if self.authenticator is not None:
+            self.authenticator.on_closed(connection, has_failed=reason is not None)
         self.connections.pop(connection, None)
         self._idle_ms.pop(connection, None)
         self._frame_ms.pop(connection, None)

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 
-from kstore.client.broker_client import BrokerClient
+from kstore.client.broker_client import BrokerClient, FindSecurity
 from kstore.client.connection import Response
 from kstore.cluster.image import NO_LEADER, BrokerEndpoint
 from kstore.coordinator.writes import ProducerEpoch
@@ -17,7 +17,8 @@ ADD_PARTITIONS_VERSION = 4
 
 
 class OtherBrokers:
-    def __init__(self, cluster: ClusterBroker, node_id: int) -> None:
+    def __init__(self, cluster: ClusterBroker, node_id: int, security: FindSecurity) -> None:
+        self._security = security
         self._cluster = cluster
         self._node_id = node_id
         # Broker id and API -> client. A broker handles the requests of a connection in order, and a marker waits for
@@ -93,7 +94,7 @@ class OtherBrokers:
             client_id = f"broker-{self._node_id}-transactions"
             known = self._clients[purpose] = (
                 endpoint,
-                BrokerClient(endpoint.host, endpoint.port, client_id=client_id),
+                BrokerClient.to(endpoint, self._security, client_id=client_id),
             )
         return await known[1].ask(request, version, timeout_ms=TIMEOUT_MS)
 

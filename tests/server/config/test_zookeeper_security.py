@@ -8,7 +8,7 @@ from kstore.cluster.zk.connection_diagnosis import explain_failure
 from kstore.cluster.zk.security import NO_SECURITY, Login, Security, Tls, is_open_to_all, is_sensitive
 from kstore.errors import ConfigError, InvalidConfigError
 from kstore.server.config.server_config import ServerConfig
-from kstore.server.config.zookeeper_login import login_from, parse_login
+from kstore.server.config.zookeeper_security import login_from
 from tests.judge.certificates import Authority
 from tests.judge.java import free_port
 
@@ -128,14 +128,18 @@ def test_the_login_is_that_of_kafkas_jaas_file(tmp_path: Path) -> None:
 
 
 def test_a_login_that_kstore_cannot_make_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(InvalidConfigError, match=r"KAFKA_OPTS names the JAAS file /no: No such file"):
+    with pytest.raises(ConfigError, match=r"KAFKA_OPTS names the JAAS file /no: No such file"):
         login_from({"KAFKA_OPTS": "-Djava.security.auth.login.config=/no"})
-    with pytest.raises(InvalidConfigError, match="KAFKA_OPTS: No closing quotation"):
+    with pytest.raises(ConfigError, match="KAFKA_OPTS: No closing quotation"):
         login_from({"KAFKA_OPTS": "-Dname='value"})
-    with pytest.raises(InvalidConfigError, match=r"f: Client is a login by com\.sun\.Krb5LoginModule"):
-        parse_login('Client { com.sun.Krb5LoginModule required keyTab="k"; };', "Client", "f")
-    with pytest.raises(InvalidConfigError, match="f: Client has no password"):
-        parse_login('Client { DigestLoginModule required username="k"; };', "Client", "f")
+    file = tmp_path / "f"
+    environment = {"KAFKA_OPTS": f"-Djava.security.auth.login.config={file}"}
+    file.write_text('Client { com.sun.Krb5LoginModule required keyTab="k"; };')
+    with pytest.raises(ConfigError, match=r"f: Client is a login by com\.sun\.Krb5LoginModule"):
+        login_from(environment)
+    file.write_text('Client { DigestLoginModule required username="k"; };')
+    with pytest.raises(ConfigError, match="f: Client has no password"):
+        login_from(environment)
 
 
 def test_a_login_is_enough_for_acls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

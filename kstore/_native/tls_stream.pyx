@@ -1,0 +1,156 @@
+"""The encrypted bytes of one connection after its handshake. tls_stream.pyi has the documentation for callers.
+
+    record   [ type: 1 | version: 2 | length: 2 | encrypted bytes: length ]        (RFC 8446, section 5.1)
+
+Many records share one system call. OpenSSL gets and gives one record at a time, because a MemoryBIO never shrinks.
+"""
+
+cimport cython
+from cpython.buffer cimport PyBUF_READ, PyBUF_WRITE
+from cpython.bytearray cimport PyByteArray_AS_STRING
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
+from cpython.memoryview cimport PyMemoryView_FromMemory
+from libc.errno cimport EAGAIN, EINTR, errno
+from libc.stdint cimport uint8_t
+from libc.string cimport memcpy
+
+from ssl import SSLError, SSLWantReadError
+
+cdef extern from "<sys/socket.h>" nogil:
+    enum:
+        MSG_DONTWAIT
+        MSG_NOSIGNAL
+    Py_ssize_t recv(int fd, void *buffer, size_t size, int flags)
+
+cdef enum:
+    HEADER = 5
+    MAX_PLAINTEXT = 16 * 1024
+    MAX_RECORD = HEADER + MAX_PLAINTEXT + 2048
+    # OpenSSL answers some records by itself. These answers wait for the next response, up to this many bytes.
+    MAX_ALERTS = 1024
+
+SCRATCH_BYTES = 256 * 1024
+
+
+@cython.final
+cdef class TlsStream:
+    cdef readonly bytearray scratch
+    cdef object sock
+    cdef int fd
+    cdef object session
+    cdef object incoming
+    cdef object outgoing
+    # Received bytes that OpenSSL has not got yet. They begin with a record.
+    cdef bytes unread
+    # OpenSSL has the decrypted rest of a record.
+    cdef bint has_rest
+    # The client has sent close_notify.
+    cdef bint has_ended
+    cdef list unsent
+
+    def __cinit__(self, sock, session, incoming, outgoing, bytearray scratch not None):
+        self.sock = sock
+        self.fd = sock.fileno()
+        self.session = session
+        self.incoming = incoming
+        self.outgoing = outgoing
+        self.scratch = scratch
+        self.unread = incoming.read()
+        self.unsent = []
+        if len(scratch) < max(len(self.unread), 2 * MAX_RECORD):
+            raise ValueError(f"a scratch buffer of {len(scratch)} bytes is too small")
+
+    cpdef bint has_input(self):
+        return self.has_rest or self.has_ended or record_size(PyBytes_AS_STRING(self.unread), len(self.unread)) > 0
+
+    def receive(self, bytearray buffer not None, Py_ssize_t position, Py_ssize_t room):
+        cdef char *records = PyByteArray_AS_STRING(self.scratch)
+        cdef Py_ssize_t size = len(self.unread), wanted, received
+        if position < 0 or not 0 <= room <= len(buffer) - position:
+            raise ValueError(f"{room} bytes at {position} are not in a buffer of {len(buffer)} bytes")
+        memcpy(records, PyBytes_AS_STRING(self.unread), size)
+        if not self.has_input():
+            wanted = min(room + MAX_RECORD, len(self.scratch)) - size
+            with nogil:
+                received = recv(self.fd, records + size, wanted, MSG_DONTWAIT)
+            if received <= 0:
+                return 0 if received < 0 and (errno == EAGAIN or errno == EINTR) else -1
+            size += received
+        received = self.decrypt(records, size, PyByteArray_AS_STRING(buffer) + position, room)
+        return -1 if self.has_ended and not received else received
+
+    cdef Py_ssize_t decrypt(self, char *records, Py_ssize_t size, char *to, Py_ssize_t room) except -1:
+        """Decrypts complete records until `room` is filled, and keeps the others."""
+        cdef Py_ssize_t filled = 0, length
+        while filled < room and not self.has_ended:
+            if not self.has_rest:
+                length = record_size(records, size)
+                if length == 0:
+                    break
+                if length > MAX_RECORD:
+                    raise OSError(f"a record of {length} bytes is too long")
+                self.incoming.write(PyMemoryView_FromMemory(records, length, PyBUF_READ))
+                records += length
+                size -= length
+            filled += self.read_record(to + filled, room - filled)
+            self.has_rest = filled == room and self.session.pending() > 0
+        self.unread = PyBytes_FromStringAndSize(records, size)
+        return filled
+
+    cdef Py_ssize_t read_record(self, char *to, Py_ssize_t room) except -1:
+        cdef Py_ssize_t size
+        try:
+            size = self.session.read(room, PyMemoryView_FromMemory(to, room, PyBUF_WRITE))
+        except SSLWantReadError:
+            # The record was for OpenSSL itself, such as a key update.
+            if self.outgoing.pending > MAX_ALERTS:
+                raise OSError("too many attempts to renegotiate") from None
+            return 0
+        self.has_ended = size == 0
+        return size
+
+    def encrypt(self, Py_ssize_t size):
+        cdef char *data = PyByteArray_AS_STRING(self.scratch)
+        cdef Py_ssize_t done = 0, written
+        if size > len(self.scratch):
+            raise ValueError(f"{size} bytes are not in the scratch buffer")
+        while done < size:
+            written = self.session.write(
+                PyMemoryView_FromMemory(data + done, min(size - done, MAX_PLAINTEXT), PyBUF_READ)
+            )
+            done += written
+            self.unsent.append(self.outgoing.read())
+
+    def flush(self):
+        cdef Py_ssize_t sent
+        if not self.unsent:
+            return True
+        try:
+            sent = self.sock.sendmsg(self.unsent, (), MSG_DONTWAIT | MSG_NOSIGNAL)
+        except BlockingIOError:
+            return False
+        while self.unsent and sent >= len(self.unsent[0]):
+            sent -= len(self.unsent.pop(0))
+        if sent:
+            self.unsent[0] = self.unsent[0][sent:]
+        return not self.unsent
+
+    def close(self):
+        try:
+            self.session.unwrap()
+        except SSLError:
+            pass  # the client's close_notify is not awaited
+        self.unsent.append(self.outgoing.read())
+        try:
+            self.flush()
+        except OSError:
+            pass  # the client has gone
+
+
+cdef Py_ssize_t record_size(const char *data, Py_ssize_t size) noexcept:
+    """The size of the first record if it is complete or too long, otherwise 0."""
+    cdef Py_ssize_t length
+    if size < HEADER:
+        return 0
+    length = HEADER + (<uint8_t>data[3] << 8 | <uint8_t>data[4])
+    return length if length <= size or length > MAX_RECORD else 0

@@ -1,0 +1,4 @@
+"""TLS handshakes and SASL logins of clients. A broker with only PLAINTEXT listeners does not import this package.
+
+Files in dependency order: listener_tls, secured_listener, secured_listeners, handshakes, login_gate, authenticator.
+"""

@@ -1,0 +1,183 @@
+"""Takes a new client of a secured listener through its TLS handshake and its SASL login.
+
+Always true: a connection has its principal before it gets the dispatcher. Until then it has a deadline, and takes no
+memory from the requests of other clients. A refusal is delayed, which slows down guessing (KIP-306).
+"""
+
+import asyncio
+import socket
+from collections import Counter
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple, Protocol
+
+from kstore._native.connection import Connection, MemoryBudget, Request
+from kstore._native.tls_stream import TlsStream
+from kstore.security.sasl import FindCredential
+from kstore.security.tls import describe_error
+from kstore.server.authentication.handshakes import Handshakes
+from kstore.server.authentication.listener_tls import ANONYMOUS, ListenerTls
+from kstore.server.authentication.login_gate import LoginGate
+from kstore.server.authentication.secured_listener import SecuredListener
+from kstore.server.authentication.secured_listeners import SecuredListeners
+from kstore.server.config.server_config import ServerConfig
+
+# For handshake and login together. Java's and librdkafka's clients give up after the same time.
+TIMEOUT_MS = 30_000
+LOGIN_MEMORY_BYTES = 16 * 1024 * 1024
+TLS = "TLS"
+
+Peer = tuple[str, int]
+
+
+class Network(Protocol):
+    """The owner of the connections."""
+
+    config: ServerConfig
+
+    def add_connection(
+        self, client: socket.socket, peer: Peer, listener: str, tls: TlsStream | None = None
+    ) -> Connection: ...
+
+    def admit(self, connection: Connection) -> None: ...
+
+    def discard(self, client: socket.socket, peer: Peer, listener: str) -> None: ...
+
+    def warn(self, message: str, *values: object) -> None: ...
+
+
+class Attempt(NamedTuple):
+    listener: str
+    mechanism: str  # or TLS for a handshake
+
+
+class _Arrival(NamedTuple):
+    client: socket.socket
+    peer: Peer
+    listener: SecuredListener
+    deadline: float
+
+
+class _Login(NamedTuple):
+    gate: LoginGate
+    timer: asyncio.TimerHandle
+
+
+class Authenticator:
+    def __init__(
+        self,
+        listeners: SecuredListeners,
+        network: Network,
+        *,
+        loop: asyncio.AbstractEventLoop,
+        dispatch: Callable[[Request], object],
+        find_credential: FindCredential,
+    ) -> None:
+        self.listeners = listeners
+        self.successes: Counter[Attempt] = Counter()
+        self.failures: Counter[Attempt] = Counter()
+        self._network = network
+        self._loop = loop
+        self._dispatch = dispatch
+        self._find_credential = find_credential
+        self._budget = MemoryBudget(LOGIN_MEMORY_BYTES)
+        self._handshakes = Handshakes(loop)
+        self._tasks: set[asyncio.Task[bool]] = set()
+        self._logins: dict[Connection, _Login] = {}
+
+    def accept(self, client: socket.socket, peer: Peer, listener_name: str) -> None:
+        listener = self.listeners.by_name[listener_name]
+        idle_ms = self._network.config.connections_max_idle_ms
+        timeout_ms = idle_ms if 0 < idle_ms < TIMEOUT_MS else TIMEOUT_MS
+        arrival = _Arrival(client, peer, listener, self._loop.time() + timeout_ms / 1000)
+        if listener.tls is None:
+            self._open(arrival, None, ANONYMOUS)
+            return
+        task = self._loop.create_task(self._shake_hands(arrival, listener.tls))
+        self._tasks.add(task)
+        task.add_done_callback(partial(self._on_handshake_end, arrival))
+
+    def sweep(self) -> None:
+        self._handshakes.sweep()
+
+    def close(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        self._handshakes.close()
+
+    async def wait_closed(self) -> None:
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    # --- TLS ---
+
+    async def _shake_hands(self, arrival: _Arrival, tls: ListenerTls) -> bool:
+        """True if the socket belongs to a connection now."""
+        attempt = Attempt(arrival.listener.name, TLS)
+        try:
+            established = await self._handshakes.accept(arrival.client, tls.context, arrival.deadline)
+            if established is None:
+                return False
+            principal = ANONYMOUS if arrival.listener.mechanisms else tls.principal(established.certificate)
+        except TimeoutError:
+            reason = "the handshake took too long"
+        except OSError as error:
+            reason = describe_error(error)
+        except ValueError as error:
+            reason = str(error)
+        else:
+            self.successes[attempt] += 1
+            self._open(arrival, established.stream, principal)
+            return True
+        self._on_failure(attempt, arrival.peer, reason)
+        await asyncio.sleep(self._delay_s)
+        return False
+
+    def _on_handshake_end(self, arrival: _Arrival, task: asyncio.Task[bool]) -> None:
+        self._tasks.remove(task)
+        is_open = False
+        try:
+            is_open = not task.cancelled() and task.result()
+        finally:
+            if not is_open:
+                self._network.discard(arrival.client, arrival.peer, arrival.listener.name)
+
+    def _open(self, arrival: _Arrival, stream: TlsStream | None, principal: str) -> None:
+        listener = arrival.listener
+        connection = self._network.add_connection(arrival.client, arrival.peer, listener.name, stream)
+        connection.principal = principal
+        if listener.mechanisms:
+            gate = LoginGate(listener, self._find_credential, self._dispatch, self)
+            connection.hand_over(dispatch=gate, budget=self._budget, max_frame=listener.source.max_login_bytes)
+            timer = self._loop.call_at(arrival.deadline, self.on_refusal, connection, "the login took too long")
+            self._logins[connection] = _Login(gate, timer)
+        connection.open()
+
+    # --- SASL ---
+
+    def on_login(self, connection: Connection, user_name: str) -> None:
+        self.successes[self._end_login(connection)] += 1
+        connection.principal = f"User:{user_name}"
+        connection.permissions = None
+        self._network.admit(connection)
+
+    def on_refusal(self, connection: Connection, reason: str, response: bytes | None = None) -> None:
+        connection.mute()
+        self._loop.call_later(self._delay_s, connection.close_with, response)
+        self._on_failure(self._end_login(connection), connection.peer, reason)
+
+    def on_closed(self, connection: Connection, *, has_failed: bool) -> None:
+        if connection in self._logins:
+            self.failures[self._end_login(connection)] += has_failed
+
+    def _end_login(self, connection: Connection) -> Attempt:
+        login = self._logins.pop(connection)
+        login.timer.cancel()
+        return Attempt(connection.listener_name, login.gate.mechanism)
+
+    def _on_failure(self, attempt: Attempt, peer: Peer, reason: str) -> None:
+        self.failures[attempt] += 1
+        self._network.warn("failed authentication with %s:%d, listener=%s mechanism=%s: %s", *peer, *attempt, reason)
+
+    @property
+    def _delay_s(self) -> float:
+        return self._network.config.connection_failed_authentication_delay_ms / 1000

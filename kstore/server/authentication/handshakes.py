@@ -1,0 +1,104 @@
+"""The TLS handshakes of new clients, with limits on their number and size.
+
+The event loop moves the bytes. Threads do the computation, because a signature takes milliseconds. So a slow client
+holds no thread, and a silent one holds no memory of OpenSSL.
+"""
+
+import asyncio
+import socket
+import ssl
+from contextlib import suppress
+from typing import NamedTuple
+
+from kstore._native.tls_stream import SCRATCH_BYTES, TlsStream
+from kstore.server.lazy_threads import LazyThreads
+
+THREADS = 2
+MAX_RUNNING = 256
+# While all places are taken, a handshake that is older than this loses its place.
+CONTENDED_TIMEOUT_S = 3
+MAX_RECEIVED_BYTES = 64 * 1024
+READ_BYTES = 4096
+# The first byte of a handshake record, and of a hello in the format of SSL 2.
+HELLO_STARTS = (b"\x16", b"\x80")
+
+
+class HandshakeError(OSError):
+    """A refusal that is not OpenSSL's."""
+
+
+class Established(NamedTuple):
+    stream: TlsStream
+    certificate: bytes | None  # the client's, verified
+
+
+class Handshakes:
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        self._threads = LazyThreads("tls-handshake", THREADS)
+        self._places = asyncio.Semaphore(MAX_RUNNING)
+        self._started_at: dict[asyncio.Timeout, float] = {}
+        self._scratch = bytearray(SCRATCH_BYTES)
+
+    async def accept(self, client: socket.socket, context: ssl.SSLContext, deadline: float) -> Established | None:
+        """None if the client leaves without a byte, as a health check does. Raises OSError, also TimeoutError."""
+        async with asyncio.timeout_at(deadline) as timeout:
+            hello = b""
+            with suppress(ConnectionError):
+                hello = await self._loop.sock_recv(client, READ_BYTES)
+            if not hello:
+                return None
+            async with self._places:
+                self._started_at[timeout] = self._loop.time()
+                try:
+                    return await self._exchange(client, context, hello)
+                except ssl.SSLError:
+                    if not hello.startswith(HELLO_STARTS):
+                        raise HandshakeError("the client does not use TLS; check its security.protocol") from None
+                    raise
+                finally:
+                    del self._started_at[timeout]
+
+    def sweep(self) -> None:
+        if self._places.locked():
+            now = self._loop.time()
+            for timeout, started_at in self._started_at.items():
+                if now - started_at >= CONTENDED_TIMEOUT_S and not timeout.expired():
+                    timeout.reschedule(now)
+
+    def close(self) -> None:
+        self._threads.close()
+
+    async def _exchange(self, client: socket.socket, context: ssl.SSLContext, data: bytes) -> Established:
+        incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        session = context.wrap_bio(incoming, outgoing, server_side=True)
+        received = 0
+        while data:
+            received += incoming.write(data)
+            if received > MAX_RECEIVED_BYTES:
+                raise HandshakeError(f"the handshake has more than {MAX_RECEIVED_BYTES} bytes")
+            outcome = await self._loop.run_in_executor(self._threads, _advance, session)
+            if isinstance(outcome, ssl.SSLError):
+                with suppress(OSError):
+                    client.send(outgoing.read(), socket.MSG_NOSIGNAL)  # the alert with the reason
+                # The error refers to this frame, which would keep OpenSSL's memory until a garbage collection.
+                del session
+                raise outcome
+            if outgoing.pending:
+                await self._loop.sock_sendall(client, outgoing.read())
+            if outcome:
+                stream = TlsStream(client, session, incoming, outgoing, self._scratch)
+                return Established(stream, session.getpeercert(binary_form=True))
+            data = await self._loop.sock_recv(client, READ_BYTES)
+        raise HandshakeError("the client closed the connection")
+
+
+def _advance(session: ssl.SSLObject) -> bool | ssl.SSLError:
+    """True if the handshake is complete."""
+    try:
+        session.do_handshake()
+    except ssl.SSLWantReadError:
+        return False
+    except ssl.SSLError as error:
+        return error.with_traceback(None)
+    return True

@@ -1,0 +1,119 @@
+"""Everything that a listener with TLS or SASL has loaded: certificates, mechanisms and passwords.
+
+A SecuredListener is immutable. A changed configuration makes a new one, which only new connections use.
+"""
+
+import os
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Self
+
+from kstore.errors import ConfigError
+from kstore.security.client_security import ClientSecurity
+from kstore.security.jaas import LoginModule, check_modules, login_of, parse_module, plain_passwords
+from kstore.security.sasl import PLAIN, FindCredential, PlainServer, SaslServer, ScramServer, check_mechanism
+from kstore.security.stores import KEYSTORE, TRUSTSTORE
+from kstore.server.authentication.listener_tls import ListenerTls
+from kstore.server.config.listener_security import (
+    ENABLED,
+    INTER_BROKER_MECHANISM,
+    JAAS,
+    enabled_mechanisms,
+    listener_settings,
+)
+from kstore.server.config.server_config import ServerConfig
+
+SECTION = "KafkaServer"
+MAX_RECEIVE = "sasl.server.max.receive.size"
+
+# Returns the first of two sections that the JAAS file has.
+ReadSection = Callable[[str, str], list[LoginModule] | None]
+
+
+@dataclass(frozen=True)
+class ListenerSource:
+    """The input of a SecuredListener. Nothing is loaded again while it stays equal."""
+
+    name: str
+    protocol: str
+    is_for_brokers: bool
+    max_login_bytes: int
+    settings: Mapping[str, str] = field(repr=False)
+    file_versions: list[object]
+
+    @classmethod
+    def of(cls, config: ServerConfig, name: str) -> Self:
+        protocol = config.protocols[name]
+        settings = listener_settings(config.given, name, protocol)
+        max_login_bytes = int(settings.get(MAX_RECEIVE, config.value(MAX_RECEIVE)))
+        return cls(
+            name,
+            protocol,
+            bool(config.zookeeper_connect) and name in (config.inter_broker_listener, config.control_plane_listener),
+            max_login_bytes if max_login_bytes >= 0 else config.socket_request_max_bytes,
+            settings,
+            [_file_version(settings.get(key, "")) for key in (KEYSTORE, TRUSTSTORE)],
+        )
+
+
+class SecuredListener:
+    def __init__(self, source: ListenerSource, read_section: ReadSection) -> None:
+        """Raises ConfigError."""
+        self.source = source
+        self.name = source.name
+        self.warnings: list[str] = []
+        self.tls = ListenerTls(source.settings, self.warnings.append) if source.protocol.endswith("SSL") else None
+        # Empty only if the protocol has no SASL.
+        self.mechanisms = enabled_mechanisms(source.settings) if source.protocol.startswith("SASL") else []
+        self._modules = {mechanism: self._read_modules(mechanism, read_section) for mechanism in self.mechanisms}
+        self._passwords = plain_passwords(self._modules.get(PLAIN, []))
+        if PLAIN in self.mechanisms and not self._passwords:
+            self.warnings.append('PLAIN refuses all clients, because no PlainLoginModule has user_NAME="password"')
+        # For connections to the same listener of other brokers.
+        self.client = self._client_security() if source.is_for_brokers else None
+
+    def sasl_server(self, mechanism: str, find_credential: FindCredential) -> SaslServer:
+        return PlainServer(self._passwords) if mechanism == PLAIN else ScramServer(mechanism, find_credential)
+
+    def check_replaces(self, earlier: "SecuredListener", now_ms: int) -> None:
+        """Raises ConfigError if the change would cut off clients, or brokers that still have the earlier stores."""
+        if self.tls is None or earlier.tls is None:
+            return
+        self.tls.check_replaces(earlier.tls)
+        # An expired certificate fails every handshake, and must still be replaceable.
+        if self.source.is_for_brokers and earlier.tls.key_store.chain[0].expiry_ms > now_ms:
+            self.tls.check_accepts(earlier.tls, "a broker with the old stores cannot connect")
+            earlier.tls.check_accepts(self.tls, "a broker with the new stores cannot connect")
+
+    def _read_modules(self, mechanism: str, read_section: ReadSection) -> list[LoginModule]:
+        name = f"{mechanism.lower()}.{JAAS}"
+        key = f"listener.name.{self.name.lower()}.{name}"
+        if name in self.source.settings:
+            origin, modules = key, [parse_module(self.source.settings[name], key)]
+        else:
+            origin, modules = SECTION, read_section(f"{self.name.lower()}.{SECTION}", SECTION) or []
+        if not modules:
+            raise ConfigError(f"{mechanism} needs {key}, or a JAAS file in KAFKA_OPTS with a section {SECTION}")
+        check_modules(modules, origin)
+        return modules
+
+    def _client_security(self) -> ClientSecurity:
+        context = None
+        if self.tls is not None:
+            self.tls.check_accepts(self.tls, "a broker with the same stores cannot connect")
+            context = self.tls.config.client_context()
+        if not self.mechanisms:
+            return ClientSecurity(context)
+        mechanism = check_mechanism(INTER_BROKER_MECHANISM, self.source.settings.get(INTER_BROKER_MECHANISM))
+        if mechanism not in self.mechanisms:
+            raise ConfigError(f"{INTER_BROKER_MECHANISM}: {mechanism} is not in {ENABLED}")
+        login = login_of(self._modules[mechanism], f"the JAAS configuration for {mechanism} between brokers")
+        return ClientSecurity(context, mechanism, login)
+
+
+def _file_version(path: str) -> object:
+    with suppress(OSError, ValueError):  # the loading of the file reports it
+        status = os.stat(path)
+        return status.st_ino, status.st_size, status.st_ctime_ns
+    return None
