@@ -200,6 +200,14 @@ class InvalidCommitOffsetSizeError(KafkaError):
     code = 28
 
 
+class TopicAuthorizationError(KafkaError):
+    code = 29
+
+
+class GroupAuthorizationError(KafkaError):
+    code = 30
+
+
 class ClusterAuthorizationError(KafkaError):
     """A request between brokers that did not come from a broker."""
 
@@ -209,6 +217,10 @@ class ClusterAuthorizationError(KafkaError):
 class InvalidTimestampError(KafkaError):
     code = 32
     record_errors: Sequence[tuple[int, str]] = ()  # index in the batch and message of each bad record (KIP-467)
+
+
+class UnsupportedSaslMechanismError(KafkaError):
+    code = 33
 
 
 class IllegalSaslStateError(KafkaError):
@@ -356,6 +368,10 @@ class ReassignmentInProgressError(KafkaError):
     code = 60
 
 
+class DelegationTokenAuthDisabledError(KafkaError):
+    code = 61
+
+
 class DelegationTokenRequestNotAllowedError(KafkaError):
     """Delegation tokens need an authenticated connection."""
 
@@ -470,6 +486,10 @@ class ResourceNotFoundError(KafkaError):
 
 class DuplicateResourceError(KafkaError):
     code = 92
+
+
+class UnacceptableCredentialError(KafkaError):
+    code = 93
 
 
 class UnknownTopicIdError(RetriableError):

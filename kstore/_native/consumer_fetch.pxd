@@ -11,6 +11,7 @@ cdef class ConsumerFetches:
     cdef object partitions
     cdef object traffic
     cdef object name_of
+    cdef object may_read
     cdef FetchSessions sessions
     cdef Purgatory purgatory
     cdef object fail_request

@@ -22,10 +22,13 @@ class ConsumerFetches:
         sessions: FetchSessions,
         purgatory: Any,
         fail_request: Callable[[Request, Exception], None],
+        may_read: Callable[[Request, str], bool] | None,
         respond_to_follower: Callable[[Any, Request], object],
         respond_otherwise: Callable[..., object],
     ) -> None:
-        """`respond_otherwise(request, payload, fetch_context, has_waited=...)` is the general path for a consumer."""
+        """`respond_otherwise(request, payload, fetch_context, has_waited=...)` is the general path for a consumer.
+
+        `may_read(request, topic)` asks the authorizer. It is None if there is none."""
 
     @property
     def respond_otherwise(self) -> Callable[..., object]: ...

@@ -39,11 +39,12 @@ def complete_after_timeout(ConsumerFetch fetch):
 cdef class ConsumerFetches:
     def __init__(
         self, *, partitions, traffic, name_of, FetchSessions sessions, Purgatory purgatory, fail_request,
-        respond_to_follower, respond_otherwise,
+        may_read, respond_to_follower, respond_otherwise,
     ):
         self.partitions = partitions
         self.traffic = traffic
         self.name_of = name_of
+        self.may_read = may_read
         self.sessions = sessions
         self.purgatory = purgatory
         self.fail_request = fail_request
@@ -192,12 +193,17 @@ cdef class ConsumerFetch:
         cdef bint committed = payload.isolation_level == READ_COMMITTED
         cdef list results = []
         cdef dict waits = {}
+        allowed_topic = None
         for key, wanted in self.wanted.items():
             if wanted.topic is None:
                 wanted.topic = self.fetches.name_of(wanted.topic_id)
             partition = self.fetches.partitions.get((wanted.topic, wanted.partition))
             if partition is None or partition.leader is None or wanted.last_fetched_epoch >= 0:
                 return None
+            if self.fetches.may_read is not None and wanted.topic != allowed_topic:
+                if not self.fetches.may_read(self.request, wanted.topic):
+                    return None
+                allowed_topic = wanted.topic
             if wanted.current_leader_epoch != -1 and wanted.current_leader_epoch != partition.leader_epoch:
                 return None
             log = partition.log

@@ -10,6 +10,7 @@ cdef class OrdinaryProduces:
     cdef TurnChanges deliver
     cdef object closed_topics
     cdef object clock
+    cdef object is_allowed
     cdef bint is_in_cluster
     cdef object is_in_transaction
     cdef readonly object respond_otherwise

@@ -31,7 +31,8 @@ cdef enum:
 @cython.final
 cdef class OrdinaryProduces:
     def __init__(
-        self, *, partitions, traffic, deliver, closed_topics, clock, is_in_cluster, is_in_transaction, respond_otherwise
+        self, *, partitions, traffic, deliver, closed_topics, clock, is_in_cluster, is_in_transaction, is_allowed,
+        respond_otherwise,
     ):
         self.partitions = partitions
         self.traffic = traffic
@@ -40,6 +41,7 @@ cdef class OrdinaryProduces:
         self.clock = clock
         self.is_in_cluster = is_in_cluster
         self.is_in_transaction = is_in_transaction
+        self.is_allowed = is_allowed
         self.respond_otherwise = respond_otherwise
 
     def __call__(self, _context, Request request):
@@ -54,6 +56,7 @@ cdef class OrdinaryProduces:
             and -1 <= payload.acks <= 1
             # With acks=1 a broker needs its ZooKeeper session.
             and (payload.acks == -1 or not self.is_in_cluster)
+            and (self.is_allowed is None or self.is_allowed(request, payload))
         )
         cdef int64_t now_ms = self.clock.now_ms()
         for name, batches in payload.topics:

@@ -246,8 +246,7 @@ class ImageBuilder:
         pass
 
     def _keep(self, message: Message, value: bytes | memoryview | None) -> None:
-        """Keeps the records of an entity that kstore does not use: its last state, or all changes since its
-        registration."""
+        """Keeps the records of an entity encoded: its last state, or all changes since its registration."""
         entity_of, effect = KEPT[message.api_key]
         entity = entity_of(message)
         if effect is KeptEffect.REMOVES or (effect is KeptEffect.REPLACES and getattr(message, "remove", False)):

@@ -1,1 +1,1 @@
-"""Certificates, passwords and logins, without sockets. Files, in dependency order: scram_credential."""
+"""Certificates, passwords and logins, without sockets. Files, in dependency order: scram_credential, authority."""

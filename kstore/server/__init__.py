@@ -2,6 +2,7 @@
 
 `app` builds every layer and stops them in reverse order. A request goes from `network` through `dispatch` to its file
 in `handlers`. Files and packages in dependency order: service_manager, descriptors, lazy_threads, topic_stats, config,
-requests, topics, interfaces, core_context, coordinators, groups, transactions, log_dir_moves, controller, cluster,
-context, alter_configs, network, responses, dispatch, handlers, metrics, background_tasks, app, main.
+requests, topics, access, interfaces, core_context, coordinators, groups, transactions, log_dir_moves, controller,
+cluster, context, access_setup, alter_configs, network, responses, dispatch, handlers, metrics, background_tasks,
+app, main.
 """

@@ -29,6 +29,7 @@ from kstore.errors import KafkaStorageError, KstoreError
 from kstore.log.dirs.manager import LogManager
 from kstore.replica.manager import ReplicaManager
 from kstore.replica.throttle import ReplicationQuotas
+from kstore.server.access_setup import load_access
 from kstore.server.background_tasks import Tasks
 from kstore.server.config.endpoints import Endpoint
 from kstore.server.config.server_config import ServerConfig
@@ -97,6 +98,7 @@ class App:
                 await context.cluster.connect(self.logs)
             with loading or contextlib.nullcontext():
                 self._load(context, now_ms, undo)
+            await load_access(context)
             self.listeners = Listeners(
                 context.config,
                 loop=loop,

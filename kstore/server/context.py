@@ -2,6 +2,8 @@
 
 from typing import TYPE_CHECKING
 
+from kstore.server.access.authorizer import Authorizer
+from kstore.server.access.stores import UserStore
 from kstore.server.core_context import CoreContext
 
 if TYPE_CHECKING:
@@ -13,13 +15,15 @@ if TYPE_CHECKING:
 
 
 class Context(CoreContext):
-    __slots__ = ("cluster", "groups", "log_dir_moves", "transactions")
+    __slots__ = ("authorizer", "cluster", "groups", "log_dir_moves", "transactions", "users")
 
+    authorizer: Authorizer
     # None for a single broker.
     cluster: "ClusterMember | None"
     groups: "GroupCoordinator"
     log_dir_moves: "LogDirMoves"
     transactions: "TransactionCoordinator"
+    users: UserStore
 
     def require_cluster(self) -> "ClusterMember":
         """For requests between brokers, which a single broker does not support."""

@@ -1,2 +1,3 @@
 """ZooKeeper, which stores the cluster's metadata. In dependency order: znodes, log_dir_events, security,
-connection_diagnosis, session, fencing, store, configs, admin_znodes."""
+connection_diagnosis, session, fencing, store, configs, admin_znodes, notified_update, acl_znodes, user_znodes,
+request_errors."""

@@ -191,6 +191,10 @@ class Session:
     def is_connected(self) -> bool:
         return self.state == CONNECTED
 
+    @property
+    def is_closed(self) -> bool:
+        return self._closing
+
     def _on_loop(self, watcher: Callable[[], None] | None) -> Callable[[WatchedEvent], None] | None:
         if watcher is None:
             return None

@@ -104,7 +104,7 @@ def _number(value: object, low: int = 0, high: int = INT32_MAX) -> int:
     return value
 
 
-def _text(value: object) -> str:
+def checked_text(value: object) -> str:
     """Checks that a string can be encoded for requests. Raises TypeError, ValueError."""
     if not isinstance(value, str):
         raise TypeError(f"{value!r} is no text")
@@ -153,8 +153,8 @@ def parse_broker(broker_id: int, data: bytes, *, epoch: int) -> BrokerImage:
         if found["version"] < 2:
             raise ValueError(f"version {found['version']} is not known")
         protocols = found.get("listener_security_protocol_map") or {}
-        endpoints = tuple(_endpoint(_text(each), protocols) for each in found["endpoints"])
-        rack = None if found.get("rack") is None else _text(found["rack"])
+        endpoints = tuple(_endpoint(checked_text(each), protocols) for each in found["endpoints"])
+        rack = None if found.get("rack") is None else checked_text(found["rack"])
         return BrokerImage(_number(broker_id), endpoints, rack, epoch, _incarnation(found.get(INCARNATION)))
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise CorruptMetadataError(f"znode {path} is no registration of a broker: {error!r}") from None

@@ -74,6 +74,8 @@ class ClusterMember:
         # partitions that this one led before its session expired (rule session-expiry).
         self.is_confirmed = False
         self._is_connected = False
+        # Called after each new connection to ZooKeeper.
+        self.on_connected: list[Callable[[], None]] = []
         # Connections to controllers.
         self._clients: dict[ControllerAddress, BrokerClient] = {}
         self.session = Session(
@@ -225,6 +227,8 @@ class ClusterMember:
             self.controller.resign("the ZooKeeper session has expired")
         elif state == CONNECTED and self._context.loop.is_running():
             self._context.start_task(self._reconnected())
+            for callback in self.on_connected:
+                callback()
 
     async def _reconnected(self) -> None:
         """Sets watches again, and registers again if the session had expired (rule session-expiry)."""

@@ -5,7 +5,6 @@ controller refuses changes with NOT_CONTROLLER. Topics that it creates for its o
 controller. Configurations are stored in ZooKeeper only, and every broker reads and changes them there.
 """
 
-import asyncio
 import logging
 import random
 from collections.abc import Mapping, Sequence
@@ -15,14 +14,11 @@ from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage, TopicImage
 from kstore.cluster.replica_assignment import Rotation
 from kstore.cluster.topic_changes import Placement, TopicCreation, TopicSize
 from kstore.cluster.zk.configs import Resource
+from kstore.cluster.zk.request_errors import zookeeper_call
 from kstore.errors import (
     BrokerUnreachableError,
-    CorruptMetadataError,
     InvalidRequestError,
     InvalidUpdateVersionError,
-    RequestTimedOutError,
-    SessionLostError,
-    UnknownServerError,
 )
 from kstore.model import ZERO_UUID
 from kstore.protocol.messages.create_topics import CreateTopicsRequest
@@ -40,7 +36,6 @@ CREATE_TOPICS_VERSION = 7
 TIMEOUT_MS = 30_000
 # Attempts to change a configuration that others change at the same time.
 CONFIG_TRIES = 20
-CONFIG_TIMEOUT_S = 10
 
 
 class ClusterTopics(Catalog):
@@ -61,15 +56,10 @@ class ClusterTopics(Catalog):
     async def change_configs(self, resources: Sequence[Resource], decide: Decision) -> None:
         """Decides on the configuration in ZooKeeper, and writes the result unless another broker changed it since. Then
         it decides again."""
-        try:
-            async with asyncio.timeout(CONFIG_TIMEOUT_S):
-                for _ in range(CONFIG_TRIES):
-                    if await self._change_configs(resources, decide):
-                        return
-        except (SessionLostError, TimeoutError) as error:
-            raise RequestTimedOutError(f"ZooKeeper gave no answer: {error}") from None
-        except CorruptMetadataError as error:
-            raise UnknownServerError(str(error)) from None
+        async with zookeeper_call():
+            for _ in range(CONFIG_TRIES):
+                if await self._change_configs(resources, decide):
+                    return
         raise InvalidUpdateVersionError(f"the configuration of {resources} was changed by others {CONFIG_TRIES} times")
 
     async def _change_configs(self, resources: Sequence[Resource], decide: Decision) -> bool:
@@ -87,13 +77,8 @@ class ClusterTopics(Catalog):
         return True
 
     async def image_with_configs(self, resources: Sequence[Resource]) -> ClusterImage:
-        try:
-            async with asyncio.timeout(CONFIG_TIMEOUT_S):
-                stored = await self._broker.configs.read(resources)
-        except (SessionLostError, TimeoutError) as error:
-            raise RequestTimedOutError(f"ZooKeeper gave no answer: {error}") from None
-        except CorruptMetadataError as error:
-            raise UnknownServerError(str(error)) from None
+        async with zookeeper_call():
+            stored = await self._broker.configs.read(resources)
         return self._with({resource: found.configs for resource, found in stored.items()})
 
     def _with(self, configs: Mapping[Resource, Mapping[str, str]]) -> ClusterImage:

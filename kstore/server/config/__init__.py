@@ -1,5 +1,6 @@
 """The broker's configuration: `server.properties`, its keys, and changes at run time.
 
 Files in dependency order: broker_keys, config_keys, properties_file, config_providers, config_check, endpoints,
-zookeeper_login, zookeeper_security, server_config, control_plane, describe_config, broker_loggers, dynamic_config.
+authorizer_config, zookeeper_login, zookeeper_security, server_config, control_plane, describe_config, broker_loggers,
+dynamic_config.
 """

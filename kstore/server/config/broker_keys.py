@@ -36,6 +36,7 @@ add.partitions.to.txn.retry.backoff.ms int 20 ro,4 1..
 advertised.listeners string - broker
 alter.log.dirs.replication.quota.window.num int 11 ro 1..
 alter.log.dirs.replication.quota.window.size.seconds int 1 ro 1..
+authorizer.class.name string '' ro
 auto.create.topics.enable boolean true ro
 broker.id int -1 ro
 broker.id.generation.enable boolean true ro,3
@@ -171,7 +172,6 @@ zookeeper.ssl.truststore.password password - ro,3
 zookeeper.ssl.truststore.type string - ro,3
 """,
     "refused": """
-authorizer.class.name string '' ro
 sasl.client.callback.handler.class class - ro
 sasl.enabled.mechanisms list GSSAPI broker
 sasl.jaas.config password - broker

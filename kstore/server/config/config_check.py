@@ -9,6 +9,7 @@ from collections.abc import Sequence
 
 from kstore.errors import InvalidConfigError
 from kstore.server.config.config_keys import (
+    AUTHORIZER_KEYS,
     CLASS_KEYS,
     broker_key,
     closest_key,
@@ -19,7 +20,6 @@ from kstore.server.config.config_keys import (
 from kstore.server.config.properties_file import Property
 
 REFUSALS = {
-    "authorizer.class.name": "kstore has no authorizer yet; leave it out and guard the broker by other means",
     "ssl": "kstore has no TLS yet; leave it out and keep the listeners PLAINTEXT",
     "sasl": "kstore has no SASL yet; leave it out and keep the listeners PLAINTEXT",
 }
@@ -88,6 +88,7 @@ def notes_on(properties: Sequence[Property]) -> list[str]:
     """A line for each key that is set and changes nothing here, with the reason."""
     notes = []
     in_cluster = any(entry.key == "zookeeper.connect" and entry.value.strip() for entry in properties)
+    has_authorizer = any(entry.key == "authorizer.class.name" and entry.value.strip() for entry in properties)
     for name, text in {entry.key: entry.value for entry in properties}.items():
         if name.startswith("config.providers."):
             continue
@@ -96,6 +97,8 @@ def notes_on(properties: Sequence[Property]) -> list[str]:
         key = broker_key(base_name)
         if key:
             reason = reason_for(key)
+        elif name in AUTHORIZER_KEYS:
+            reason = None if has_authorizer else "without authorizer.class.name every client may do everything"
         elif base_name in GONE:
             reason = _successor(base_name, text)
         else:

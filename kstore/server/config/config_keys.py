@@ -24,7 +24,7 @@ OWN_DEFAULTS = {
 }
 
 # Keys that no ConfigDef of Kafka's lists but that Kafka's own plugins, tools or tiers read.
-PLUGIN_KEYS = ("super.users", "allow.everyone.if.no.acl.found")
+AUTHORIZER_KEYS = ("super.users", "allow.everyone.if.no.acl.found")
 PLUGIN_PREFIXES = ("config.providers.", "kafka.csv.metrics.", "metrics.jmx.", "rlmm.config.", "rsm.config.")
 
 # Keys that name a plugin class. If one of them is set, unknown keys may belong to that class.
@@ -85,7 +85,7 @@ def split_listener_prefix(name: str) -> ListenerKey | None:
 
 
 def is_plugin_key(name: str) -> bool:
-    return name in PLUGIN_KEYS or name.startswith(PLUGIN_PREFIXES)
+    return name in AUTHORIZER_KEYS or name.startswith(PLUGIN_PREFIXES)
 
 
 def closest_key(name: str, cutoff: float = 0.6) -> str | None:

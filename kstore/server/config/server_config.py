@@ -17,6 +17,7 @@ from kstore.config_def import ConfigKey, ConfigValue, KeyValue
 from kstore.errors import ConfigError, InvalidConfigError
 from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS, broker_default
 from kstore.replica.read_replica import SELECTORS
+from kstore.server.config.authorizer_config import AuthorizerConfig, authorizer_config
 from kstore.server.config.config_check import faults_in, notes_on
 from kstore.server.config.config_keys import broker_key, split_listener_prefix
 from kstore.server.config.endpoints import Endpoint, parse_endpoints, parse_ip_overrides, parse_protocol_map
@@ -61,6 +62,7 @@ class ServerConfig:
     control_plane_listener: str
     zookeeper_connection_timeout_ms: int
     zookeeper_security: Security
+    authorizer: AuthorizerConfig | None
     notes: list[str]
     warnings: list[str]  # probable mistakes
 
@@ -181,6 +183,7 @@ class ServerConfig:
         self._set_groups()
         self._set_storage()
         self._set_cluster()
+        self.authorizer = authorizer_config(self.static, is_in_cluster=bool(self.zookeeper_connect), fault=self._fault)
         if self._faults:
             raise ConfigError("\n".join(self._faults))
 

@@ -7,6 +7,8 @@ decoding the request. With thousands of idle consumers, heartbeats are most of i
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore._native.connection import Request
+from kstore.server.access.actions import READ_GROUP
+from kstore.server.access.authorizer import Authorizer
 
 if TYPE_CHECKING:
     from kstore.coordinator.group.membership import Session
@@ -33,10 +35,14 @@ class KnownHeartbeats:
     def __len__(self) -> int:
         return len(self._known)
 
-    def renew(self, request: Request, monotonic_ms: int) -> bool:
+    def renew(self, request: Request, authorizer: Authorizer, monotonic_ms: int) -> bool:
         """Renews the session if the same request has succeeded before and the group has not changed since."""
         known = self._known.get(key_of(request))
-        return known is not None and known.shard.renew(known.session, monotonic_ms)
+        return (
+            known is not None
+            and authorizer.allows(request, READ_GROUP, known.session.group.group_id)
+            and known.shard.renew(known.session, monotonic_ms)
+        )
 
     def add(self, request: Request, shard: "GroupShard", session: "Session", monotonic_ms: int) -> None:
         if monotonic_ms >= self._next_cleaning_ms:

@@ -10,8 +10,10 @@ from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.model import TopicPartition
 from kstore.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest, AddOffsetsToTxnResponse
+from kstore.server.access.actions import READ_GROUP, WRITE_TRANSACTIONAL_ID
 from kstore.server.context import Context
 from kstore.server.responses.pending_response import PendingResponse
+from kstore.server.responses.respond import respond
 from kstore.server.responses.transaction_errors import transaction_error_code
 
 FENCED_FROM = 2
@@ -20,6 +22,9 @@ FENCED_FROM = 2
 def handle(context: Context, request: Request) -> object:
     """The partition that stores the group's offsets takes part in the transaction."""
     asked = AddOffsetsToTxnRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    denial = context.authorizer.denial(request, WRITE_TRANSACTIONAL_ID, asked.transactional_id)
+    if denial := denial or context.authorizer.denial(request, READ_GROUP, asked.group_id):
+        return respond(request, AddOffsetsToTxnResponse(error_code=denial.code))
     producer = ProducerEpoch(asked.producer_id, asked.producer_epoch)
     partitions = frozenset([TopicPartition(GROUPS_TOPIC, context.groups.partition_for(asked.group_id))])
     pending = PendingResponse(

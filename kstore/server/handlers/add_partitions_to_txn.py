@@ -13,11 +13,19 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from kstore._native.connection import PENDING, Request
+from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.coordinator.writes import ProducerEpoch
-from kstore.errors import NONE, KafkaError, OperationNotAttemptedError, UnknownTopicOrPartitionError
+from kstore.errors import (
+    NONE,
+    KafkaError,
+    OperationNotAttemptedError,
+    TopicAuthorizationError,
+    UnknownTopicOrPartitionError,
+)
 from kstore.model import TopicPartition
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnResponse
 from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import CLUSTER_ACTION, WRITE_TOPIC, WRITE_TRANSACTIONAL_ID
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, run_for
 from kstore.server.responses.transaction_errors import transaction_error_code
@@ -36,6 +44,8 @@ class AskedTransaction(NamedTuple):
 
 def handle(context: Context, request: Request) -> object:
     asked = AddPartitionsToTxnRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    if request.api_version >= MANY_FROM and (denial := context.authorizer.denial(request, CLUSTER_ACTION)):
+        return respond(request, AddPartitionsToTxnResponse(error_code=denial.code))
     return Additions(context, request, asked_transactions(asked, request.api_version)).start()
 
 
@@ -109,10 +119,14 @@ class Additions:
 
     def _start(self, part: Addition) -> None:
         asked, image = part.asked, self._context.topics.image
-        unknown = [key for key in asked.partitions if not image.has_partition(key)]
-        if unknown:
-            codes = dict.fromkeys(asked.partitions, OperationNotAttemptedError.code)
-            part.finish(codes | dict.fromkeys(unknown, UnknownTopicOrPartitionError.code))
+        codes = {key: UnknownTopicOrPartitionError.code for key in asked.partitions if not image.has_partition(key)}
+        if self.request.api_version < MANY_FROM:
+            if denial := self._context.authorizer.denial(self.request, WRITE_TRANSACTIONAL_ID, asked.transactional_id):
+                part.complete(denial)
+                return
+            codes |= {key: TopicAuthorizationError.code for key in asked.partitions if self._is_denied(key.topic)}
+        if codes:
+            part.finish(dict.fromkeys(asked.partitions, OperationNotAttemptedError.code) | codes)
         elif asked.verify_only:
             try:
                 runner = self._context.transactions.runner_for(asked.transactional_id)
@@ -133,6 +147,10 @@ class Additions:
                     part, asked.transactional_id, asked.producer, frozenset(asked.partitions), monotonic_ms
                 ),
             )
+
+    def _is_denied(self, topic: str) -> bool:
+        """A client adds the partition of a group with AddOffsetsToTxn, and never names an internal topic."""
+        return topic in INTERNAL_TOPICS or self._context.authorizer.denial(self.request, WRITE_TOPIC, topic) is not None
 
     def on_finished(self) -> None:
         self._outstanding -= 1

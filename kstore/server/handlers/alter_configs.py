@@ -8,9 +8,11 @@ Kafka: ConfigAdminManager.preprocess, ConfigurationControlManager.legacyAlterCon
 from collections.abc import Mapping
 
 from kstore._native.connection import Request
-from kstore.errors import NONE
+from kstore.cluster.image import TOPIC_RESOURCE
+from kstore.errors import NONE, KafkaError
 from kstore.protocol.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse
 from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import ALTER_CLUSTER_CONFIGS, ALTER_TOPIC_CONFIGS
 from kstore.server.alter_configs import FindKey, Wish, change_configs
 from kstore.server.config.dynamic_config import after_replacement
 from kstore.server.context import Context
@@ -19,12 +21,12 @@ from kstore.server.responses.respond import respond_later
 
 def handle(context: Context, request: Request) -> object:
     asked = AlterConfigsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    return respond_later(context, request, alter(context, asked))
+    return respond_later(context, request, alter(context, request, asked))
 
 
-async def alter(context: Context, asked: AlterConfigsRequest) -> AlterConfigsResponse:
+async def alter(context: Context, request: Request, asked: AlterConfigsRequest) -> AlterConfigsResponse:
     wishes = [wish_for(resource) for resource in asked.resources]
-    refusals = await change_configs(context, wishes, validate_only=asked.validate_only)
+    refusals = await change_allowed(context, request, wishes, validate_only=asked.validate_only)
     return AlterConfigsResponse(
         responses=[
             AlterConfigsResponse.AlterConfigsResourceResponse(
@@ -36,6 +38,21 @@ async def alter(context: Context, asked: AlterConfigsRequest) -> AlterConfigsRes
             for wish, refusal in zip(wishes, refusals, strict=True)
         ]
     )
+
+
+async def change_allowed(
+    context: Context, request: Request, wishes: list[Wish], *, validate_only: bool
+) -> list[KafkaError | None]:
+    """Like `change_configs`, for the resources that the client may configure."""
+    denials = [
+        context.authorizer.denial(request, ALTER_TOPIC_CONFIGS, wish.name)
+        if wish.resource_type == TOPIC_RESOURCE
+        else context.authorizer.denial(request, ALTER_CLUSTER_CONFIGS)
+        for wish in wishes
+    ]
+    allowed = [wish for wish, denial in zip(wishes, denials, strict=True) if denial is None]
+    refusals = iter(await change_configs(context, allowed, validate_only=validate_only))
+    return [denial or next(refusals) for denial in denials]
 
 
 def wish_for(resource: MessageStruct) -> Wish:

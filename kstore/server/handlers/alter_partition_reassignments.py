@@ -17,14 +17,17 @@ from kstore.protocol.messages.alter_partition_reassignments import (
     AlterPartitionReassignmentsResponse,
 )
 from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.context import Context
-from kstore.server.responses.respond import respond_later
+from kstore.server.responses.respond import respond, respond_later
 
 
 def handle(context: Context, request: Request) -> object:
     asked = AlterPartitionReassignmentsRequest.decode(
         request.buffer, request.position, request.limit, request.api_version
     )
+    if denial := context.authorizer.denial(request, ALTER_CLUSTER):
+        return respond(request, denied(asked, denial))
     return respond_later(context, request, alter(context, asked))
 
 
@@ -72,8 +75,25 @@ async def alter(context: Context, asked: AlterPartitionReassignmentsRequest) -> 
         results = await reassign(context, {key: target for key, target in targets.items() if key not in refusals})
     except KafkaError as error:
         return AlterPartitionReassignmentsResponse(error_code=error.code, error_message=str(error))
+    return AlterPartitionReassignmentsResponse(
+        allow_replication_factor_change=asked.allow_replication_factor_change,
+        error_message=None,
+        responses=topic_responses(results | refusals),
+    )
+
+
+def denied(asked: AlterPartitionReassignmentsRequest, denial: KafkaError) -> AlterPartitionReassignmentsResponse:
+    results = {
+        TopicPartition(topic.name, each.partition_index): denial for topic in asked.topics for each in topic.partitions
+    }
+    return AlterPartitionReassignmentsResponse(
+        error_code=denial.code, error_message=str(denial), responses=topic_responses(results)
+    )
+
+
+def topic_responses(results: Mapping[TopicPartition, KafkaError | None]) -> list[MessageStruct]:
     by_topic: dict[str, list[MessageStruct]] = {}
-    for key, refusal in (results | refusals).items():
+    for key, refusal in results.items():
         by_topic.setdefault(key.topic, []).append(
             AlterPartitionReassignmentsResponse.ReassignablePartitionResponse(
                 partition_index=key.partition,
@@ -81,11 +101,7 @@ async def alter(context: Context, asked: AlterPartitionReassignmentsRequest) -> 
                 error_message=None if refusal is None else str(refusal),
             )
         )
-    return AlterPartitionReassignmentsResponse(
-        allow_replication_factor_change=asked.allow_replication_factor_change,
-        error_message=None,
-        responses=[
-            AlterPartitionReassignmentsResponse.ReassignableTopicResponse(name=name, partitions=found)
-            for name, found in by_topic.items()
-        ],
-    )
+    return [
+        AlterPartitionReassignmentsResponse.ReassignableTopicResponse(name=name, partitions=found)
+        for name, found in by_topic.items()
+    ]

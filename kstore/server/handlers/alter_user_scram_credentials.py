@@ -4,27 +4,62 @@ API 51, version 0
 KIP-554
 Kafka: ScramControlManager.alterCredentials, AlterUserScramCredentialsRequest.json
 
-Each user is refused because no listener has a login yet.
+The changes of one user succeed or fail together. Unlike in Kafka, every broker of a cluster accepts them, and a single
+broker accepts both mechanisms of a user in one request.
 """
 
 from kstore._native.connection import Request
-from kstore.errors import UnsupportedVersionError
+from kstore.cluster.access.users import MECHANISMS, CredentialChanges
+from kstore.errors import DuplicateResourceError, KafkaError, UnsupportedSaslMechanismError
 from kstore.protocol.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
     AlterUserScramCredentialsResponse,
 )
+from kstore.protocol.schema import MessageStruct
+from kstore.security.scram_credential import ScramCredential
+from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.context import Context
-from kstore.server.responses.respond import respond
+from kstore.server.responses.respond import respond_later
 
 
 def handle(context: Context, request: Request) -> object:
     asked = AlterUserScramCredentialsRequest.decode(
         request.buffer, request.position, request.limit, request.api_version
     )
-    results = [
-        AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult(
-            user=name, error_code=UnsupportedVersionError.code, error_message="this broker has no logins yet"
-        )
-        for name in dict.fromkeys(each.name for each in (*asked.deletions, *asked.upsertions))
-    ]
-    return respond(request, AlterUserScramCredentialsResponse(results=results))
+    return respond_later(context, request, alter(context, request, asked))
+
+
+async def alter(
+    context: Context, request: Request, asked: AlterUserScramCredentialsRequest
+) -> AlterUserScramCredentialsResponse:
+    entries_by_user: dict[str, list[MessageStruct]] = {}
+    for entry in (*asked.deletions, *asked.upsertions):
+        entries_by_user.setdefault(entry.name, []).append(entry)
+    results = []
+    for user, entries in entries_by_user.items():
+        result = AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult(user=user, error_message=None)
+        try:
+            context.authorizer.require(request, ALTER_CLUSTER)
+            await context.users.change(user, changes_of(entries))
+        except KafkaError as error:
+            result.error_code, result.error_message = error.code, str(error)
+        results.append(result)
+    return AlterUserScramCredentialsResponse(results=results)
+
+
+def changes_of(entries: list[MessageStruct]) -> CredentialChanges:
+    """The deletions and upsertions of one user. Raises KafkaError."""
+    changes: dict[str, ScramCredential | None] = {}
+    for entry in entries:
+        mechanism = MECHANISMS.get(entry.mechanism)
+        if mechanism is None:
+            raise UnsupportedSaslMechanismError(f"there is no SCRAM mechanism {entry.mechanism}")
+        if mechanism in changes:
+            raise DuplicateResourceError(f"the request changes the user's credential for {mechanism} twice")
+        if isinstance(entry, AlterUserScramCredentialsRequest.ScramCredentialDeletion):
+            changes[mechanism] = None
+        else:
+            changes[mechanism] = ScramCredential.from_salted_password(
+                mechanism, entry.salted_password, entry.salt, entry.iterations
+            )
+    return changes

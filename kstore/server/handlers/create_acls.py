@@ -6,14 +6,42 @@ Kafka: AclApis.handleCreateAcls, CreateAclsRequest.json
 """
 
 from kstore._native.connection import Request
-from kstore.errors import SecurityDisabledError
+from kstore.cluster.access.acl import Acl
+from kstore.cluster.access.records import acl_from_fields
+from kstore.errors import KafkaError
 from kstore.protocol.messages.create_acls import CreateAclsRequest, CreateAclsResponse
+from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.context import Context
-from kstore.server.handlers.describe_acls import NO_AUTHORIZER
-from kstore.server.responses.respond import respond
+from kstore.server.responses.respond import respond_later
 
 
 def handle(context: Context, request: Request) -> object:
     asked = CreateAclsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    refusal = CreateAclsResponse.AclCreationResult(error_code=SecurityDisabledError.code, error_message=NO_AUTHORIZER)
-    return respond(request, CreateAclsResponse(results=[refusal] * len(asked.creations)))
+    return respond_later(context, request, create(context, request, asked))
+
+
+async def create(context: Context, request: Request, asked: CreateAclsRequest) -> CreateAclsResponse:
+    try:
+        context.authorizer.require(request, ALTER_CLUSTER)
+        parsed = [parse(creation) for creation in asked.creations]
+        failures = await context.authorizer.acl_store().add([each for each in parsed if isinstance(each, Acl)])
+    except KafkaError as error:
+        return CreateAclsResponse(results=[result(error)] * len(asked.creations))
+    errors = [failures.get(each.pattern) if isinstance(each, Acl) else each for each in parsed]
+    return CreateAclsResponse(results=[result(error) for error in errors])
+
+
+def parse(creation: MessageStruct) -> Acl | KafkaError:
+    try:
+        acl = acl_from_fields(creation, creation.resource_pattern_type)
+        acl.check()
+    except KafkaError as error:
+        return error
+    return acl
+
+
+def result(error: KafkaError | None) -> MessageStruct:
+    if error is None:
+        return CreateAclsResponse.AclCreationResult()
+    return CreateAclsResponse.AclCreationResult(error_code=error.code, error_message=str(error))

@@ -8,9 +8,9 @@ The answer is an error because a delegation token needs a connection that is log
 """
 
 from kstore._native.connection import Request
-from kstore.errors import DelegationTokenRequestNotAllowedError
 from kstore.protocol.messages.create_delegation_token import CreateDelegationTokenRequest, CreateDelegationTokenResponse
 from kstore.server.context import Context
+from kstore.server.responses.delegation_tokens import token_error_code
 from kstore.server.responses.respond import respond
 
 REQUESTER_FROM = 3
@@ -19,9 +19,9 @@ REQUESTER_FROM = 3
 def handle(context: Context, request: Request) -> object:
     CreateDelegationTokenRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     refusal = CreateDelegationTokenResponse(
-        error_code=DelegationTokenRequestNotAllowedError.code,
+        error_code=token_error_code(request),
         principal_type="User",
-        principal_name="ANONYMOUS",
+        principal_name=request.connection.principal.removeprefix("User:"),
         issue_timestamp_ms=-1,
         expiry_timestamp_ms=-1,
         max_timestamp_ms=-1,

@@ -14,16 +14,17 @@ from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.errors import NONE, InvalidRequestError, KafkaError, PartlyRefusedError, UnknownTopicOrPartitionError
 from kstore.protocol.messages.create_partitions import CreatePartitionsRequest, CreatePartitionsResponse
 from kstore.protocol.schema import Message, MessageStruct
+from kstore.server.access.actions import ALTER_TOPIC
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
 
 
 def handle(context: Context, request: Request) -> object:
     asked = CreatePartitionsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    return respond_later(context, request, create(context, asked))
+    return respond_later(context, request, create(context, request, asked))
 
 
-async def create(context: Context, asked: CreatePartitionsRequest) -> CreatePartitionsResponse:
+async def create(context: Context, request: Request, asked: CreatePartitionsRequest) -> CreatePartitionsResponse:
     mentions = Counter(topic.name for topic in asked.topics)
     wanted = [topic for topic in asked.topics if mentions[topic.name] == 1]
     refusals: dict[str, KafkaError] = {}
@@ -33,6 +34,7 @@ async def create(context: Context, asked: CreatePartitionsRequest) -> CreatePart
         placement = context.topics.placement()
         for topic in wanted:
             try:
+                context.authorizer.require(request, ALTER_TOPIC, topic.name)
                 records += grow(placement, image, topic)
                 check_size(len(records))
             except TooManyRecordsError:

@@ -15,15 +15,18 @@ from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TooManyRecordsError, TopicCreation, TopicSize
 from kstore.cluster.topic_names import METADATA_TOPIC
 from kstore.errors import (
+    NONE,
     InvalidConfigError,
     InvalidReplicaAssignmentError,
     InvalidRequestError,
     KafkaError,
     PartlyRefusedError,
+    TopicAuthorizationError,
 )
 from kstore.model import ZERO_UUID
 from kstore.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from kstore.protocol.schema import Message, MessageStruct
+from kstore.server.access.actions import DESCRIBE_TOPIC_CONFIGS
 from kstore.server.config.describe_config import describe_topic
 from kstore.server.config.dynamic_config import check_topic
 from kstore.server.context import Context
@@ -34,19 +37,22 @@ CONFIGS_FROM = 5
 
 def handle(context: Context, request: Request) -> object:
     asked = CreateTopicsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    return respond_later(context, request, create(context, asked, tells_configs=request.api_version >= CONFIGS_FROM))
+    return respond_later(context, request, create(context, request, asked))
 
 
-async def create(context: Context, asked: CreateTopicsRequest, *, tells_configs: bool) -> CreateTopicsResponse:
+async def create(context: Context, request: Request, asked: CreateTopicsRequest) -> CreateTopicsResponse:
     mentions = Counter(topic.name for topic in asked.topics)
     wanted = [topic for topic in asked.topics if mentions[topic.name] == 1 and topic.name != METADATA_TOPIC]
     results: list[MessageStruct] = []
-    told = Told(context) if tells_configs else None
+    told = Told(context) if request.api_version >= CONFIGS_FROM else None
 
     def decide(image: ClusterImage) -> list[Message]:
         creation = context.topics.creation(image)
         for topic in wanted:
-            results.append(accept(context, topic, creation, told, validate_only=asked.validate_only))
+            if denial := context.authorizer.creation_denial(request, topic.name):
+                results.append(refused(topic.name, denial))
+            else:
+                results.append(accept(context, topic, creation, told, validate_only=asked.validate_only))
         return [] if asked.validate_only else creation.records
 
     try:
@@ -61,6 +67,10 @@ async def create(context: Context, asked: CreateTopicsRequest, *, tells_configs:
             results.append(refused(name, InvalidRequestError(f"{name!r} is {count} times in the request")))
         elif name == METADATA_TOPIC:
             results.append(refused(name, InvalidRequestError(f"{name!r} is the metadata log itself")))
+    for result in results:
+        if result.error_code == NONE and not context.authorizer.allows(request, DESCRIBE_TOPIC_CONFIGS, result.name):
+            result.configs, result.num_partitions, result.replication_factor = [], -1, -1
+            result.topic_config_error_code = TopicAuthorizationError.code
     return CreateTopicsResponse(topics=results)
 
 

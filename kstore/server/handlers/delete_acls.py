@@ -6,16 +6,50 @@ Kafka: AclApis.handleDeleteAcls, DeleteAclsRequest.json
 """
 
 from kstore._native.connection import Request
-from kstore.errors import SecurityDisabledError
+from kstore.cluster.access.acl import Acl
+from kstore.cluster.access.acl_filter import AclFilter
+from kstore.cluster.access.records import acl_fields
+from kstore.errors import NONE, KafkaError
 from kstore.protocol.messages.delete_acls import DeleteAclsRequest, DeleteAclsResponse
+from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.context import Context
-from kstore.server.handlers.describe_acls import NO_AUTHORIZER
-from kstore.server.responses.respond import respond
+from kstore.server.responses.respond import respond_later
 
 
 def handle(context: Context, request: Request) -> object:
     asked = DeleteAclsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    refusal = DeleteAclsResponse.DeleteAclsFilterResult(
-        error_code=SecurityDisabledError.code, error_message=NO_AUTHORIZER
+    return respond_later(context, request, delete(context, request, asked))
+
+
+async def delete(context: Context, request: Request, asked: DeleteAclsRequest) -> DeleteAclsResponse:
+    try:
+        context.authorizer.require(request, ALTER_CLUSTER)
+        store = context.authorizer.acl_store()
+        filters = [AclFilter.from_request(each) for each in asked.filters]
+        await store.refresh()
+        deleted: set[Acl] = set()
+        matches = []
+        for each in filters:
+            found = set(filter(each.matches, store.rules))
+            # With ZooKeeper, Kafka reports an ACL only for the first filter that matches it.
+            matches.append(found if context.cluster is None else found - deleted)
+            deleted |= found
+        failures = await store.remove(deleted)
+    except KafkaError as error:
+        refusal = DeleteAclsResponse.DeleteAclsFilterResult(error_code=error.code, error_message=str(error))
+        return DeleteAclsResponse(filter_results=[refusal] * len(asked.filters))
+    return DeleteAclsResponse(
+        filter_results=[
+            DeleteAclsResponse.DeleteAclsFilterResult(
+                error_message=None, matching_acls=[result(acl, failures.get(acl.pattern)) for acl in sorted(found)]
+            )
+            for found in matches
+        ]
     )
-    return respond(request, DeleteAclsResponse(filter_results=[refusal] * len(asked.filters)))
+
+
+def result(acl: Acl, error: KafkaError | None) -> MessageStruct:
+    return DeleteAclsResponse.DeleteAclsMatchingAcl(
+        error_code=error.code if error else NONE, error_message=str(error) if error else None, **acl_fields(acl)
+    )

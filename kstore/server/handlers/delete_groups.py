@@ -9,6 +9,7 @@ from kstore._native.connection import Request
 from kstore.coordinator.group.results import ErrorCodes
 from kstore.errors import KafkaError
 from kstore.protocol.messages.delete_groups import DeleteGroupsRequest, DeleteGroupsResponse
+from kstore.server.access.actions import DELETE_GROUP
 from kstore.server.context import Context
 from kstore.server.responses.pending_response import PendingResponse
 from kstore.server.responses.respond import respond
@@ -38,12 +39,13 @@ class Part:
 
 def handle(context: Context, request: Request) -> object:
     asked = DeleteGroupsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    shards = context.groups.by_shard(asked.groups_names)
+    denials = context.authorizer.denials(request, DELETE_GROUP, asked.groups_names)
+    codes = {group_id: denial.code for group_id, denial in denials.items()}
+    shards = context.groups.by_shard([group_id for group_id in asked.groups_names if group_id not in denials])
     if not shards:
-        return respond(request, DeleteGroupsResponse())
+        return respond(request, answer(codes))
     whole = PendingResponse(request, answer)
     waiting: set[Part] = set()
-    codes: dict[str, int] = {}
     parts = [(Part(group_ids, codes, whole, waiting), group_ids) for group_ids in shards.values()]
     for part, group_ids in parts:
         delete(context, part, group_ids)

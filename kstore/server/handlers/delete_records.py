@@ -16,6 +16,7 @@ from kstore.errors import InvalidTopicError, KafkaError, RequestTimedOutError, U
 from kstore.model import TopicPartition
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import DELETE_TOPIC
 from kstore.server.context import Context
 from kstore.server.requests.purgatory import DelayedRequest
 from kstore.server.responses.respond import completion, respond
@@ -38,7 +39,7 @@ def handle(context: Context, request: Request) -> object:
         for topic in asked.topics
         for part in topic.partitions
     }
-    deletions = {key: begin(context, key, offset) for key, offset in offsets.items()}
+    deletions = {key: begin(context, request, key, offset) for key, offset in offsets.items()}
     waits = {
         key: each.offset
         for key, each in deletions.items()
@@ -53,9 +54,10 @@ def handle(context: Context, request: Request) -> object:
     return PENDING
 
 
-def begin(context: Context, key: TopicPartition, offset: int) -> Deletion:
+def begin(context: Context, request: Request, key: TopicPartition, offset: int) -> Deletion:
     """Moves the start of this broker's log."""
     try:
+        context.authorizer.require(request, DELETE_TOPIC, key.topic)
         known = context.topics.image.topics.get(key.topic)
         if known is None or key.partition not in known.partitions:
             raise UnknownTopicOrPartitionError(f"there is no partition {key}")

@@ -21,6 +21,7 @@ from kstore.errors import (
 from kstore.model import ZERO_UUID, uuid_to_text
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
 from kstore.protocol.schema import Message, MessageStruct
+from kstore.server.access.actions import DELETE_ANY_TOPIC, DELETE_TOPIC, DESCRIBE_TOPIC
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, respond_later
 
@@ -44,10 +45,10 @@ def handle(context: Context, request: Request) -> object:
         error = refusal("delete.topic.enable is false")
         results = [refused(mention, error) for mention in mentions]
         return respond(request, DeleteTopicsResponse(responses=results))
-    return respond_later(context, request, delete(context, mentions))
+    return respond_later(context, request, delete(context, request, mentions))
 
 
-async def delete(context: Context, mentions: list[Mention]) -> DeleteTopicsResponse:
+async def delete(context: Context, request: Request, mentions: list[Mention]) -> DeleteTopicsResponse:
     results: list[MessageStruct] = []
     doomed: dict[bytes, TopicImage] = {}
 
@@ -55,6 +56,9 @@ async def delete(context: Context, mentions: list[Mention]) -> DeleteTopicsRespo
         found: list[tuple[Mention, TopicImage]] = []
         counts = Counter(mentions)
         for mention in counts:
+            if (result := denied(context, request, image, mention)) is not None:
+                results.append(result)
+                continue
             try:
                 found.append((mention, find(image, mention, counts[mention])))
             except KafkaError as error:
@@ -80,6 +84,21 @@ async def delete(context: Context, mentions: list[Mention]) -> DeleteTopicsRespo
             DeleteTopicsResponse.DeletableTopicResult(name=topic.name, topic_id=topic.id) for topic in doomed.values()
         ]
     return DeleteTopicsResponse(responses=results)
+
+
+def denied(context: Context, request: Request, image: ClusterImage, mention: Mention) -> MessageStruct | None:
+    """The result for a topic that the client may not delete. The rules differ between Kafka with ZooKeeper
+    (KafkaApis.handleDeleteTopicsRequest) and without (ControllerApis.deleteTopics)."""
+    authorizer, is_single = context.authorizer, context.cluster is None
+    name = image.topic_names.get(mention.topic_id) if mention.name is None else mention.name
+    if name is None or (is_single and authorizer.allows(request, DELETE_ANY_TOPIC)):
+        return None
+    if (is_single or mention.name is None) and (denial := authorizer.denial(request, DESCRIBE_TOPIC, name)):
+        return refused(mention, denial)
+    if is_single and name not in image.topics:
+        return None
+    denial = authorizer.denial(request, DELETE_TOPIC, name)
+    return refused(Mention(name, mention.topic_id), denial) if denial else None
 
 
 def find(image: ClusterImage, mention: Mention, count: int) -> TopicImage:

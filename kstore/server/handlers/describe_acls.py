@@ -6,14 +6,40 @@ Kafka: AclApis.handleDescribeAcls, DescribeAclsRequest.json
 """
 
 from kstore._native.connection import Request
-from kstore.errors import SecurityDisabledError
+from kstore.cluster.access.acl import Acl, Pattern
+from kstore.cluster.access.acl_filter import AclFilter
+from kstore.cluster.access.rules import group_by_pattern
+from kstore.errors import KafkaError
 from kstore.protocol.messages.describe_acls import DescribeAclsRequest, DescribeAclsResponse
+from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import DESCRIBE_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 
-NO_AUTHORIZER = "no authorizer is configured on the broker"
-
 
 def handle(context: Context, request: Request) -> object:
-    DescribeAclsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    return respond(request, DescribeAclsResponse(error_code=SecurityDisabledError.code, error_message=NO_AUTHORIZER))
+    asked = DescribeAclsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    try:
+        context.authorizer.require(request, DESCRIBE_CLUSTER)
+        rules = context.authorizer.acl_store().rules
+        found = group_by_pattern(filter(AclFilter.from_request(asked).matches, rules))
+    except KafkaError as error:
+        return respond(request, DescribeAclsResponse(error_code=error.code, error_message=str(error)))
+    return respond(request, DescribeAclsResponse(resources=[describe(*each) for each in found.items()]))
+
+
+def describe(pattern: Pattern, acls: set[Acl]) -> MessageStruct:
+    return DescribeAclsResponse.DescribeAclsResource(
+        resource_type=pattern.resource_type.value,
+        resource_name=pattern.name,
+        pattern_type=pattern.pattern_type.value,
+        acls=[
+            DescribeAclsResponse.AclDescription(
+                principal=acl.principal,
+                host=acl.host,
+                operation=acl.operation.value,
+                permission_type=acl.permission.value,
+            )
+            for acl in sorted(acls)
+        ],
+    )

@@ -13,6 +13,7 @@ from kstore._native.connection import Request
 from kstore.errors import InvalidRequestError, KafkaError, UnsupportedVersionError
 from kstore.protocol.messages.describe_client_quotas import DescribeClientQuotasRequest, DescribeClientQuotasResponse
 from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import DESCRIBE_CLUSTER_CONFIGS
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 
@@ -24,6 +25,7 @@ EXACT, DEFAULT, SPECIFIED = 0, 1, 2
 def handle(context: Context, request: Request) -> object:
     asked = DescribeClientQuotasRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     try:
+        context.authorizer.require(request, DESCRIBE_CLUSTER_CONFIGS)
         check(asked.components)
     except KafkaError as error:
         refusal = DescribeClientQuotasResponse(error_code=error.code, error_message=str(error), entries=None)

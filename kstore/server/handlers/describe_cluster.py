@@ -9,7 +9,7 @@ from kstore._native.connection import Request
 from kstore.errors import MismatchedEndpointTypeError, UnsupportedEndpointTypeError
 from kstore.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from kstore.server.context import Context
-from kstore.server.responses.live_brokers import CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, brokers, controller_id
+from kstore.server.responses.live_brokers import brokers, controller_id
 from kstore.server.responses.respond import respond
 
 BROKERS = 1
@@ -33,8 +33,8 @@ def handle(context: Context, request: Request) -> object:
                 DescribeClusterResponse.DescribeClusterBroker(broker_id=id, host=host, port=port, rack=rack)
                 for id, host, port, rack in brokers(context, request)
             ],
-            cluster_authorized_operations=(
-                CLUSTER_OPERATIONS if asked.include_cluster_authorized_operations else OPERATIONS_NOT_ASKED
+            cluster_authorized_operations=context.authorizer.cluster_operations(
+                request, is_asked=asked.include_cluster_authorized_operations
             ),
         )
     return respond(request, answer)

@@ -6,11 +6,13 @@ Kafka: ConfigHelper.scala, DescribeConfigsRequest.json
 """
 
 from kstore._native.connection import Request
+from kstore.cluster.access.acl import CLUSTER_NAME, Action
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.errors import InvalidRequestError, KafkaError, UnknownTopicOrPartitionError
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
 from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import DESCRIBE_CLUSTER_CONFIGS, DESCRIBE_GROUP_CONFIGS, DESCRIBE_TOPIC_CONFIGS
 from kstore.server.config.broker_loggers import describe_loggers
 from kstore.server.config.config_keys import reason_for
 from kstore.server.config.describe_config import (
@@ -30,17 +32,20 @@ GROUP_RESOURCE = 32
 
 
 def handle(context: Context, request: Request) -> object:
-    version = request.api_version
-    asked = DescribeConfigsRequest.decode(request.buffer, request.position, request.limit, version)
+    asked = DescribeConfigsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     if context.cluster is not None:
-        return respond_later(context, request, as_stored(context, asked, version))
-    return respond(request, answer(context, context.topics.image, asked, version))
+        return respond_later(context, request, as_stored(context, request, asked))
+    return respond(request, answer(context, request, context.topics.image, asked))
 
 
-async def as_stored(context: Context, asked: DescribeConfigsRequest, version: int) -> DescribeConfigsResponse:
+async def as_stored(context: Context, request: Request, asked: DescribeConfigsRequest) -> DescribeConfigsResponse:
     """In a cluster: as the configurations are now, whatever this broker holds of the topics."""
     try:
-        resources = [(resource.resource_type, resource.resource_name) for resource in asked.resources]
+        resources = [
+            (resource.resource_type, resource.resource_name)
+            for resource in asked.resources
+            if context.authorizer.allows(request, *action_for(resource))
+        ]
         image = await context.topics.image_with_configs(resources)
     except KafkaError as error:
         return DescribeConfigsResponse(
@@ -54,11 +59,11 @@ async def as_stored(context: Context, asked: DescribeConfigsRequest, version: in
                 for resource in asked.resources
             ]
         )
-    return answer(context, image, asked, version)
+    return answer(context, request, image, asked)
 
 
 def answer(
-    context: Context, image: ClusterImage, asked: DescribeConfigsRequest, version: int
+    context: Context, request: Request, image: ClusterImage, asked: DescribeConfigsRequest
 ) -> DescribeConfigsResponse:
     results = []
     # A resource is described once, however often a small request asks for it.
@@ -71,10 +76,11 @@ def answer(
             resource_name=resource.resource_name,
         )
         try:
+            context.authorizer.require(request, *action_for(resource))
             key = what_is_described(image, resource)
             if key not in told:
                 told[key] = [
-                    described(entry, resource.resource_type, asked, version)
+                    described(entry, resource.resource_type, asked, request.api_version)
                     for entry in entries(context, image, resource)
                 ]
             result.configs = told[key]
@@ -82,6 +88,15 @@ def answer(
             result.error_code, result.error_message = error.code, str(error)
         results.append(result)
     return DescribeConfigsResponse(results=results)
+
+
+def action_for(resource: MessageStruct) -> tuple[Action, str]:
+    """The action that the client needs, and the resource name for it."""
+    if resource.resource_type == TOPIC_RESOURCE:
+        return DESCRIBE_TOPIC_CONFIGS, resource.resource_name
+    if resource.resource_type == GROUP_RESOURCE:
+        return DESCRIBE_GROUP_CONFIGS, resource.resource_name
+    return DESCRIBE_CLUSTER_CONFIGS, CLUSTER_NAME
 
 
 def what_is_described(image: ClusterImage, resource: MessageStruct) -> object:

@@ -8,15 +8,15 @@ The answer is an error because a delegation token needs a connection that is log
 """
 
 from kstore._native.connection import Request
-from kstore.errors import DelegationTokenRequestNotAllowedError
 from kstore.protocol.messages.describe_delegation_token import (
     DescribeDelegationTokenRequest,
     DescribeDelegationTokenResponse,
 )
 from kstore.server.context import Context
+from kstore.server.responses.delegation_tokens import token_error_code
 from kstore.server.responses.respond import respond
 
 
 def handle(context: Context, request: Request) -> object:
     DescribeDelegationTokenRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    return respond(request, DescribeDelegationTokenResponse(error_code=DelegationTokenRequestNotAllowedError.code))
+    return respond(request, DescribeDelegationTokenResponse(error_code=token_error_code(request)))

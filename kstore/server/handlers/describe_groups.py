@@ -11,8 +11,9 @@ from kstore._native.connection import Request
 from kstore.errors import NONE, GroupIdNotFoundError, KafkaError
 from kstore.protocol.messages.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
 from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import DESCRIBE_GROUP, GROUP_ACTIONS
+from kstore.server.access.authorizer import OPERATIONS_NOT_ASKED
 from kstore.server.context import Context
-from kstore.server.responses.live_brokers import GROUP_OPERATIONS, OPERATIONS_NOT_ASKED
 from kstore.server.responses.respond import respond
 
 NOT_FOUND_FROM = 6
@@ -21,8 +22,10 @@ DEAD = "Dead"
 
 def handle(context: Context, request: Request) -> object:
     asked = DescribeGroupsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    operations = GROUP_OPERATIONS if asked.include_authorized_operations else OPERATIONS_NOT_ASKED
-    groups = [describe(context, group_id, operations) for group_id in dict.fromkeys(asked.groups)]
+    groups = [
+        describe(context, request, group_id, with_operations=asked.include_authorized_operations)
+        for group_id in dict.fromkeys(asked.groups)
+    ]
     if request.api_version >= NOT_FOUND_FROM:
         for group in groups:
             if group.error_code == NONE and group.group_state == DEAD:
@@ -31,8 +34,9 @@ def handle(context: Context, request: Request) -> object:
     return respond(request, DescribeGroupsResponse(groups=groups))
 
 
-def describe(context: Context, group_id: str, operations: int) -> MessageStruct:
+def describe(context: Context, request: Request, group_id: str, *, with_operations: bool) -> MessageStruct:
     try:
+        context.authorizer.require(request, DESCRIBE_GROUP, group_id)
         found = context.groups.ask(group_id, lambda shard, _: shard.describe_group(group_id))
     except KafkaError as error:
         return DescribeGroupsResponse.DescribedGroup(
@@ -54,5 +58,7 @@ def describe(context: Context, group_id: str, operations: int) -> MessageStruct:
             )
             for member in found.members
         ],
-        authorized_operations=operations,
+        authorized_operations=(
+            context.authorizer.operations(request, GROUP_ACTIONS, group_id) if with_operations else OPERATIONS_NOT_ASKED
+        ),
     )

@@ -14,8 +14,9 @@ from kstore.log.storage.log_dir import LogDir
 from kstore.model import TopicPartition
 from kstore.protocol.messages.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
 from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import DESCRIBE_CLUSTER
 from kstore.server.context import Context
-from kstore.server.responses.respond import respond_later
+from kstore.server.responses.respond import respond, respond_later
 
 VOLUME_FROM = 4
 MAX_INT64 = 2**63 - 1
@@ -24,6 +25,8 @@ MAX_INT64 = 2**63 - 1
 def handle(context: Context, request: Request) -> object:
     version = request.api_version
     asked = DescribeLogDirsRequest.decode(request.buffer, request.position, request.limit, version)
+    if denial := context.authorizer.denial(request, DESCRIBE_CLUSTER):
+        return respond(request, DescribeLogDirsResponse(error_code=denial.code))
     wanted = None
     if asked.topics is not None:
         wanted = {TopicPartition(topic.topic, index) for topic in asked.topics for index in topic.partitions}

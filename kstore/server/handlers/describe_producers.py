@@ -11,6 +11,7 @@ from kstore.errors import KafkaError
 from kstore.model import NO_SEQUENCE
 from kstore.protocol.messages.describe_producers import DescribeProducersRequest, DescribeProducersResponse
 from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import READ_TOPIC
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 
@@ -23,17 +24,18 @@ def handle(context: Context, request: Request) -> object:
         wanted.setdefault(topic.name, {}).update(dict.fromkeys(topic.partition_indexes))
     topics = [
         DescribeProducersResponse.TopicResponse(
-            name=name, partitions=[describe(context, name, index) for index in indexes]
+            name=name, partitions=[describe(context, request, name, index) for index in indexes]
         )
         for name, indexes in wanted.items()
     ]
     return respond(request, DescribeProducersResponse(topics=topics))
 
 
-def describe(context: Context, topic: str, index: int) -> MessageStruct:
+def describe(context: Context, request: Request, topic: str, index: int) -> MessageStruct:
     """The producers of one partition, or the refusal."""
     try:
         validate_topic_name(topic)
+        context.authorizer.require(request, READ_TOPIC, topic)
         producers = context.replicas.get(topic, index).log.producer_state.producers
     except KafkaError as error:
         return DescribeProducersResponse.PartitionResponse(

@@ -13,6 +13,7 @@ from kstore.errors import UnknownTopicOrPartitionError
 from kstore.model import ZERO_UUID
 from kstore.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import DESCRIBE_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 
@@ -21,6 +22,8 @@ NODES_FROM = 2
 
 def handle(context: Context, request: Request) -> object:
     asked = DescribeQuorumRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    if denial := context.authorizer.denial(request, DESCRIBE_CLUSTER):
+        return respond(request, DescribeQuorumResponse(error_code=denial.code, error_message=str(denial)))
     metadata = context.metadata
     assert metadata is not None, "a member of a cluster with ZooKeeper does not speak this API"
     is_found = False

@@ -16,8 +16,9 @@ from kstore.protocol.messages.describe_topic_partitions import (
     DescribeTopicPartitionsResponse,
 )
 from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import DESCRIBE_TOPIC, TOPIC_ACTIONS
 from kstore.server.context import Context
-from kstore.server.responses.live_brokers import OPERATIONS_NOT_ASKED, TOPIC_OPERATIONS, partition_state
+from kstore.server.responses.live_brokers import partition_state
 from kstore.server.responses.respond import respond
 
 
@@ -26,11 +27,18 @@ def handle(context: Context, request: Request) -> object:
     try:
         names = wanted_names(context, asked)
     except InvalidRequestError as error:
-        topics = [problem(topic.name, error.code, OPERATIONS_NOT_ASKED) for topic in asked.topics]
+        topics = [problem(topic.name, error.code) for topic in asked.topics]
         return respond(request, DescribeTopicPartitionsResponse(topics=topics))
     most = context.config.max_request_partition_size_limit
     limit = max(1, min(most, asked.response_partition_limit))
-    return respond(request, page(context, asked, names, limit))
+    authorizer = context.authorizer
+    answer = page(context, asked, [name for name in names if authorizer.allows(request, DESCRIBE_TOPIC, name)], limit)
+    for topic in answer.topics:
+        topic.topic_authorized_operations = authorizer.operations(request, TOPIC_ACTIONS, topic.name)
+    if asked.topics:
+        denials = authorizer.denials(request, DESCRIBE_TOPIC, names)
+        answer.topics += [problem(name, denial.code) for name, denial in denials.items()]
+    return respond(request, answer)
 
 
 def wanted_names(context: Context, asked: DescribeTopicPartitionsRequest) -> list[str]:
@@ -84,14 +92,13 @@ def why_unknown(name: str) -> int:
     return UnknownTopicOrPartitionError.code
 
 
-def problem(name: str, error_code: int, operations: int = TOPIC_OPERATIONS) -> MessageStruct:
+def problem(name: str, error_code: int) -> MessageStruct:
     return DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic(
         error_code=error_code,
         name=name,
         topic_id=ZERO_UUID,
         is_internal=name in INTERNAL_TOPICS,
         partitions=[],
-        topic_authorized_operations=operations,
     )
 
 
@@ -119,5 +126,4 @@ def describe(context: Context, topic: TopicImage, indexes: range) -> MessageStru
         topic_id=topic.id,
         is_internal=topic.name in INTERNAL_TOPICS,
         partitions=partitions,
-        topic_authorized_operations=TOPIC_OPERATIONS,
     )

@@ -9,18 +9,20 @@ from kstore._native.connection import Request
 from kstore.errors import KafkaError
 from kstore.protocol.messages.describe_transactions import DescribeTransactionsRequest, DescribeTransactionsResponse
 from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import DESCRIBE_TOPIC, DESCRIBE_TRANSACTIONAL_ID
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 
 
 def handle(context: Context, request: Request) -> object:
     asked = DescribeTransactionsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    states = [describe(context, transactional_id) for transactional_id in asked.transactional_ids]
+    states = [describe(context, request, transactional_id) for transactional_id in asked.transactional_ids]
     return respond(request, DescribeTransactionsResponse(transaction_states=states))
 
 
-def describe(context: Context, transactional_id: str) -> MessageStruct:
+def describe(context: Context, request: Request, transactional_id: str) -> MessageStruct:
     try:
+        context.authorizer.require(request, DESCRIBE_TRANSACTIONAL_ID, transactional_id)
         runner = context.transactions.runner_for(transactional_id)
         metadata = runner.ask(lambda shard, _: shard.describe(transactional_id))
     except KafkaError as error:
@@ -38,5 +40,6 @@ def describe(context: Context, transactional_id: str) -> MessageStruct:
         topics=[
             DescribeTransactionsResponse.TopicData(topic=topic, partitions=partitions)
             for topic, partitions in topics.items()
+            if context.authorizer.allows(request, DESCRIBE_TOPIC, topic)
         ],
     )

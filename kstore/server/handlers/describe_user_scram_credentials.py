@@ -3,36 +3,62 @@
 API 50, version 0
 KIP-554
 Kafka: ScramImage.describe, DescribeUserScramCredentialsRequest.json
-
-No user has a credential, because no listener has a login yet.
 """
 
 from collections import Counter
 
 from kstore._native.connection import Request
+from kstore.cluster.access.users import MECHANISM_IDS, Credentials
 from kstore.errors import DuplicateResourceError, KafkaError, ResourceNotFoundError
 from kstore.protocol.messages.describe_user_scram_credentials import (
     DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse,
 )
 from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import DESCRIBE_CLUSTER
 from kstore.server.context import Context
-from kstore.server.responses.respond import respond
+from kstore.server.responses.respond import respond_later
 
 
 def handle(context: Context, request: Request) -> object:
     asked = DescribeUserScramCredentialsRequest.decode(
         request.buffer, request.position, request.limit, request.api_version
     )
-    mentions = Counter(user.name for user in asked.users or ())
-    results = [refused(name, count) for name, count in mentions.items()]
-    return respond(request, DescribeUserScramCredentialsResponse(results=results))
+    return respond_later(context, request, describe(context, request, [user.name for user in asked.users or ()]))
 
 
-def refused(name: str, mentions: int) -> MessageStruct:
-    error: KafkaError = ResourceNotFoundError(f"user {name!r} has no credential")
+async def describe(context: Context, request: Request, names: list[str]) -> DescribeUserScramCredentialsResponse:
+    """Describes all users if `names` is empty."""
+    try:
+        context.authorizer.require(request, DESCRIBE_CLUSTER)
+        users = await context.users.read_all()
+    except KafkaError as error:
+        return DescribeUserScramCredentialsResponse(
+            error_code=error.code, error_message=str(error), results=[refused("", error)] * len(names)
+        )
+    mentions = Counter(names or sorted(users))
+    return DescribeUserScramCredentialsResponse(
+        results=[result(name, users.get(name), count) for name, count in mentions.items()]
+    )
+
+
+def result(name: str, credentials: Credentials | None, mentions: int) -> MessageStruct:
     if mentions > 1:
-        error = DuplicateResourceError(f"user {name!r} is in the request {mentions} times")
+        return refused(name, DuplicateResourceError(f"user {name!r} is in the request {mentions} times"))
+    if not credentials:
+        return refused(name, ResourceNotFoundError(f"user {name!r} has no credential"))
+    return DescribeUserScramCredentialsResponse.DescribeUserScramCredentialsResult(
+        user=name,
+        credential_infos=[
+            DescribeUserScramCredentialsResponse.CredentialInfo(
+                mechanism=MECHANISM_IDS[mechanism], iterations=credential.iterations
+            )
+            for mechanism, credential in credentials.items()
+        ],
+    )
+
+
+def refused(name: str, error: KafkaError) -> MessageStruct:
     return DescribeUserScramCredentialsResponse.DescribeUserScramCredentialsResult(
         user=name, error_code=error.code, error_message=str(error)
     )

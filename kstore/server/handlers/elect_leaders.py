@@ -24,22 +24,24 @@ from kstore.errors import (
 from kstore.model import TopicPartition
 from kstore.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
 from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
 
 
 def handle(context: Context, request: Request) -> object:
     asked = ElectLeadersRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    return respond_later(context, request, elect(context, asked, request.api_version))
+    return respond_later(context, request, elect(context, request, asked))
 
 
-async def elect(context: Context, asked: ElectLeadersRequest, version: int) -> ElectLeadersResponse:
+async def elect(context: Context, request: Request, asked: ElectLeadersRequest) -> ElectLeadersResponse:
     keys = None
     if asked.topic_partitions is not None:
         keys = [TopicPartition(topic.topic, index) for topic in asked.topic_partitions for index in topic.partitions]
     results: dict[TopicPartition, KafkaError | None] = {}
     error_code = NONE
     try:
+        context.authorizer.require(request, ALTER_CLUSTER)
         if asked.election_type not in (PREFERRED, UNCLEAN):
             raise InvalidRequestError(f"elections are preferred (0) or unclean (1), not {asked.election_type}")
         if context.cluster is None:
@@ -49,7 +51,7 @@ async def elect(context: Context, asked: ElectLeadersRequest, version: int) -> E
     except KafkaError as error:
         # Kafka's clients look at the partitions, those of version 0 at nothing else.
         results = dict.fromkeys(keys or (), error)
-        error_code = error.code if version >= 1 else NONE
+        error_code = error.code if request.api_version >= 1 else NONE
     if keys is None:
         # For a request about all partitions, the response has only those that needed an election.
         results = {key: error for key, error in results.items() if not isinstance(error, ElectionNotNeededError)}

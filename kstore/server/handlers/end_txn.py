@@ -11,9 +11,11 @@ from kstore._native.connection import Request
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import KafkaError
 from kstore.protocol.messages.end_txn import EndTxnRequest, EndTxnResponse
+from kstore.server.access.actions import WRITE_TRANSACTIONAL_ID
 from kstore.server.context import Context
 from kstore.server.responses.new_producer_id import with_producer_id
 from kstore.server.responses.pending_response import PendingResponse
+from kstore.server.responses.respond import respond
 from kstore.server.responses.transaction_errors import transaction_error_code
 
 if TYPE_CHECKING:
@@ -26,6 +28,8 @@ NEXT_EPOCH_FROM = 5
 
 def handle(context: Context, request: Request) -> object:
     asked = EndTxnRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    if denial := context.authorizer.denial(request, WRITE_TRANSACTIONAL_ID, asked.transactional_id):
+        return respond(request, answer(denial, request.api_version))
     if request.api_version >= NEXT_EPOCH_FROM:
         return with_producer_id(context, request, lambda: end(context, request, asked))
     return end(context, request, asked)

@@ -37,6 +37,7 @@ from kstore.model import TopicPartition
 from kstore.replica.partition import READ_COMMITTED, Partition
 from kstore.replica.read_replica import SELECTORS
 from kstore.replica.throttle import is_listed
+from kstore.server.access.actions import CLUSTER_ACTION, READ_TOPIC
 from kstore.server.context import Context
 from kstore.server.network.inter_broker_listener import may_be_from_broker
 from kstore.server.requests.fetch_session import FULL_CHECK_MS, FollowerSession, PartitionKey
@@ -61,7 +62,11 @@ def create_handler(context: Context) -> ConsumerFetches:
         operation = FetchOperation(context, request, payload, fetch_context)
         return operation.read_again_and_respond() if has_waited else operation.start()
 
+    def may_read(request: Request, topic: str) -> bool:
+        return context.authorizer.allows(request, READ_TOPIC, topic)
+
     return ConsumerFetches(
+        may_read=may_read if context.authorizer.is_enabled else None,
         partitions=context.replicas.partitions,
         traffic=context.traffic,
         name_of=context.topics.name_of,
@@ -75,8 +80,10 @@ def create_handler(context: Context) -> ConsumerFetches:
 
 def handle(context: Context, request: Request) -> object:
     payload = decode_fetch(request.buffer, request.position, request.limit, request.api_version)
-    if payload.replica_id >= 0 and not may_be_from_broker(context, request):
-        return refuse_fetch(context, request, payload)
+    if payload.replica_id >= 0:
+        is_denied = context.authorizer.denial(request, CLUSTER_ACTION) is not None
+        if is_denied or not may_be_from_broker(context, request):
+            return refuse_fetch(context, request, payload, is_denied=is_denied)
     fetch_context = context.fetch_sessions.open_or_refuse(
         payload, request.correlation_id, request.api_version, context.clock.monotonic_ms()
     )
@@ -181,6 +188,8 @@ class FetchOperation(DelayedFetch):
                             partition.leader.followers[self._replica_id].on_fetch_at_end(monotonic_ms)
                         session.deactivate(key, wanted)
                         continue
+                if context.authorizer.is_enabled and self._replica_id < 0:
+                    context.authorizer.require(self._request, READ_TOPIC, self._topic_of(wanted))
                 result = None if selector is None else selector.redirect(context, wanted)
                 if result is not None:
                     self.must_respond = True
@@ -247,12 +256,15 @@ class FetchOperation(DelayedFetch):
             wanted.partition, NONE, high_watermark, last_stable_offset, log.log_start_offset, aborted, -1, records
         )
 
-    def _find(self, wanted: FetchPartition) -> Partition:
-        context, topic = self._context, wanted.topic
-        if topic is None:
-            topic = wanted.topic = context.topics.name_of(wanted.topic_id)
-            if topic is None:
+    def _topic_of(self, wanted: FetchPartition) -> str:
+        if wanted.topic is None:
+            wanted.topic = self._context.topics.name_of(wanted.topic_id)
+            if wanted.topic is None:
                 raise UnknownTopicIdError("there is no topic with this id")
+        return wanted.topic
+
+    def _find(self, wanted: FetchPartition) -> Partition:
+        context, topic = self._context, wanted.topic or self._topic_of(wanted)
         partition = context.replicas.partitions.get((topic, wanted.partition))
         if partition is None:
             raise context.replicas.missing_error(topic, wanted.partition)

@@ -19,6 +19,7 @@ from kstore.errors import (
     KafkaError,
 )
 from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
+from kstore.server.access.actions import DESCRIBE_GROUP, DESCRIBE_TRANSACTIONAL_ID
 from kstore.server.context import Context
 from kstore.server.coordinators.coordinator import Coordinator
 from kstore.server.responses.live_brokers import brokers, partition_state
@@ -48,26 +49,32 @@ def handle(context: Context, request: Request) -> object:
         refusal = InvalidRequestError(f"there are no coordinators of type {asked.key_type}")
         return respond(request, answer(request, keys, [refused(refusal)] * len(keys)))
     coordinator = context.groups if asked.key_type == GROUP else context.transactions
-    if keys and coordinator.topic.name not in context.topics.image.topics:
-        return respond_later(context, request, create_and_find(context, request, coordinator, keys))
-    return respond(request, find(context, request, coordinator, keys))
+    denials = context.authorizer.denials(
+        request, DESCRIBE_GROUP if asked.key_type == GROUP else DESCRIBE_TRANSACTIONAL_ID, keys
+    )
+    if coordinator.topic.name not in context.topics.image.topics and any(key not in denials for key in keys):
+        return respond_later(context, request, create_and_find(context, request, coordinator, keys, denials))
+    return respond(request, find(context, request, coordinator, keys, denials))
 
 
 async def create_and_find(
-    context: Context, request: Request, coordinator: AnyCoordinator, keys: Sequence[str]
+    context: Context, request: Request, coordinator: AnyCoordinator, keys: Sequence[str], denials: dict[str, KafkaError]
 ) -> FindCoordinatorResponse:
     try:
         await coordinator.create_topic()
     except KafkaError as error:
         reason = CoordinatorNotAvailableError(f"{coordinator.topic.name} cannot be created: {error}")
-        return answer(request, keys, [refused(reason)] * len(keys))
-    return find(context, request, coordinator, keys)
+        return answer(request, keys, [refused(denials.get(key, reason)) for key in keys])
+    return find(context, request, coordinator, keys, denials)
 
 
 def find(
-    context: Context, request: Request, coordinator: AnyCoordinator, keys: Sequence[str]
+    context: Context, request: Request, coordinator: AnyCoordinator, keys: Sequence[str], denials: dict[str, KafkaError]
 ) -> FindCoordinatorResponse:
-    return answer(request, keys, [coordinator_of(context, request, coordinator, key) for key in keys])
+    nodes = [
+        refused(denials[key]) if key in denials else coordinator_of(context, request, coordinator, key) for key in keys
+    ]
+    return answer(request, keys, nodes)
 
 
 def coordinator_of(context: Context, request: Request, coordinator: AnyCoordinator, key: str) -> Node:

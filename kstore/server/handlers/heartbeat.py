@@ -8,6 +8,7 @@ Kafka: KafkaApis.handleHeartbeatRequest, GroupCoordinator.handleHeartbeat, Heart
 from kstore._native.connection import Request
 from kstore.errors import KafkaError
 from kstore.protocol.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
+from kstore.server.access.actions import READ_GROUP
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 
@@ -17,10 +18,11 @@ CORRELATION_ID = slice(4, 8)
 
 
 def handle(context: Context, request: Request) -> object:
-    if context.groups.known_heartbeats.renew(request, context.clock.monotonic_ms()):
+    if context.groups.known_heartbeats.renew(request, context.authorizer, context.clock.monotonic_ms()):
         return success(request)
     asked = HeartbeatRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     try:
+        context.authorizer.require(request, READ_GROUP, asked.group_id)
         runner = context.groups.runner_for(asked.group_id)
         session = runner.ask(
             lambda shard, monotonic_ms: shard.heartbeat(

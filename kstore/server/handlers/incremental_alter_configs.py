@@ -15,20 +15,23 @@ from kstore.protocol.messages.incremental_alter_configs import (
     IncrementalAlterConfigsResponse,
 )
 from kstore.protocol.schema import MessageStruct
-from kstore.server.alter_configs import FindKey, Wish, change_configs
+from kstore.server.alter_configs import FindKey, Wish
 from kstore.server.config.dynamic_config import Operation, after_operations
 from kstore.server.context import Context
+from kstore.server.handlers.alter_configs import change_allowed
 from kstore.server.responses.respond import respond_later
 
 
 def handle(context: Context, request: Request) -> object:
     asked = IncrementalAlterConfigsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    return respond_later(context, request, alter(context, asked))
+    return respond_later(context, request, alter(context, request, asked))
 
 
-async def alter(context: Context, asked: IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse:
+async def alter(
+    context: Context, request: Request, asked: IncrementalAlterConfigsRequest
+) -> IncrementalAlterConfigsResponse:
     wishes = [wish_for(resource) for resource in asked.resources]
-    refusals = await change_configs(context, wishes, validate_only=asked.validate_only)
+    refusals = await change_allowed(context, request, wishes, validate_only=asked.validate_only)
     return IncrementalAlterConfigsResponse(
         responses=[
             IncrementalAlterConfigsResponse.AlterConfigsResourceResponse(

@@ -13,6 +13,8 @@ from kstore.errors import (
     KafkaError,
 )
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
+from kstore.server.access.actions import IDEMPOTENT_WRITE, WRITE_TOPIC, WRITE_TRANSACTIONAL_ID
+from kstore.server.access.authorizer import Authorizer
 from kstore.server.context import Context
 from kstore.server.responses.new_producer_id import with_producer_id
 from kstore.server.responses.pending_response import PendingResponse
@@ -24,9 +26,18 @@ FENCED_FROM = 4
 
 def handle(context: Context, request: Request) -> object:
     asked = InitProducerIdRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    if denial := denial_of(context.authorizer, request, asked.transactional_id):
+        return respond(request, refused(denial.code))
     if (asked.producer_id == -1) != (asked.producer_epoch == -1):
         return respond(request, refused(InvalidRequestError.code))
     return with_producer_id(context, request, lambda: answer(context, request, asked))
+
+
+def denial_of(authorizer: Authorizer, request: Request, transactional_id: str | None) -> KafkaError | None:
+    if transactional_id is not None:
+        return authorizer.denial(request, WRITE_TRANSACTIONAL_ID, transactional_id)
+    # A client that may write to some topic may do it with idempotence (KIP-679).
+    return None if authorizer.allows_some(request, WRITE_TOPIC) else authorizer.denial(request, IDEMPOTENT_WRITE)
 
 
 def answer(context: Context, request: Request, asked: InitProducerIdRequest) -> object:

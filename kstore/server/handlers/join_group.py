@@ -11,9 +11,11 @@ from kstore.coordinator.group.requests import JoinRequest
 from kstore.coordinator.group.results import JoinResult
 from kstore.errors import KafkaError, MemberIdRequiredError
 from kstore.protocol.messages.join_group import JoinGroupRequest, JoinGroupResponse
+from kstore.server.access.actions import READ_GROUP
 from kstore.server.context import Context
 from kstore.server.responses.live_brokers import client_host
 from kstore.server.responses.pending_response import PendingResponse
+from kstore.server.responses.respond import respond
 
 REBALANCE_TIMEOUT_FROM = 1
 MEMBER_ID_REQUIRED_FROM = 4
@@ -26,6 +28,8 @@ NO_GENERATION = -1
 def handle(context: Context, request: Request) -> object:
     version = request.api_version
     asked = JoinGroupRequest.decode(request.buffer, request.position, request.limit, version)
+    if denial := context.authorizer.denial(request, READ_GROUP, asked.group_id):
+        return respond(request, answer(denial, "", version))
     pending = PendingResponse(request, lambda result: answer(result, asked.member_id, version))
     join = JoinRequest(
         group_id=asked.group_id,

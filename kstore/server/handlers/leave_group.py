@@ -10,8 +10,10 @@ from kstore.coordinator.group.requests import LeavingMember
 from kstore.coordinator.group.results import LeaveResult
 from kstore.errors import KafkaError
 from kstore.protocol.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse
+from kstore.server.access.actions import READ_GROUP
 from kstore.server.context import Context
 from kstore.server.responses.pending_response import PendingResponse
+from kstore.server.responses.respond import respond
 
 SEVERAL_FROM = 3
 
@@ -19,6 +21,8 @@ SEVERAL_FROM = 3
 def handle(context: Context, request: Request) -> object:
     version = request.api_version
     asked = LeaveGroupRequest.decode(request.buffer, request.position, request.limit, version)
+    if denial := context.authorizer.denial(request, READ_GROUP, asked.group_id):
+        return respond(request, answer(denial, version))
     pending = PendingResponse(request, lambda result: answer(result, version))
     if version >= SEVERAL_FROM:
         members = [LeavingMember(member.member_id, member.group_instance_id, member.reason) for member in asked.members]

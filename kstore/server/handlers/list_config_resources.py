@@ -12,6 +12,7 @@ from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import UnsupportedVersionError
 from kstore.protocol.messages.list_config_resources import ListConfigResourcesRequest, ListConfigResourcesResponse
 from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import DESCRIBE_CLUSTER_CONFIGS
 from kstore.server.context import Context
 from kstore.server.handlers.describe_configs import BROKER_LOGGER_RESOURCE, CLIENT_METRICS_RESOURCE, GROUP_RESOURCE
 from kstore.server.responses.respond import respond
@@ -22,6 +23,8 @@ KINDS_FROM = 1
 
 def handle(context: Context, request: Request) -> object:
     asked = ListConfigResourcesRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    if denial := context.authorizer.denial(request, DESCRIBE_CLUSTER_CONFIGS):
+        return respond(request, ListConfigResourcesResponse(error_code=denial.code))
     kinds = dict.fromkeys(asked.resource_types or ALL_KINDS)
     if request.api_version < KINDS_FROM:
         kinds = dict.fromkeys([CLIENT_METRICS_RESOURCE])

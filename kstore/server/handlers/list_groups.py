@@ -9,6 +9,7 @@ from kstore._native.connection import Request
 from kstore.errors import NONE, KafkaError
 from kstore.protocol.messages.list_groups import ListGroupsRequest, ListGroupsResponse
 from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import DESCRIBE_CLUSTER, DESCRIBE_GROUP
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 
@@ -17,10 +18,13 @@ def handle(context: Context, request: Request) -> object:
     asked = ListGroupsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     groups: list[MessageStruct] = []
     error_code = NONE
+    may_see_all = context.authorizer.allows(request, DESCRIBE_CLUSTER)
     for group in context.groups.listed(asked.states_filter, asked.types_filter):
         if isinstance(group, KafkaError):
             # The groups of the other shards are still listed.
             error_code = group.code
+            continue
+        if not (may_see_all or context.authorizer.allows(request, DESCRIBE_GROUP, group.group_id)):
             continue
         groups.append(
             ListGroupsResponse.ListedGroup(

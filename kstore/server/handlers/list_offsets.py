@@ -28,6 +28,7 @@ from kstore.model import (
 )
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from kstore.protocol.schema import Message, MessageStruct
+from kstore.server.access.actions import DESCRIBE_TOPIC
 from kstore.server.context import Context
 from kstore.server.network.inter_broker_listener import follower_or_consumer, may_be_from_broker
 from kstore.server.responses.respond import respond, respond_later
@@ -62,10 +63,13 @@ def handle(context: Context, request: Request) -> object:
         version=version,
     )
     for topic in asked.topics:
+        denial = context.authorizer.denial(request, DESCRIBE_TOPIC, topic.name)
         partitions = []
         for part in topic.partitions:
             answer = ListOffsetsResponse.ListOffsetsPartitionResponse(partition_index=part.partition_index)
-            if mentions[(topic.name, part.partition_index)] > 1:
+            if denial:
+                answer.error_code = denial.code
+            elif mentions[(topic.name, part.partition_index)] > 1:
                 answer.error_code = InvalidRequestError.code
             else:
                 search.left.append((topic.name, part, answer))

@@ -13,14 +13,17 @@ from kstore.protocol.messages.list_partition_reassignments import (
     ListPartitionReassignmentsResponse,
 )
 from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import DESCRIBE_CLUSTER
 from kstore.server.context import Context
-from kstore.server.responses.respond import respond_later
+from kstore.server.responses.respond import respond, respond_later
 
 
 def handle(context: Context, request: Request) -> object:
     asked = ListPartitionReassignmentsRequest.decode(
         request.buffer, request.position, request.limit, request.api_version
     )
+    if denial := context.authorizer.denial(request, DESCRIBE_CLUSTER):
+        return respond(request, denied(asked, denial))
     return respond_later(context, request, answer(context, asked))
 
 
@@ -51,3 +54,17 @@ async def answer(context: Context, asked: ListPartitionReassignmentsRequest) -> 
             for name, partitions in by_topic.items()
         ],
     )
+
+
+def denied(asked: ListPartitionReassignmentsRequest, denial: KafkaError) -> ListPartitionReassignmentsResponse:
+    topics = [
+        ListPartitionReassignmentsResponse.OngoingTopicReassignment(
+            name=topic.name,
+            partitions=[
+                ListPartitionReassignmentsResponse.OngoingPartitionReassignment(partition_index=index)
+                for index in topic.partition_indexes
+            ],
+        )
+        for topic in asked.topics or ()
+    ]
+    return ListPartitionReassignmentsResponse(error_code=denial.code, error_message=str(denial), topics=topics)

@@ -13,6 +13,7 @@ from kstore.coordinator.transaction.metadata import TransactionMetadata
 from kstore.errors import InvalidRegularExpressionError, KafkaError
 from kstore.protocol.messages.list_transactions import ListTransactionsRequest, ListTransactionsResponse
 from kstore.protocol.messages.transaction_records import STATES
+from kstore.server.access.actions import DESCRIBE_TRANSACTIONAL_ID
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 
@@ -31,7 +32,8 @@ def handle(context: Context, request: Request) -> object:
                 transaction_state=metadata.state.value,
             )
             for transactional_id, metadata in context.transactions.listed()
-            if is_wanted(transactional_id, metadata)
+            if context.authorizer.allows(request, DESCRIBE_TRANSACTIONAL_ID, transactional_id)
+            and is_wanted(transactional_id, metadata)
         ]
     except KafkaError as error:
         return respond(request, ListTransactionsResponse(error_code=error.code))

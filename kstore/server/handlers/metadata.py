@@ -21,16 +21,15 @@ from kstore.errors import (
     InvalidTopicError,
     KafkaError,
     LeaderNotAvailableError,
+    TopicAuthorizationError,
     UnknownTopicIdError,
     UnknownTopicOrPartitionError,
 )
 from kstore.model import ZERO_UUID
 from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse
+from kstore.server.access.actions import DESCRIBE_TOPIC, TOPIC_ACTIONS
 from kstore.server.context import Context
 from kstore.server.responses.live_brokers import (
-    CLUSTER_OPERATIONS,
-    OPERATIONS_NOT_ASKED,
-    TOPIC_OPERATIONS,
     brokers,
     controller_id,
     partition_state,
@@ -46,8 +45,13 @@ def handle(context: Context, request: Request) -> object:
         return respond(request, refuse_ids(asked))
     missing = missing_topics(context, asked)
     # The topics are begun after the answer: a new task has its first turn later.
-    begin_creation(context, missing)
+    begin_creation(context, [name for name in missing if not denial_of(context, request, name, is_new=True)])
     return respond(request, answer(context, request, asked, frozenset(missing)))
+
+
+def denial_of(context: Context, request: Request, name: str, *, is_new: bool) -> KafkaError | None:
+    denial = context.authorizer.denial(request, DESCRIBE_TOPIC, name)
+    return denial or (context.authorizer.creation_denial(request, name) if is_new else None)
 
 
 def names_ids(asked: Any) -> bool:
@@ -104,15 +108,23 @@ def missing_topics(context: Context, asked: Any) -> list[str]:
 
 
 def answer(context: Context, request: Request, asked: Any, missing: frozenset[str]) -> Any:
-    """`missing` are the topics that are on their way."""
+    """`missing` are the topics that the request wants to be created."""
     everything = asked.topics is None or (request.api_version == 0 and not asked.topics)
     image = context.topics.image
     if everything:
-        topics = [describe(context, topic, asked) for topic in image.topics.values()]
+        topics = [
+            describe(context, topic)
+            for topic in image.topics.values()
+            if context.authorizer.allows(request, DESCRIBE_TOPIC, topic.name)
+        ]
     else:
         # A topic is described once, however often a small request asks for it.
         mentions = {(wanted.name, wanted.topic_id): wanted for wanted in wanted_topics(asked)}
-        topics = [find(context, wanted, asked, missing) for wanted in mentions.values()]
+        topics = [find(context, request, wanted, missing) for wanted in mentions.values()]
+    if asked.include_topic_authorized_operations:
+        for topic in topics:
+            if topic.name is not None and topic.error_code != TopicAuthorizationError.code:
+                topic.topic_authorized_operations = context.authorizer.operations(request, TOPIC_ACTIONS, topic.name)
     return MetadataResponse(
         brokers=[
             MetadataResponse.MetadataResponseBroker(node_id=id, host=host, port=port, rack=rack)
@@ -121,27 +133,31 @@ def answer(context: Context, request: Request, asked: Any, missing: frozenset[st
         cluster_id=context.cluster_id,
         controller_id=controller_id(context),
         topics=topics,
-        cluster_authorized_operations=(
-            CLUSTER_OPERATIONS if asked.include_cluster_authorized_operations else OPERATIONS_NOT_ASKED
+        cluster_authorized_operations=context.authorizer.cluster_operations(
+            request, is_asked=asked.include_cluster_authorized_operations
         ),
     )
 
 
-def find(context: Context, wanted: Any, asked: Any, missing: frozenset[str]) -> Any:
+def find(context: Context, request: Request, wanted: Any, missing: frozenset[str]) -> Any:
     """The topic that is asked for by name, or by id where there is none, or why it cannot be described."""
     image = context.topics.image
     by_id = wanted.name is None or wanted.topic_id != ZERO_UUID
     name = image.topic_names.get(wanted.topic_id) if by_id else wanted.name
-    topic = image.topics.get(name) if name is not None else None
-    if topic is not None:
-        return describe(context, topic, asked)
+    if name is None:
+        error_code = UnknownTopicIdError.code
+    elif denial := denial_of(context, request, name, is_new=name in missing):
+        error_code = denial.code
+    elif name in image.topics:
+        return describe(context, image.topics[name])
+    else:
+        error_code = why_unknown(context, name, missing)
     return MetadataResponse.MetadataResponseTopic(
-        error_code=UnknownTopicIdError.code if by_id else why_unknown(context, wanted.name, missing),
+        error_code=error_code,
         name=None if by_id else wanted.name,
         topic_id=wanted.topic_id if by_id else ZERO_UUID,
         is_internal=wanted.name in INTERNAL_TOPICS,
         partitions=[],
-        topic_authorized_operations=OPERATIONS_NOT_ASKED,
     )
 
 
@@ -156,7 +172,7 @@ def why_unknown(context: Context, name: str, missing: frozenset[str]) -> int:
     return LeaderNotAvailableError.code if is_begun else UnknownTopicOrPartitionError.code
 
 
-def describe(context: Context, topic: TopicImage, asked: Any) -> Any:
+def describe(context: Context, topic: TopicImage) -> Any:
     partitions = []
     for index, partition in topic.partitions.items():
         state = partition_state(context, topic.name, index, partition)
@@ -177,7 +193,4 @@ def describe(context: Context, topic: TopicImage, asked: Any) -> Any:
         topic_id=topic.id,
         is_internal=topic.name in INTERNAL_TOPICS,
         partitions=partitions,
-        topic_authorized_operations=(
-            TOPIC_OPERATIONS if asked.include_topic_authorized_operations else OPERATIONS_NOT_ASKED
-        ),
     )

@@ -12,6 +12,7 @@ from kstore.coordinator.group.requests import CommitRequest, OffsetToCommit
 from kstore.coordinator.group.results import ErrorCodes
 from kstore.errors import KafkaError, UnknownTopicIdError, UnknownTopicOrPartitionError
 from kstore.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
+from kstore.server.access.actions import READ_GROUP, READ_TOPIC
 from kstore.server.context import Context
 from kstore.server.responses.pending_response import PendingResponse
 from kstore.server.responses.respond import respond
@@ -24,11 +25,15 @@ def handle(context: Context, request: Request) -> object:
     if request.api_version >= IDS_FROM:
         for topic in asked.topics:
             topic.name = context.topics.name_of(topic.topic_id)
+    names = [topic.name for topic in asked.topics]
+    if denial := context.authorizer.denial(request, READ_GROUP, asked.group_id):
+        return respond(request, answer([], asked, [], dict.fromkeys(names, denial)))
+    denials = context.authorizer.denials(request, READ_TOPIC, (name for name in names if name is not None))
     topics = context.topics.image.topics
     offsets: list[OffsetToCommit] = []
     for topic in asked.topics:
         known = topics.get(topic.name)
-        if known is not None:
+        if known is not None and topic.name not in denials:
             offsets += [
                 OffsetToCommit(
                     topic.name,
@@ -42,8 +47,8 @@ def handle(context: Context, request: Request) -> object:
             ]
     if not offsets:
         # Nothing is left that the group could be asked.
-        return respond(request, answer([], asked, offsets))
-    pending = PendingResponse(request, lambda result: answer(result, asked, offsets))
+        return respond(request, answer([], asked, offsets, denials))
+    pending = PendingResponse(request, lambda result: answer(result, asked, offsets, denials))
     commit = CommitRequest(
         group_id=asked.group_id,
         member_id=asked.member_id,
@@ -59,9 +64,12 @@ def handle(context: Context, request: Request) -> object:
 
 
 def answer(
-    result: ErrorCodes | KafkaError, asked: OffsetCommitRequest, offsets: list[OffsetToCommit]
+    result: ErrorCodes | KafkaError,
+    asked: OffsetCommitRequest,
+    offsets: list[OffsetToCommit],
+    denials: dict[str, KafkaError],
 ) -> OffsetCommitResponse:
-    """`result` holds the error codes of `offsets`, or is the refusal of them all. The others are not there.
+    """`result` holds the error codes of `offsets`, or is the refusal of them all. The others are denied or unknown.
 
     A topic without a name was asked for by an id that no topic has.
     """
@@ -76,8 +84,7 @@ def answer(
                     OffsetCommitResponse.OffsetCommitResponsePartition(
                         partition_index=partition.partition_index,
                         error_code=codes.get(
-                            (topic.name, partition.partition_index),
-                            UnknownTopicIdError.code if topic.name is None else UnknownTopicOrPartitionError.code,
+                            (topic.name, partition.partition_index), skipped_code(topic.name, denials)
                         ),
                     )
                     for partition in topic.partitions
@@ -86,3 +93,10 @@ def answer(
             for topic in asked.topics
         ]
     )
+
+
+def skipped_code(topic: str | None, denials: dict[str, KafkaError]) -> int:
+    """The error code of a partition about which the group was not asked."""
+    if topic in denials:
+        return denials[topic].code
+    return UnknownTopicIdError.code if topic is None else UnknownTopicOrPartitionError.code

@@ -7,25 +7,31 @@ Kafka: KafkaApis.handleOffsetDeleteRequest, GroupCoordinator.handleDeleteOffsets
 
 from kstore._native.connection import Request
 from kstore.coordinator.group.results import ErrorCodes
-from kstore.errors import KafkaError, UnknownTopicOrPartitionError
+from kstore.errors import KafkaError
 from kstore.protocol.messages.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse
+from kstore.server.access.actions import DELETE_GROUP, READ_TOPIC
 from kstore.server.context import Context
+from kstore.server.handlers.offset_commit import skipped_code
 from kstore.server.responses.pending_response import PendingResponse
+from kstore.server.responses.respond import respond
 
 Partitions = list[tuple[str, int]]
 
 
 def handle(context: Context, request: Request) -> object:
     asked = OffsetDeleteRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    if denial := context.authorizer.denial(request, DELETE_GROUP, asked.group_id):
+        return respond(request, OffsetDeleteResponse(error_code=denial.code))
+    denials = context.authorizer.denials(request, READ_TOPIC, (topic.name for topic in asked.topics))
     topics = context.topics.image.topics
     partitions = [
         (topic.name, partition.partition_index)
         for topic in asked.topics
-        if topic.name in topics
+        if topic.name in topics and topic.name not in denials
         for partition in topic.partitions
         if partition.partition_index in topics[topic.name].partitions
     ]
-    pending = PendingResponse(request, lambda result: answer(result, asked, partitions))
+    pending = PendingResponse(request, lambda result: answer(result, asked, partitions, denials))
     # Without a partition too: it may be the group that is wrong.
     context.groups.decide(
         asked.group_id,
@@ -35,7 +41,9 @@ def handle(context: Context, request: Request) -> object:
     return pending.response_or_pending()
 
 
-def answer(result: ErrorCodes | KafkaError, asked: OffsetDeleteRequest, partitions: Partitions) -> OffsetDeleteResponse:
+def answer(
+    result: ErrorCodes | KafkaError, asked: OffsetDeleteRequest, partitions: Partitions, denials: dict[str, KafkaError]
+) -> OffsetDeleteResponse:
     if isinstance(result, KafkaError):
         return OffsetDeleteResponse(error_code=result.code)
     codes = dict(zip(partitions, result, strict=True))
@@ -47,7 +55,7 @@ def answer(result: ErrorCodes | KafkaError, asked: OffsetDeleteRequest, partitio
                     OffsetDeleteResponse.OffsetDeleteResponsePartition(
                         partition_index=partition.partition_index,
                         error_code=codes.get(
-                            (topic.name, partition.partition_index), UnknownTopicOrPartitionError.code
+                            (topic.name, partition.partition_index), skipped_code(topic.name, denials)
                         ),
                     )
                     for partition in topic.partitions

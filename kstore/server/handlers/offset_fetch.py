@@ -9,23 +9,22 @@ A partition that nothing was committed for has offset -1 and no error.
 """
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from kstore._native.connection import Request
+from kstore.coordinator.group.results import FetchedOffset
 from kstore.errors import NONE, KafkaError, UnknownTopicIdError
 from kstore.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import DESCRIBE_GROUP, DESCRIBE_TOPIC
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
-
-if TYPE_CHECKING:
-    from kstore.coordinator.group.results import FetchedOffset
 
 ERROR_OF_GROUP_FROM = 2
 MANY_GROUPS_FROM = 8
 IDS_FROM = 10
 
 NO_OFFSET = -1
+NO_EPOCH = -1
 
 Topics = list[tuple[str, list[int]]]
 
@@ -37,31 +36,41 @@ def handle(context: Context, request: Request) -> object:
         # Named twice a group is answered once, to what was asked last: an answer may be far longer than its question.
         wanted = {group.group_id: group for group in asked.groups}
         answer = answer_group_by_ids if version >= IDS_FROM else answer_group
-        groups = [answer(context, group, asked.require_stable) for group in wanted.values()]
+        groups = [answer(context, request, group, asked.require_stable) for group in wanted.values()]
         return respond(request, OffsetFetchResponse(groups=groups))
-    return respond(request, answer_one(context, asked, version))
+    return respond(request, answer_one(context, request, asked))
 
 
 def fetch(
-    context: Context, group_id: str, topics: list[MessageStruct] | None, require_stable: bool
-) -> "Sequence[tuple[str, Sequence[FetchedOffset]]]":
+    context: Context, request: Request, group_id: str, topics: list[MessageStruct] | None, require_stable: bool
+) -> Sequence[tuple[str, Sequence[FetchedOffset]]]:
     """Raises KafkaError."""
+    authorizer = context.authorizer
+    authorizer.require(request, DESCRIBE_GROUP, group_id)
+    denials = authorizer.denials(request, DESCRIBE_TOPIC, (topic.name for topic in topics or ()))
     wanted: Topics | None = None
     if topics is not None:
-        wanted = [(topic.name, topic.partition_indexes) for topic in topics]
+        wanted = [(topic.name, topic.partition_indexes) for topic in topics if topic.name not in denials]
     found: Sequence[tuple[str, Sequence[FetchedOffset]]] = context.groups.ask(
         group_id,
         lambda shard, monotonic_ms: shard.fetch_offsets(
             group_id, wanted, require_stable=require_stable, monotonic_ms=monotonic_ms
         ),
     )
-    return found
+    if topics is None:
+        return [(topic, offsets) for topic, offsets in found if authorizer.allows(request, DESCRIBE_TOPIC, topic)]
+    denied = [
+        (topic.name, [FetchedOffset(index, NO_OFFSET, NO_EPOCH, "", denial.code) for index in topic.partition_indexes])
+        for topic in topics
+        if (denial := denials.get(topic.name))
+    ]
+    return [*found, *denied]
 
 
-def answer_group(context: Context, group: MessageStruct, require_stable: bool) -> MessageStruct:
+def answer_group(context: Context, request: Request, group: MessageStruct, require_stable: bool) -> MessageStruct:
     """One group of a request for many."""
     try:
-        found = fetch(context, group.group_id, group.topics, require_stable)
+        found = fetch(context, request, group.group_id, group.topics, require_stable)
     except KafkaError as error:
         return OffsetFetchResponse.OffsetFetchResponseGroup(group_id=group.group_id, error_code=error.code)
     return OffsetFetchResponse.OffsetFetchResponseGroup(
@@ -85,7 +94,9 @@ def answer_group(context: Context, group: MessageStruct, require_stable: bool) -
     )
 
 
-def answer_group_by_ids(context: Context, group: MessageStruct, require_stable: bool) -> MessageStruct:
+def answer_group_by_ids(
+    context: Context, request: Request, group: MessageStruct, require_stable: bool
+) -> MessageStruct:
     """Like `answer_group`, for topics that are requested by id."""
     unknown = []
     if group.topics is not None:
@@ -93,7 +104,7 @@ def answer_group_by_ids(context: Context, group: MessageStruct, require_stable: 
             topic.name = context.topics.name_of(topic.topic_id)
         unknown = [topic for topic in group.topics if topic.name is None]
         group.topics = [topic for topic in group.topics if topic.name is not None]
-    answer = answer_group(context, group, require_stable)
+    answer = answer_group(context, request, group, require_stable)
     topics = context.topics.image.topics
     # A topic that is gone has no id; its offsets follow it.
     answer.topics = [topic for topic in answer.topics if topic.name in topics]
@@ -116,12 +127,12 @@ def unknown_id(topic: MessageStruct) -> MessageStruct:
     )
 
 
-def answer_one(context: Context, asked: OffsetFetchRequest, version: int) -> OffsetFetchResponse:
+def answer_one(context: Context, request: Request, asked: OffsetFetchRequest) -> OffsetFetchResponse:
     """The answer to a request for one group."""
     try:
-        found = fetch(context, asked.group_id, asked.topics, asked.require_stable)
+        found = fetch(context, request, asked.group_id, asked.topics, asked.require_stable)
     except KafkaError as error:
-        if version >= ERROR_OF_GROUP_FROM:
+        if request.api_version >= ERROR_OF_GROUP_FROM:
             return OffsetFetchResponse(error_code=error.code)
         # There is no other place for it than the partitions.
         return OffsetFetchResponse(topics=[refused(topic, error) for topic in asked.topics])

@@ -11,6 +11,7 @@ from kstore.protocol.messages.offset_for_leader_epoch import (
     OffsetForLeaderEpochRequest,
     OffsetForLeaderEpochResponse,
 )
+from kstore.server.access.actions import CLUSTER_ACTION, DESCRIBE_TOPIC
 from kstore.server.context import Context
 from kstore.server.network.inter_broker_listener import follower_or_consumer, may_be_from_broker
 from kstore.server.responses.respond import respond
@@ -19,12 +20,15 @@ from kstore.server.responses.respond import respond
 def handle(context: Context, request: Request) -> object:
     asked = OffsetForLeaderEpochRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     is_from_broker = may_be_from_broker(context, request)
+    may_see_all = context.authorizer.allows(request, CLUSTER_ACTION)
     topics = []
     for topic in asked.topics:
         partitions = []
         for part in topic.partitions:
             answer = OffsetForLeaderEpochResponse.EpochEndOffset(partition=part.partition)
             try:
+                if not may_see_all:
+                    context.authorizer.require(request, DESCRIBE_TOPIC, topic.topic)
                 partition = context.replicas.get(topic.topic, part.partition)
                 epoch, answer.end_offset = partition.epoch_end_offset(
                     part.leader_epoch,

@@ -46,6 +46,8 @@ from kstore.log.partition.append import CheckedBatch, LogAppendInfo, SlowBatchEr
 from kstore.model import TopicPartition
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.partition import Partition
+from kstore.server.access.actions import WRITE_TOPIC, WRITE_TRANSACTIONAL_ID
+from kstore.server.access.authorizer import Authorizer
 from kstore.server.context import Context
 from kstore.server.requests.purgatory import DelayedRequest
 from kstore.server.responses.leader_hints import PRODUCE_FROM as HINTS_FROM
@@ -118,6 +120,8 @@ class ProduceResult(NamedTuple):
 
 # Position of a batch in the request -> the fields of its ProduceResult. A request may name a partition twice.
 Appended = dict[int, tuple[Any, ...]]
+# The topics of a request to which its client may not write.
+Denials = dict[str, KafkaError]
 
 
 class UncommittedAppend(NamedTuple):
@@ -151,16 +155,46 @@ def create_handler(context: Context) -> OrdinaryProduces:
         clock=context.clock,
         is_in_cluster=context.cluster is not None,
         is_in_transaction=context.transactions.has_partition,
+        is_allowed=partial(is_allowed, context.authorizer) if context.authorizer.is_enabled else None,
         respond_otherwise=partial(respond_otherwise, context),
     )
+
+
+def is_allowed(authorizer: Authorizer, request: Request, payload: ProducePayload) -> bool:
+    for topic, _ in payload.topics:
+        if not authorizer.allows(request, WRITE_TOPIC, topic):
+            return False
+    name = payload.transactional_id
+    return name is None or authorizer.allows(request, WRITE_TRANSACTIONAL_ID, name)
+
+
+def denials_of(authorizer: Authorizer, request: Request, payload: ProducePayload) -> Denials:
+    """A denied transactional id refuses all topics, if the request has a transactional batch."""
+    topics = [topic for topic, _ in payload.topics]
+    if (
+        payload.transactional_id is not None
+        and any(
+            is_transactional(request.buffer, position, size)
+            for _, batches in payload.topics
+            for _, position, size in batches
+        )
+        and (denial := authorizer.denial(request, WRITE_TRANSACTIONAL_ID, payload.transactional_id))
+    ):
+        return dict.fromkeys(topics, denial)
+    return authorizer.denials(request, WRITE_TOPIC, topics)
+
+
+def is_transactional(buffer: bytearray, position: int, size: int) -> bool:
+    return size >= HEADER_SIZE and bool(buffer[position + ATTRIBUTES] & TRANSACTIONAL)
 
 
 def respond_otherwise(context: Context, request: Request, payload: ProducePayload, appended: Appended) -> object:
     """`appended` are the results of batches that are in the log already."""
     acks = payload.acks
+    denials = denials_of(context.authorizer, request, payload) if context.authorizer.is_enabled else {}
     if not -1 <= acks <= 1 or has_lost_session(context, acks):
-        return refuse_all(context, request, payload)
-    return ProduceOperation(context, request, payload, appended).start()
+        return refuse_all(context, request, payload, denials)
+    return ProduceOperation(context, request, payload, appended, denials).start()
 
 
 class ProduceOperation:
@@ -172,6 +206,7 @@ class ProduceOperation:
         "_appended",
         "_buffer",
         "_context",
+        "_denials",
         "_payload",
         "_request",
         "has_failed",
@@ -180,12 +215,15 @@ class ProduceOperation:
         "unflushed",
     )
 
-    def __init__(self, context: Context, request: Request, payload: ProducePayload, appended: Appended) -> None:
+    def __init__(
+        self, context: Context, request: Request, payload: ProducePayload, appended: Appended, denials: Denials
+    ) -> None:
         self._context = context
         self._request = request
         self._payload = payload
         self._acks: int = payload.acks
         self._appended = appended
+        self._denials = denials
         # None when all batches are appended. The connection goes on to receive then, and counts the memory as free.
         self._buffer: Any = request.buffer
         self._addition_error: KafkaError | None = None
@@ -238,9 +276,10 @@ class ProduceOperation:
         found = [
             (partition, self._producer_of(position))
             for topic, batches in self._payload.topics
+            if topic not in self._denials
             for index, position, size in batches
             if (partition := self._context.replicas.partitions.get((topic, index))) is not None
-            and self._is_transactional(position, size)
+            and is_transactional(self._buffer, position, size)
         ]
         if not found:
             return None
@@ -249,14 +288,11 @@ class ProduceOperation:
     async def _append_after(self, addition: "Addition") -> None:
         await addition.finish()
         if has_lost_session(self._context, self._acks):
-            self._request.complete(refuse_all(self._context, self._request, self._payload))
+            self._request.complete(refuse_all(self._context, self._request, self._payload, self._denials))
             self._request.connection.unmute()
             return
         self._addition_error = addition.error
         await self._append_slow_batches(self._append_all())
-
-    def _is_transactional(self, position: int, size: int) -> bool:
-        return size >= HEADER_SIZE and bool(self._buffer[position + ATTRIBUTES] & TRANSACTIONAL)
 
     def _producer_of(self, position: int) -> ProducerEpoch:
         return ProducerEpoch(*PRODUCER.unpack_from(self._buffer, position + PRODUCER_POSITION))
@@ -264,7 +300,7 @@ class ProduceOperation:
     def _verify_transaction(self, partition: Partition, position: int, size: int) -> "Verification | None":
         """Raises KafkaError if the batch is transactional and the partition does not belong to the transaction. Returns
         a Verification if another broker has to be asked."""
-        if not self._is_transactional(position, size):
+        if not is_transactional(self._buffer, position, size):
             return None
         transactional_id, version = self._payload.transactional_id, self._request.api_version
         if transactional_id is None:
@@ -293,6 +329,10 @@ class ProduceOperation:
         refusable = TRANSACTIONAL if request.api_version >= ZSTD_FROM else TRANSACTIONAL | ZSTD
         slow: list[SlowAppend] = []
         for topic, batches in self._payload.topics:
+            if topic in self._denials:
+                self.has_failed = True
+                self.topics.append((topic, [refused(index, self._denials[topic]) for index, _, _ in batches]))
+                continue
             results: list[ProduceResult] = []
             is_closed = topic in INTERNAL_TOPICS and request.client_id != ADMIN_CLIENT
             for index, position, size in batches:
@@ -541,10 +581,16 @@ def refused(index: int, error: KafkaError, log_start_offset: int = -1) -> Produc
     return ProduceResult(index, error.code, -1, -1, log_start_offset, errors, str(error) or None)
 
 
-def refuse_all(context: Context, request: Request, payload: ProducePayload) -> object:
+def refuse_all(context: Context, request: Request, payload: ProducePayload, denials: Denials) -> object:
     """The response to a request that may append nothing. An error of a single partition comes before the common one."""
     topics = [
-        (topic, [refused(batch[0], refusal(context, request, payload, topic, *batch)) for batch in batches])
+        (
+            topic,
+            [
+                refused(batch[0], denials.get(topic) or refusal(context, request, payload, topic, *batch))
+                for batch in batches
+            ],
+        )
         for topic, batches in payload.topics
     ]
     if payload.acks == 0:

@@ -8,13 +8,13 @@ The answer is an error because a delegation token needs a connection that is log
 """
 
 from kstore._native.connection import Request
-from kstore.errors import DelegationTokenRequestNotAllowedError
 from kstore.protocol.messages.renew_delegation_token import RenewDelegationTokenRequest, RenewDelegationTokenResponse
 from kstore.server.context import Context
+from kstore.server.responses.delegation_tokens import token_error_code
 from kstore.server.responses.respond import respond
 
 
 def handle(context: Context, request: Request) -> object:
     RenewDelegationTokenRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    code = DelegationTokenRequestNotAllowedError.code
+    code = token_error_code(request)
     return respond(request, RenewDelegationTokenResponse(error_code=code, expiry_timestamp_ms=-1))

@@ -10,8 +10,10 @@ from kstore.coordinator.group.requests import SyncRequest
 from kstore.coordinator.group.results import SyncResult
 from kstore.errors import InconsistentGroupProtocolError, KafkaError
 from kstore.protocol.messages.sync_group import SyncGroupRequest, SyncGroupResponse
+from kstore.server.access.actions import READ_GROUP
 from kstore.server.context import Context
 from kstore.server.responses.pending_response import PendingResponse
+from kstore.server.responses.respond import respond
 
 PROTOCOL_FROM = 5
 
@@ -23,6 +25,8 @@ def handle(context: Context, request: Request) -> object:
     if version >= PROTOCOL_FROM and (asked.protocol_type is None or asked.protocol_name is None):
         pending.complete(InconsistentGroupProtocolError("protocol type and name have to be there"))
         return pending.response_or_pending()
+    if denial := context.authorizer.denial(request, READ_GROUP, asked.group_id):
+        return respond(request, answer(denial))
     sync = SyncRequest(
         group_id=asked.group_id,
         member_id=asked.member_id,

@@ -17,11 +17,13 @@ from kstore.errors import (
     CoordinatorLoadInProgressError,
     CoordinatorNotAvailableError,
     KafkaError,
-    UnknownTopicOrPartitionError,
 )
 from kstore.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest, TxnOffsetCommitResponse
 from kstore.replica.partition import Partition
+from kstore.server.access.actions import READ_GROUP, READ_TOPIC, WRITE_TRANSACTIONAL_ID
+from kstore.server.access.authorizer import Authorizer
 from kstore.server.context import Context
+from kstore.server.handlers.offset_commit import skipped_code
 from kstore.server.responses.pending_response import PendingResponse
 from kstore.server.responses.respond import respond, run_for
 from kstore.server.transactions.verification import client_error
@@ -37,6 +39,7 @@ ADDITION_FROM = 5
 
 def handle(context: Context, request: Request) -> object:
     asked = TxnOffsetCommitRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    denials = denials_of(context.authorizer, request, asked)
     topics = context.topics.image.topics
     offsets = [
         OffsetToCommit(
@@ -47,13 +50,13 @@ def handle(context: Context, request: Request) -> object:
             partition.committed_metadata,
         )
         for topic in asked.topics
-        if topic.name in topics
+        if topic.name in topics and topic.name not in denials
         for partition in topic.partitions
         if partition.partition_index in topics[topic.name].partitions
     ]
     if not offsets:
-        return respond(request, answer([], asked, offsets, request.api_version))
-    pending = PendingResponse(request, lambda result: answer(result, asked, offsets, request.api_version))
+        return respond(request, answer([], asked, offsets, denials, request.api_version))
+    pending = PendingResponse(request, lambda result: answer(result, asked, offsets, denials, request.api_version))
     commit = CommitRequest(
         group_id=asked.group_id,
         member_id=asked.member_id,
@@ -63,6 +66,15 @@ def handle(context: Context, request: Request) -> object:
         producer=ProducerEpoch(asked.producer_id, asked.producer_epoch),
     )
     return TransactionalCommit(context, request, asked.transactional_id, commit, pending).start()
+
+
+def denials_of(authorizer: Authorizer, request: Request, asked: TxnOffsetCommitRequest) -> dict[str, KafkaError]:
+    """The topics whose offsets the client may not commit."""
+    topics = [topic.name for topic in asked.topics]
+    denial = authorizer.denial(request, WRITE_TRANSACTIONAL_ID, asked.transactional_id)
+    if denial := denial or authorizer.denial(request, READ_GROUP, asked.group_id):
+        return dict.fromkeys(topics, denial)
+    return authorizer.denials(request, READ_TOPIC, topics)
 
 
 class TransactionalCommit:
@@ -153,9 +165,13 @@ class TransactionalCommit:
 
 
 def answer(
-    result: ErrorCodes | KafkaError, asked: TxnOffsetCommitRequest, offsets: list[OffsetToCommit], version: int
+    result: ErrorCodes | KafkaError,
+    asked: TxnOffsetCommitRequest,
+    offsets: list[OffsetToCommit],
+    denials: dict[str, KafkaError],
+    version: int,
 ) -> TxnOffsetCommitResponse:
-    """`result` has the error codes of `offsets`, or is the error of all. The other partitions do not exist."""
+    """`result` has the error codes of `offsets`, or is the error of all. The other partitions are denied or unknown."""
     if isinstance(result, CoordinatorLoadInProgressError) and version < LOADING_FROM:
         result = CoordinatorNotAvailableError(str(result))
     result_codes = [result.code] * len(offsets) if isinstance(result, KafkaError) else result
@@ -168,7 +184,7 @@ def answer(
                     TxnOffsetCommitResponse.TxnOffsetCommitResponsePartition(
                         partition_index=partition.partition_index,
                         error_code=codes.get(
-                            (topic.name, partition.partition_index), UnknownTopicOrPartitionError.code
+                            (topic.name, partition.partition_index), skipped_code(topic.name, denials)
                         ),
                     )
                     for partition in topic.partitions

@@ -11,12 +11,15 @@ more.
 from kstore._native.connection import Request
 from kstore.errors import BrokerIdNotRegisteredError, InvalidRequestError, KafkaError
 from kstore.protocol.messages.unregister_broker import UnregisterBrokerRequest, UnregisterBrokerResponse
+from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 
 
 def handle(context: Context, request: Request) -> object:
     asked = UnregisterBrokerRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    if denial := context.authorizer.denial(request, ALTER_CLUSTER):
+        return respond(request, UnregisterBrokerResponse(error_code=denial.code, error_message=str(denial)))
     refusal: KafkaError = BrokerIdNotRegisteredError(f"broker {asked.broker_id} is not registered")
     if asked.broker_id == context.node_id:
         refusal = InvalidRequestError(f"broker {asked.broker_id} is the only one and is running")

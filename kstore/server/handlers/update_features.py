@@ -16,10 +16,11 @@ from kstore.errors import InvalidRequestError, InvalidUpdateVersionError, KafkaE
 from kstore.protocol.messages.metadata_records import FeatureLevelRecord
 from kstore.protocol.messages.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
 from kstore.protocol.schema import Message, MessageStruct
+from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.features import finalized, supported
 from kstore.server.responses.live_brokers import controller_id
-from kstore.server.responses.respond import respond_later
+from kstore.server.responses.respond import respond, respond_later
 from kstore.server.topics.metadata_snapshot import write_snapshot
 
 log = logging.getLogger(__name__)
@@ -33,6 +34,8 @@ CHANGEABLE = (METADATA_VERSION, TRANSACTION_VERSION)
 
 def handle(context: Context, request: Request) -> object:
     asked = UpdateFeaturesRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    if denial := context.authorizer.denial(request, ALTER_CLUSTER):
+        return respond(request, UpdateFeaturesResponse(error_code=denial.code, error_message=str(denial)))
     return respond_later(context, request, update(context, asked))
 
 

@@ -12,6 +12,7 @@ from kstore.coordinator.writes import Marker, ProducerEpoch
 from kstore.errors import NONE, KafkaError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
+from kstore.server.access.actions import ALTER_CLUSTER, CLUSTER_ACTION
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 from kstore.server.transactions.marker_append import append_marker
@@ -19,7 +20,11 @@ from kstore.server.transactions.marker_append import append_marker
 
 def handle(context: Context, request: Request) -> object:
     asked = WriteTxnMarkersRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    return MarkerAppends(context, request, asked).start()
+    # Administrators abort hanging transactions with this request (KIP-1037).
+    is_admin = context.authorizer.allows(request, ALTER_CLUSTER)
+    denial = None if is_admin else context.authorizer.denial(request, CLUSTER_ACTION)
+    appends = MarkerAppends(context, request, asked)
+    return appends.refuse(denial) if denial else appends.start()
 
 
 class MarkerAppends:
@@ -53,6 +58,11 @@ class MarkerAppends:
                 self._append(key, marker, codes)
         self._is_started = True
         return PENDING if self._outstanding else self._response()
+
+    def refuse(self, error: KafkaError) -> bytes:
+        for marker, partitions in self._markers:
+            self._codes.setdefault(marker.producer.id, {}).update(dict.fromkeys(partitions, error.code))
+        return self._response()
 
     def _append(self, key: TopicPartition, marker: Marker, codes: dict[TopicPartition, int]) -> None:
         def done(error: KafkaError | None) -> None:

@@ -12,6 +12,7 @@ from kstore.errors import (
     FetchSessionIdNotFoundError,
     KafkaError,
     NotLeaderOrFollowerError,
+    TopicAuthorizationError,
     UnknownLeaderEpochError,
     UnknownTopicIdError,
     UnknownTopicOrPartitionError,
@@ -20,7 +21,7 @@ from kstore.errors import (
 from kstore.server.context import Context
 
 # After these errors Kafka responds with an empty list of aborted transactions, after all others with null.
-NOT_READ = (UnknownTopicIdError, UnknownTopicOrPartitionError, UnsupportedCompressionTypeError)
+NOT_READ = (TopicAuthorizationError, UnknownTopicIdError, UnknownTopicOrPartitionError, UnsupportedCompressionTypeError)
 
 
 class FetchResult(NamedTuple):
@@ -49,16 +50,17 @@ def error_result(index: int, error: KafkaError) -> FetchResult:
     return FetchResult(index, error.code, aborted_transactions=[] if isinstance(error, NOT_READ) else None)
 
 
-def refuse_fetch(context: Context, request: Request, payload: Any) -> object:
+def refuse_fetch(context: Context, request: Request, payload: Any, *, is_denied: bool) -> object:
     """The response to a fetch that names a replica but comes from no broker: an error for each partition."""
     if payload.session_id != NO_SESSION:
         code = FetchSessionIdNotFoundError.code
         return encode_fetch_response(request.correlation_id, request.api_version, 0, code, NO_SESSION, [])
+    denial = TopicAuthorizationError("a follower needs ClusterAction on the cluster") if is_denied else None
     topics = []
     for name, topic_id, partitions in payload.topics:
         topic = name or context.topics.name_of(topic_id)
         results = [
-            error_result(index, _refusal(context, topic, index, current_leader_epoch))
+            error_result(index, denial or _refusal(context, topic, index, current_leader_epoch))
             for index, current_leader_epoch, *_ in partitions
         ]
         topics.append((name, topic_id, results))

@@ -5,13 +5,8 @@ from typing import NamedTuple
 from kstore._native.connection import Request
 from kstore.cluster.image import NO_LEADER, PartitionImage
 from kstore.errors import NONE, LeaderNotAvailableError
+from kstore.server.access.authorizer import java_address
 from kstore.server.context import Context
-
-# Operations a client without an authorizer may do, as bits by AclOperation's codes (AclEntry.scala).
-TOPIC_OPERATIONS = sum(1 << code for code in (3, 4, 5, 6, 7, 8, 10, 11))
-GROUP_OPERATIONS = sum(1 << code for code in (3, 6, 8))
-CLUSTER_OPERATIONS = sum(1 << code for code in (5, 7, 8, 9, 10, 11, 12))
-OPERATIONS_NOT_ASKED = -(2**31)
 
 
 class Broker(NamedTuple):
@@ -58,10 +53,4 @@ def controller_id(context: Context) -> int:
 
 def client_host(request: Request) -> str:
     """The client's address in Kafka's format (InetAddress.toString), as in descriptions of groups."""
-    host = request.connection.peer[0]
-    if ":" in host:
-        import socket
-
-        packed = socket.inet_pton(socket.AF_INET6, host.partition("%")[0])
-        host = ":".join(f"{packed[i] << 8 | packed[i + 1]:x}" for i in range(0, 16, 2))
-    return f"/{host}"
+    return f"/{java_address(request.connection.peer[0])}"

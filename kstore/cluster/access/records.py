@@ -1,0 +1,84 @@
+"""ACLs and users in the metadata log of a single broker (KIP-801, KIP-900).
+
+The image keeps these records encoded (`ClusterImage.kept`), so a broker without security spends nothing on them.
+"""
+
+from collections.abc import Iterator
+
+from kstore.cluster.access.acl import Acl, Operation, Pattern, PatternType, Permission, ResourceType
+from kstore.cluster.access.users import MECHANISM_IDS, MECHANISMS, CredentialChanges, Credentials, check_changes
+from kstore.cluster.image import ClusterImage
+from kstore.errors import UnsupportedVersionError
+from kstore.protocol.messages.metadata_records import (
+    AccessControlEntryRecord,
+    RemoveUserScramCredentialRecord,
+    UserScramCredentialRecord,
+    decode_record,
+)
+from kstore.protocol.schema import Message, MessageStruct
+from kstore.security.scram_credential import ScramCredential
+
+SCRAM_FROM = 11  # metadata.version 3.5-IV2
+
+
+def stored_acls(image: ClusterImage) -> Iterator[tuple[bytes, Acl]]:
+    """Each ACL with the id of its record."""
+    return ((record.id, acl_from_fields(record, record.pattern_type)) for record in _kept_records(image, "acl"))
+
+
+def acl_from_fields(fields: MessageStruct, pattern_type: int) -> Acl:
+    """Records and requests differ only in the name of the pattern type. Raises InvalidRequestError."""
+    pattern = Pattern(ResourceType.of(fields.resource_type), fields.resource_name, PatternType.of(pattern_type))
+    operation, permission = Operation.of(fields.operation), Permission.of(fields.permission_type)
+    return Acl(pattern, fields.principal, fields.host, operation, permission)
+
+
+def acl_fields(acl: Acl) -> dict[str, int | str]:
+    """The fields of an ACL, as records and responses name them."""
+    return {
+        "resource_type": acl.pattern.resource_type.value,
+        "resource_name": acl.pattern.name,
+        "pattern_type": acl.pattern.pattern_type.value,
+        "principal": acl.principal,
+        "host": acl.host,
+        "operation": acl.operation.value,
+        "permission_type": acl.permission.value,
+    }
+
+
+def acl_record(record_id: bytes, acl: Acl) -> Message:
+    return AccessControlEntryRecord(id=record_id, **acl_fields(acl))
+
+
+def stored_users(image: ClusterImage) -> dict[str, Credentials]:
+    return {record.name: stored_credentials(image, record.name) for record in _kept_records(image, "scram")}
+
+
+def stored_credentials(image: ClusterImage, user: str) -> Credentials:
+    credentials = {}
+    for number, mechanism in MECHANISMS.items():
+        for value in image.kept.get(("scram", user, number), ()):
+            record = decode_record(value).message
+            credentials[mechanism] = ScramCredential(
+                record.salt, record.stored_key, record.server_key, record.iterations
+            )
+    return credentials
+
+
+def credential_records(image: ClusterImage, user: str, changes: CredentialChanges) -> list[Message]:
+    """Raises the KafkaError that refuses the changes."""
+    if image.metadata_version < SCRAM_FROM:
+        raise UnsupportedVersionError(f"users need metadata.version {SCRAM_FROM} (3.5), not {image.metadata_version}")
+    check_changes(user, changes, stored_credentials(image, user))
+    return [
+        RemoveUserScramCredentialRecord(name=user, mechanism=MECHANISM_IDS[mechanism])
+        if credential is None
+        else UserScramCredentialRecord(name=user, mechanism=MECHANISM_IDS[mechanism], **credential._asdict())
+        for mechanism, credential in changes.items()
+    ]
+
+
+def _kept_records(image: ClusterImage, wanted_kind: str) -> Iterator[Message]:
+    for (kind, *_), values in image.kept.items():
+        if kind == wanted_kind:
+            yield from (decode_record(value).message for value in values)

@@ -1,0 +1,108 @@
+"""Decides by ACLs whether a client may perform an action (AclAuthorizer.scala, StandardAuthorizerData.java).
+
+A super user may do everything. For other clients, one ACL that denies outweighs all that allow. A resource without any
+ACL is closed, unless `allow.everyone.if.no.acl.found` opens it. Decisions are cached until an ACL changes.
+"""
+
+from collections.abc import Collection, Iterable, Iterator
+
+from kstore.cluster.access.acl import WILDCARD, Acl, Action, Operation, Pattern, PatternType, Permission, ResourceType
+
+# Operation -> other operations whose permission includes it. A denial includes nothing.
+INCLUDED_IN = {
+    Operation.DESCRIBE: (Operation.READ, Operation.WRITE, Operation.DELETE, Operation.ALTER),
+    Operation.DESCRIBE_CONFIGS: (Operation.ALTER_CONFIGS,),
+}
+
+# These limit the cache to about 10 MB, because clients choose the names.
+MAX_CACHED_DECISIONS = 20_000
+MAX_CACHED_NAME_LENGTH = 255
+
+
+class AccessRules:
+    def __init__(self, *, super_users: Collection[str] = (), is_open_without_acls: bool = False) -> None:
+        self._super_users = frozenset(super_users)
+        self._is_open_without_acls = is_open_without_acls
+        self._acls: dict[Pattern, frozenset[Acl]] = {}
+        # The lengths of all prefixes that have had ACLs. Only these beginnings of a name are looked up.
+        self._prefix_lengths: set[int] = set()
+        # (principal, host, action, resource name) -> decision. The name None stands for "some resource".
+        self._decisions: dict[tuple[str, str, Action, str | None], bool] = {}
+
+    def __iter__(self) -> Iterator[Acl]:
+        return (acl for acls in self._acls.values() for acl in acls)
+
+    @property
+    def patterns(self) -> Collection[Pattern]:
+        return self._acls.keys()
+
+    def acls_of(self, pattern: Pattern) -> frozenset[Acl]:
+        return self._acls.get(pattern, frozenset())
+
+    def replace(self, pattern: Pattern, acls: Iterable[Acl]) -> None:
+        """Sets all ACLs of a pattern."""
+        self._acls[pattern] = frozenset(acls)
+        if not self._acls[pattern]:
+            del self._acls[pattern]
+        elif pattern.pattern_type is PatternType.PREFIXED:
+            self._prefix_lengths.add(len(pattern.name))
+        self._decisions.clear()
+
+    def allows(self, principal: str, host: str, action: Action, name: str) -> bool:
+        key = (principal, host, action, name)
+        decision = self._decisions.get(key)
+        if decision is None:
+            decision = principal in self._super_users or self._decide(principal, host, action, name)
+            if len(name) <= MAX_CACHED_NAME_LENGTH:
+                self._remember(key, decision)
+        return decision
+
+    def allows_some(self, principal: str, host: str, action: Action) -> bool:
+        """True if the action is allowed on at least one resource, which need not exist (KIP-679)."""
+        key = (principal, host, action, None)
+        if key not in self._decisions:
+            self._remember(key, principal in self._super_users or self._decide_some(principal, host, action))
+        return self._decisions[key]
+
+    def _remember(self, key: tuple[str, str, Action, str | None], decision: bool) -> None:
+        if len(self._decisions) >= MAX_CACHED_DECISIONS:
+            self._decisions.clear()
+        self._decisions[key] = decision
+
+    def _decide(self, principal: str, host: str, action: Action, name: str) -> bool:
+        acls = self._covering(action.resource_type, name)
+        if not acls:
+            return self._is_open_without_acls
+        own = [acl for acl in acls if acl.applies_to(principal, host)]
+        denying = (action.operation, Operation.ALL)
+        if any(acl.permission is Permission.DENY and acl.operation in denying for acl in own):
+            return False
+        allowing = (*denying, *INCLUDED_IN.get(action.operation, ()))
+        return any(acl.permission is Permission.ALLOW and acl.operation in allowing for acl in own)
+
+    def _covering(self, resource_type: ResourceType, name: str) -> list[Acl]:
+        patterns = {Pattern(resource_type, name), Pattern(resource_type, WILDCARD)}
+        patterns.update(Pattern(resource_type, name[:length], PatternType.PREFIXED) for length in self._prefix_lengths)
+        return [acl for pattern in patterns for acl in self.acls_of(pattern)]
+
+    def _decide_some(self, principal: str, host: str, action: Action) -> bool:
+        own = [
+            acl
+            for acl in self
+            if acl.pattern.resource_type is action.resource_type
+            and acl.operation in (action.operation, Operation.ALL)
+            and acl.applies_to(principal, host)
+        ]
+        denied = {acl.pattern for acl in own if acl.permission is Permission.DENY}
+        if Pattern(action.resource_type, WILDCARD) in denied:
+            return False
+        denied_prefixes = tuple(pattern.name for pattern in denied if pattern.pattern_type is PatternType.PREFIXED)
+        allowed = {acl.pattern for acl in own} - denied
+        return self._is_open_without_acls or any(not pattern.name.startswith(denied_prefixes) for pattern in allowed)
+
+
+def group_by_pattern(acls: Iterable[Acl]) -> dict[Pattern, set[Acl]]:
+    groups: dict[Pattern, set[Acl]] = {}
+    for acl in acls:
+        groups.setdefault(acl.pattern, set()).add(acl)
+    return groups

@@ -1,0 +1,135 @@
+"""Tells request handlers whether a client may perform an action, and logs denials (AuthHelper.scala).
+
+Without `authorizer.class.name` everything is allowed. The resource name can be left out for actions on the cluster.
+"""
+
+import logging
+import socket
+from collections.abc import Iterable
+from functools import lru_cache
+
+from kstore._native.connection import Request
+from kstore.cluster.access.acl import CLUSTER_NAME, Action, ResourceType
+from kstore.errors import (
+    ClusterAuthorizationError,
+    GroupAuthorizationError,
+    KafkaError,
+    SecurityDisabledError,
+    TopicAuthorizationError,
+    TransactionalIdAuthorizationError,
+)
+from kstore.protocol.api_keys import api_name
+from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.server.access.actions import CLUSTER_ACTIONS, CREATE_ANY_TOPIC, CREATE_TOPIC, DESCRIBE_CLUSTER
+from kstore.server.access.stores import AclStore
+
+ERRORS: dict[ResourceType, type[KafkaError]] = {
+    ResourceType.TOPIC: TopicAuthorizationError,
+    ResourceType.GROUP: GroupAuthorizationError,
+    ResourceType.CLUSTER: ClusterAuthorizationError,
+    ResourceType.TRANSACTIONAL_ID: TransactionalIdAuthorizationError,
+}
+
+# Name and wording are Kafka's, because operators search for them (AclAuthorizer.logAuditMessage).
+LOGGER_NAME = "kafka.authorizer.logger"
+DENIED = (
+    "Principal = %s is Denied Operation = %s from host = %s on resource = %s:LITERAL:%s for request = %s"
+    " with resourceRefCount = 1"
+)
+LOGGED_CHARACTERS = 255
+# One request may name thousands of resources.
+LOGGED_PER_REQUEST = 10
+
+OPERATIONS_NOT_ASKED = -(2**31)
+
+
+class Authorizer:
+    def __init__(self, store: AclStore | None = None) -> None:
+        self.is_enabled = store is not None
+        self._store = store
+        self._log = RateLimitedLogger(logging.getLogger(LOGGER_NAME))
+        self._last_denied: Request | None = None
+        self._denials_of_last = 0
+
+    def acl_store(self) -> AclStore:
+        """Raises SecurityDisabledError."""
+        if self._store is None:
+            raise SecurityDisabledError("no authorizer is configured on the broker")
+        return self._store
+
+    def allows(self, request: Request, action: Action, name: str = CLUSTER_NAME) -> bool:
+        """Logs nothing. For filtering lists, and for rights that have an alternative."""
+        if self._store is None:
+            return True
+        connection = request.connection
+        return self._store.rules.allows(connection.principal, java_address(connection.peer[0]), action, name)
+
+    def allows_some(self, request: Request, action: Action) -> bool:
+        """True if the action is allowed on at least one resource."""
+        if self._store is None:
+            return True
+        connection = request.connection
+        return self._store.rules.allows_some(connection.principal, java_address(connection.peer[0]), action)
+
+    def denial(self, request: Request, action: Action, name: str = CLUSTER_NAME) -> KafkaError | None:
+        """The error for the response, or None if the action is allowed. A denial is logged."""
+        if self._store is None or self.allows(request, action, name):
+            return None
+        self._log_denial(request, action, name)
+        # The message has no name, because a client that asked by topic id must not learn it.
+        operation, resource_type = action
+        return ERRORS[resource_type](f"authorization failed: {operation.label} on this {resource_type.label} is denied")
+
+    def denials(self, request: Request, action: Action, names: Iterable[str]) -> dict[str, KafkaError]:
+        """The errors of the resources on which the action is denied."""
+        if self._store is None:
+            return {}
+        return {name: error for name in dict.fromkeys(names) if (error := self.denial(request, action, name))}
+
+    def creation_denial(self, request: Request, topic: str) -> KafkaError | None:
+        """A new topic needs Create on the cluster or on its name (KIP-277)."""
+        return None if self.allows(request, CREATE_ANY_TOPIC) else self.denial(request, CREATE_TOPIC, topic)
+
+    def require(self, request: Request, action: Action, name: str = CLUSTER_NAME) -> None:
+        """Raises the error of `denial`."""
+        if error := self.denial(request, action, name):
+            raise error
+
+    def operations(self, request: Request, actions: Iterable[Action], name: str) -> int:
+        """The field `authorizedOperations`: one bit for each allowed operation (KIP-430)."""
+        return sum(1 << action.operation for action in actions if self.allows(request, action, name))
+
+    def cluster_operations(self, request: Request, *, is_asked: bool) -> int:
+        if not is_asked:
+            return OPERATIONS_NOT_ASKED
+        return 0 if self.denial(request, DESCRIBE_CLUSTER) else self.operations(request, CLUSTER_ACTIONS, CLUSTER_NAME)
+
+    def _log_denial(self, request: Request, action: Action, name: str) -> None:
+        self._denials_of_last = self._denials_of_last + 1 if request is self._last_denied else 1
+        self._last_denied = request
+        if self._denials_of_last > LOGGED_PER_REQUEST:
+            return
+        facts = (
+            _printable(request.connection.principal),
+            action.operation.label,
+            java_address(request.connection.peer[0]),
+            action.resource_type.label,
+            _printable(name),
+            api_name(request.api_key),
+        )
+        self._log.log(facts, logging.INFO, DENIED, *facts)
+
+
+@lru_cache(maxsize=4096)
+def java_address(address: str) -> str:
+    """An IP address as Java writes it, and so as ACLs name it: `0:0:0:0:0:0:0:1` for `::1`."""
+    if ":" not in address:
+        return address
+    packed = socket.inet_pton(socket.AF_INET6, address.partition("%")[0])
+    return ":".join(f"{packed[i] << 8 | packed[i + 1]:x}" for i in range(0, 16, 2))
+
+
+def _printable(text: str) -> str:
+    """A client must not be able to start a line of the log."""
+    shown = text[:LOGGED_CHARACTERS]
+    return shown if shown.isprintable() else repr(shown)

@@ -1,0 +1,36 @@
+"""The stores of ACLs and users, as request handlers see them: the metadata log, or ZooKeeper in a cluster.
+
+A change is durable, and in force on this broker, when its method returns. All coroutines raise KafkaError.
+"""
+
+from collections.abc import Collection, Mapping
+from typing import Protocol
+
+from kstore.cluster.access.acl import Acl, Pattern
+from kstore.cluster.access.rules import AccessRules
+from kstore.cluster.access.users import CredentialChanges, Credentials
+from kstore.errors import KafkaError
+from kstore.security.scram_credential import ScramCredential
+
+# The patterns whose ACLs could not be changed.
+Failures = Mapping[Pattern, KafkaError]
+
+
+class AclStore(Protocol):
+    rules: AccessRules
+
+    async def refresh(self) -> None:
+        """Reads the changes of other brokers into `rules`."""
+
+    async def add(self, acls: Collection[Acl]) -> Failures: ...
+
+    async def remove(self, acls: Collection[Acl]) -> Failures: ...
+
+
+class UserStore(Protocol):
+    def credential(self, user: str, mechanism: str) -> ScramCredential | None:
+        """For logins. Never waits."""
+
+    async def read_all(self) -> Mapping[str, Credentials]: ...
+
+    async def change(self, user: str, changes: CredentialChanges) -> None: ...

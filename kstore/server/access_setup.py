@@ -1,0 +1,40 @@
+"""Loads the ACLs and users of a broker, before it accepts its first connection."""
+
+from kstore.cluster.access.rules import AccessRules
+from kstore.server.access.authorizer import Authorizer
+from kstore.server.access.metadata_stores import MetadataAcls, MetadataUsers
+from kstore.server.config.server_config import ServerConfig
+from kstore.server.context import Context
+
+
+async def load_access(context: Context) -> None:
+    """Sets `context.authorizer` and `context.users`. Raises SessionLostError, CorruptMetadataError."""
+    rules = None
+    if config := context.config.authorizer:
+        rules = AccessRules(super_users=config.super_users, is_open_without_acls=config.is_open_without_acls)
+    if context.cluster is None:
+        context.authorizer = Authorizer(None if rules is None else MetadataAcls(context.topics, rules))
+        context.users = MetadataUsers(context.topics)
+    else:
+        await _load_from_zookeeper(context, rules)
+
+
+async def _load_from_zookeeper(context: Context, rules: AccessRules | None) -> None:
+    # Imported only in a cluster.
+    from kstore.server.access.zookeeper_stores import ZooKeeperAcls, ZooKeeperUsers
+
+    cluster = context.require_cluster()
+    acls = None
+    if rules is not None:
+        acls = ZooKeeperAcls(cluster.session, rules, context.clock, context.start_task)
+        await acls.start()
+        cluster.on_connected.append(acls.update_soon)
+    context.authorizer = Authorizer(acls)
+    users = context.users = ZooKeeperUsers(cluster.session, context.clock, context.start_task)
+    if _has_logins(context.config):
+        await users.update()
+        cluster.on_connected.append(users.update_soon)
+
+
+def _has_logins(config: ServerConfig) -> bool:
+    return any(key.endswith("sasl.enabled.mechanisms") for key in (*config.static, *config.broker))
