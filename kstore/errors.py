@@ -200,6 +200,14 @@ class InvalidCommitOffsetSizeError(KafkaError):
     code = 28
 
 
+class TopicAuthorizationError(KafkaError):
+    code = 29
+
+
+class GroupAuthorizationError(KafkaError):
+    code = 30
+
+
 class ClusterAuthorizationError(KafkaError):
     """A request between brokers that did not come from a broker."""
 
@@ -366,6 +374,10 @@ class ReassignmentInProgressError(KafkaError):
     code = 60
 
 
+class DelegationTokenAuthDisabledError(KafkaError):
+    code = 61
+
+
 class DelegationTokenRequestNotAllowedError(KafkaError):
     """Delegation tokens need an authenticated connection."""
 
@@ -480,6 +492,10 @@ class ResourceNotFoundError(KafkaError):
 
 class DuplicateResourceError(KafkaError):
     code = 92
+
+
+class UnacceptableCredentialError(KafkaError):
+    code = 93
 
 
 class UnknownTopicIdError(RetriableError):

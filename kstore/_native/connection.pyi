@@ -123,9 +123,6 @@ class Connection:
     on_token: Callable[[bytes], bytes | None] | None
     """If set, frames have no request header (after SaslHandshake 0). It gets each one and returns the response."""
 
-    permissions: Any
-    """The decisions of the authorizer about this client, from its first request that needs one."""
-
     @property
     def peer(self) -> tuple[str, int]: ...
     @property

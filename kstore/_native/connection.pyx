@@ -264,7 +264,6 @@ cdef class Connection:
         self.peer = peer
         self.listener_name = listener_name
         self.principal = "User:ANONYMOUS"
-        self.permissions = None
         self.client_id = None
         self.loop = loop
         self.dispatch = dispatch
@@ -292,9 +291,10 @@ cdef class Connection:
         self.update_reading()
 
     def hand_over(self, *, dispatch, MemoryBudget budget not None, Py_ssize_t max_frame):
+        cdef Pool pool = budget.pool_of(self.capacity)
         self.budget.change(self, self.capacity, 0)
         self.budget.leave(self)
-        budget.pool_of(self.capacity).used += counted(self.capacity)
+        pool.used += counted(self.capacity)
         self.budget = budget
         self.dispatch = dispatch
         self.max_frame = max_frame

@@ -65,7 +65,9 @@ def decrypt_password(text: str, secret: str) -> str | None:
     fields = dict(field.strip().partition(":")[::2] for field in text.split(","))
     try:
         cipher = fields["cipherAlgorithm"]
-        encryption = Encryption(fields["keyFactoryAlgorithm"], cipher, int(fields["keyLength"]), int(fields["iterations"]))
+        encryption = Encryption(
+            fields["keyFactoryAlgorithm"], cipher, int(fields["keyLength"]), int(fields["iterations"])
+        )
         key = encryption.derive_key(secret, b64decode(fields["salt"]))
         iv, encrypted = b64decode(fields["initializationVector"]), b64decode(fields["encryptedPassword"])
         password = _decrypt(cipher, key, iv, encrypted).decode()

@@ -31,7 +31,9 @@ _NAME = rb"(?:[^\0=,\x80-\xff]++|=2C|=3D)++"
 _NONCE = rb"r=(?P<nonce>[!-+\--~]++)"
 _BASE64 = rb"(?:[A-Za-z0-9+/]{4})*+(?:[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{2}==)?"
 _EXTENSIONS = rb"(?P<extensions>(?:,[A-Za-z]++=[^\0,]++){0,16})"
-CLIENT_FIRST = re.compile(rb"n,(?:a=(?P<identity>%b))?,(?P<bare>n=(?P<name>%b),%b%b)" % (_NAME, _NAME, _NONCE, _EXTENSIONS))
+CLIENT_FIRST = re.compile(
+    rb"n,(?:a=(?P<identity>%b))?,(?P<bare>n=(?P<name>%b),%b%b)" % (_NAME, _NAME, _NONCE, _EXTENSIONS)
+)
 SERVER_FIRST = re.compile(rb"%b,s=(?P<salt>%b),i=(?P<iterations>[0-9]{1,9})%b" % (_NONCE, _BASE64, _EXTENSIONS))
 CLIENT_FINAL = re.compile(rb"(?P<signed>c=%b,%b%b),p=(?P<proof>%b)" % (_BASE64, _NONCE, _EXTENSIONS, _BASE64))
 # The server keeps the first message until the login ends.

@@ -26,7 +26,7 @@ from kstore.server.config.dynamic_config import (
     find_topic_key,
     usable_dynamic,
 )
-from kstore.server.config.stored_passwords import from_stored, is_encrypted, to_stored
+from kstore.server.config.stored_passwords import from_stored, to_stored
 from kstore.server.context import Context
 
 FindKey = Callable[[str], ConfigKey | None]
@@ -74,7 +74,9 @@ async def change_configs(context: Context, wishes: Sequence[Wish], *, validate_o
         return [error] * len(wishes)
     if not validate_only:
         log_unknown_keys(records)
-        accepted = {(wish.resource_type, wish.name) for wish, refusal in zip(wishes, refusals, strict=True) if refusal is None}
+        accepted = {
+            (wish.resource_type, wish.name) for wish, refusal in zip(wishes, refusals, strict=True) if refusal is None
+        }
         unchanged = accepted - {(record.resource_type, record.resource_name) for record in records}
         if context.secured_listeners is not None and (BROKER_RESOURCE, str(context.node_id)) in unchanged:
             # The same location is set again after a store has been replaced on the disk.

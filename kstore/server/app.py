@@ -29,6 +29,7 @@ from kstore.errors import ConfigError, KafkaStorageError, KstoreError
 from kstore.log.dirs.manager import LogManager
 from kstore.replica.manager import ReplicaManager
 from kstore.replica.throttle import ReplicationQuotas
+from kstore.server.access_setup import load_access
 from kstore.server.background_tasks import Tasks
 from kstore.server.config.endpoints import Endpoint
 from kstore.server.config.server_config import ServerConfig
@@ -97,6 +98,7 @@ class App:
                 await context.cluster.connect(self.logs)
             with loading or contextlib.nullcontext():
                 self._load(context, now_ms, undo)
+            await load_access(context)
             self.listeners = Listeners(
                 context.config,
                 loop=loop,
@@ -176,7 +178,9 @@ class App:
             context.replicas.alive = set()
             context.replicas.is_elsewhere = cluster.controller_request_handler.is_known
             context.deliver.replication = cluster
-            others = context.transactions.other_brokers = OtherBrokers(cluster, context.node_id, context.client_security)
+            others = context.transactions.other_brokers = OtherBrokers(
+                cluster, context.node_id, context.client_security
+            )
             cluster.controller_request_handler.on_brokers_failed = others.on_brokers_failed
             cluster.config_listener.reconfigure_broker = self._reconfigure
             cluster.controller_request_handler.on_topics_deleted = context.groups.on_topics_deleted

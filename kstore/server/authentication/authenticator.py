@@ -157,7 +157,6 @@ class Authenticator:
     def on_login(self, connection: Connection, user_name: str) -> None:
         self.successes[self._end_login(connection)] += 1
         connection.principal = f"User:{user_name}"
-        connection.permissions = None
         self._network.admit(connection)
 
     def on_refusal(self, connection: Connection, reason: str, response: bytes | None = None) -> None:

@@ -75,6 +75,8 @@ class ClusterMember:
         # partitions that this one led before its session expired (rule session-expiry).
         self.is_confirmed = False
         self._is_connected = False
+        # Called after each new connection to ZooKeeper.
+        self.on_connected: list[Callable[[], None]] = []
         # Connections to controllers.
         self._clients: dict[ControllerAddress, BrokerClient] = {}
         self.session = Session(
@@ -148,7 +150,10 @@ class ClusterMember:
         await self.controller.check()
 
     async def _register(self) -> None:
-        endpoints = [BrokerEndpoint(each.listener, each.host, each.port, self._config.protocols[each.listener]) for each in self._context.advertised.values()]
+        endpoints = [
+            BrokerEndpoint(each.listener, each.host, each.port, self._config.protocols[each.listener])
+            for each in self._context.advertised.values()
+        ]
         # The znode of a killed process stays until its session expires.
         loop = self._context.loop
         deadline = loop.time() + 2 * self._config.zookeeper_session_timeout_ms / 1000
@@ -236,6 +241,8 @@ class ClusterMember:
             self.controller.resign("the ZooKeeper session has expired")
         elif state == CONNECTED and self._context.loop.is_running():
             self._context.start_task(self._reconnected())
+            for callback in self.on_connected:
+                callback()
 
     async def _reconnected(self) -> None:
         """Sets watches again, and registers again if the session had expired (rule session-expiry)."""

@@ -49,13 +49,13 @@ def endpoint_error(broker: BrokerImage, listener: str, protocol: str) -> str | N
         listeners = ", ".join(str(each) for each in broker.endpoints)
         return f"zookeeper.connect: broker {broker.id} has no listener {listener} for brokers, only {listeners}"
     if endpoint.protocol != protocol:
-        return (
-            f"zookeeper.connect: broker {broker.id} uses {endpoint.protocol} on {endpoint}, this one {protocol}"
-        )
+        return f"zookeeper.connect: broker {broker.id} uses {endpoint.protocol} on {endpoint}, this one {protocol}"
     return None
 
 
-def config_error(broker_id: int, configs: Mapping[str, str], listener: str, alternatives: Collection[str] = ()) -> str | None:
+def config_error(
+    broker_id: int, configs: Mapping[str, str], listener: str, alternatives: Collection[str] = ()
+) -> str | None:
     """`configs` has VERSION, LISTENER and PROTOCOL, as far as they are known."""
     version = configs.get(VERSION, "")
     numbers = re.match(r"(\d+)\.(\d+)", version)

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from kstore.errors import InvalidConfigError
 from kstore.server.config.config_keys import (
+    AUTHORIZER_KEYS,
     CLASS_KEYS,
     base_name,
     broker_key,
@@ -103,6 +104,7 @@ def notes_on(properties: Sequence[Property]) -> list[str]:
     """A line for each key that is set and changes nothing here, with the reason."""
     notes = []
     in_cluster = any(entry.key == "zookeeper.connect" and entry.value.strip() for entry in properties)
+    has_authorizer = any(entry.key == "authorizer.class.name" and entry.value.strip() for entry in properties)
     for name, text in {entry.key: entry.value for entry in properties}.items():
         if name.startswith("config.providers."):
             continue
@@ -111,6 +113,8 @@ def notes_on(properties: Sequence[Property]) -> list[str]:
         key = broker_key(base)
         if key:
             reason = reason_for(key)
+        elif name in AUTHORIZER_KEYS:
+            reason = None if has_authorizer else "without authorizer.class.name every client may do everything"
         elif base in GONE:
             reason = _successor(base, text)
         else:

@@ -210,7 +210,9 @@ def _check_stored_listeners(stored: Mapping[str, str], config: ServerConfig) -> 
         return
     listeners, protocol_map = (stored.get(key, config.value(key)) for key in keys)
     try:
-        protocols = {each.listener: parse_protocol_map(protocol_map)[each.listener] for each in parse_endpoints(listeners)}
+        protocols = {
+            each.listener: parse_protocol_map(protocol_map)[each.listener] for each in parse_endpoints(listeners)
+        }
     except (InvalidConfigError, KeyError):
         return  # Kafka ignores them too
     if set(protocols.values()) != {"PLAINTEXT"} and not config.protocols.items() <= protocols.items():

@@ -74,7 +74,11 @@ class EpochSearch:
 
 
 async def query_log_ends(
-    queries: Mapping[TopicPartition, LogEndQuery], endpoints: Mapping[int, BrokerEndpoint], security: FindSecurity, *, timeout_ms: int
+    queries: Mapping[TopicPartition, LogEndQuery],
+    endpoints: Mapping[int, BrokerEndpoint],
+    security: FindSecurity,
+    *,
+    timeout_ms: int,
 ) -> LogEnds:
     """Partition -> broker id -> log end, from the brokers that reply in time."""
     ends: LogEnds = {}

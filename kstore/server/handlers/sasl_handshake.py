@@ -4,8 +4,7 @@ API 17, versions 0-1
 KIP-43, KIP-152
 Kafka: KafkaApis.handleSaslHandshakeRequest, SaslHandshakeRequest.json
 
-The answer is an error because no listener has a login yet. The API is listed all the same, because clients guess the
-version of a broker by the APIs that it lists.
+A login is handled by authentication/login_gate.py. A request gets here only after it, or on a listener without SASL.
 """
 
 from kstore._native.connection import Request

@@ -6,6 +6,7 @@ import pytest
 
 from kstore.cluster.image import BROKER_RESOURCE, ClusterImage
 from kstore.errors import InvalidConfigError, InvalidRequestError
+from kstore.server.config.config_keys import find_broker_key
 from kstore.server.config.dynamic_config import (
     APPEND,
     DELETE,
@@ -19,7 +20,6 @@ from kstore.server.config.dynamic_config import (
     check_broker_name,
     check_topic,
     effective_config,
-    find_broker_key,
     find_topic_key,
     usable_dynamic,
 )
