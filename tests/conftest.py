@@ -12,7 +12,14 @@ import pytest
 
 from tests.judge import home
 
-pytest_plugins = ["tests.fix_broker", "tests.fix_cold", "tests.fix_fuse", "tests.fix_kafka", "tests.fix_kstore"]
+pytest_plugins = [
+    "tests.fix_broker",
+    "tests.fix_cold",
+    "tests.fix_fuse",
+    "tests.fix_kafka",
+    "tests.fix_kstore",
+    "tests.fix_tls",
+]
 
 JUDGES = {
     "kafka": ("Kafka", home.why_kafka_cannot_run),

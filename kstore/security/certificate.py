@@ -25,8 +25,8 @@ KEYWORDS = {
     "0.9.2342.19200300.100.1.1": "UID",
     "0.9.2342.19200300.100.1.25": "DC",
 }
-# UTF8String, PrintableString, T61String, IA5String, GeneralString, BMPString.
-ENCODINGS = {0x0C: "utf-8", 0x13: "utf-8", 0x14: "utf-8", 0x16: "utf-8", 0x1B: "utf-8", 0x1E: "utf-16-be"}
+# UTF8String, PrintableString, T61String, IA5String, GeneralString, BMPString. Java 17 decodes all of them as UTF-8.
+STRING_TAGS = (0x0C, 0x13, 0x14, 0x16, 0x1B, 0x1E)
 SPECIAL = re.compile(r'[,=+<>#;"\\]|\A[ \r]+|(?<![ \r])[ \r]+\Z')
 
 
@@ -80,9 +80,9 @@ def _name(name: _Element) -> str:
 def _attribute(attribute: _Element) -> str:
     identifier, value = _elements(attribute.content)
     oid = _oid(identifier)
-    if oid not in KEYWORDS or value.tag not in ENCODINGS:
+    if oid not in KEYWORDS or value.tag not in STRING_TAGS:
         return f"{KEYWORDS.get(oid, oid)}=#{value.encoded.hex()}"
-    text = value.content.decode(ENCODINGS[value.tag], "replace")
+    text = value.content.decode(errors="replace")
     escaped = SPECIAL.sub(lambda found: "\\" + "\\".join(found[0]), text).replace("\0", "\\00")
     return f"{KEYWORDS[oid]}={escaped}"
 

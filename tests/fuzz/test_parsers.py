@@ -55,6 +55,7 @@ from kstore.protocol.messages.metadata_records import RECORD_TYPES, decode_recor
 from kstore.server.config.properties_file import read_properties
 from kstore.server.dispatch import APIS
 from tests.coordinator.group.test_records import GROUP
+from tests.fuzz.authentication_targets import TARGETS as AUTHENTICATION
 from tests.log.memory_directory import MemoryDirectory
 from tests.protocol.test_hostile import mutate
 from tests.protocol.values import random_message
@@ -305,6 +306,12 @@ def attack(target: Target, seed: str, runs: int) -> int:
 )
 def test_mutated_requests_are_refused_or_read(api_key: int, version: int) -> None:
     attack(request(api_key, version), f"{api_key} {version}", RUNS)
+
+
+@pytest.mark.timeout(3600)
+@pytest.mark.parametrize("name", AUTHENTICATION)
+def test_mutated_logins_and_rules_are_refused_or_read(name: str) -> None:
+    attack(Target(*AUTHENTICATION[name]()), name, RUNS)
 
 
 @pytest.mark.timeout(3600)

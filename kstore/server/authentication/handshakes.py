@@ -15,7 +15,7 @@ from kstore.server.lazy_threads import LazyThreads
 
 THREADS = 2
 MAX_RUNNING = 256
-# While all places are taken, a handshake that is older than this loses its place.
+# While others wait for a place, a handshake that is older than this loses its place.
 CONTENDED_TIMEOUT_S = 3
 MAX_RECEIVED_BYTES = 64 * 1024
 READ_BYTES = 4096
@@ -32,11 +32,43 @@ class Established(NamedTuple):
     certificate: bytes | None  # the client's, verified
 
 
+class _Places:
+    """A semaphore that serves the latest client first, so that it need not wait for a whole crowd of stalled ones."""
+
+    def __init__(self, count: int) -> None:
+        self.waiting: dict[asyncio.Event, None] = {}
+        self._free = count
+
+    async def __aenter__(self) -> None:
+        if self._free:
+            self._free -= 1
+            return
+        granted = asyncio.Event()
+        self.waiting[granted] = None
+        try:
+            await granted.wait()
+        except asyncio.CancelledError:
+            self.waiting.pop(granted, None)
+            if granted.is_set():
+                self._release()
+            raise
+
+    async def __aexit__(self, *_error: object) -> None:
+        self._release()
+
+    def _release(self) -> None:
+        if self.waiting:
+            granted, _ = self.waiting.popitem()
+            granted.set()
+        else:
+            self._free += 1
+
+
 class Handshakes:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self._threads = LazyThreads("tls-handshake", THREADS)
-        self._places = asyncio.Semaphore(MAX_RUNNING)
+        self._places = _Places(MAX_RUNNING)
         self._started_at: dict[asyncio.Timeout, float] = {}
         self._scratch = bytearray(SCRATCH_BYTES)
 
@@ -60,7 +92,7 @@ class Handshakes:
                     del self._started_at[timeout]
 
     def sweep(self) -> None:
-        if self._places.locked():
+        if self._places.waiting:
             now = self._loop.time()
             for timeout, started_at in self._started_at.items():
                 if now - started_at >= CONTENDED_TIMEOUT_S and not timeout.expired():

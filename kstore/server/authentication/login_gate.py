@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Protocol
 
-from kstore._native.connection import Connection, Request
+from kstore._native.connection import PENDING, Connection, Request
 from kstore.errors import InvalidRequestError, SaslAuthenticationError, UnsupportedSaslMechanismError
 from kstore.protocol.api_keys import API_VERSIONS, SASL_AUTHENTICATE, SASL_HANDSHAKE, api_name
 from kstore.protocol.framing import LENGTH_SIZE
@@ -55,7 +55,7 @@ class LoginGate:
             return self._handle(request)
         except InvalidRequestError as error:
             self._outcomes.on_refusal(request.connection, str(error))
-            return None
+            return PENDING
 
     def _handle(self, request: Request) -> object:
         api_key, version = request.api_key, request.api_version
@@ -70,28 +70,28 @@ class LoginGate:
             f"unexpected {api_name(api_key)} version {version} before the login; check the client's security.protocol"
         )
 
-    def _choose_mechanism(self, request: Request) -> bytes | None:
+    def _choose_mechanism(self, request: Request) -> object:
         asked = SaslHandshakeRequest.decode(request.buffer, request.position, request.limit, request.api_version)
         response = SaslHandshakeResponse(mechanisms=self._listener.mechanisms)
         if asked.mechanism not in self._listener.mechanisms:
             response.error_code = UnsupportedSaslMechanismError.code
             reason = f"the mechanism {asked.mechanism[:LOGGED_CHARACTERS]!r} is not enabled"
             self._outcomes.on_refusal(request.connection, reason, _frame(request, response))
-            return None
+            return PENDING
         self.mechanism = asked.mechanism
         self._server = self._listener.sasl_server(self.mechanism, self._find_credential)
         if request.api_version == 0:
             request.connection.on_token = partial(self._on_bare_token, request.connection)
         return _frame(request, response)
 
-    def _authenticate(self, request: Request) -> bytes | None:
+    def _authenticate(self, request: Request) -> object:
         asked = SaslAuthenticateRequest.decode(request.buffer, request.position, request.limit, request.api_version)
         try:
             token = self._respond(request.connection, bytes(asked.auth_bytes))
         except SaslAuthenticationError as error:
             response = SaslAuthenticateResponse(error_code=error.code, error_message=str(error))
             self._outcomes.on_refusal(request.connection, str(error), _frame(request, response))
-            return None
+            return PENDING
         return _frame(request, SaslAuthenticateResponse(auth_bytes=token))
 
     def _on_bare_token(self, connection: Connection, token: bytes) -> bytes | None:

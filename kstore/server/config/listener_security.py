@@ -1,7 +1,8 @@
 """The TLS and SASL keys that apply to each listener, and the checks of them that need no file.
 
 `listener.name.<listener>.<key>` overrides `<key>`, with two exceptions (ChannelBuilders.java, JaasContext.java):
-`sasl.jaas.config` needs the listener and the mechanism in its name, and on SASL_SSL `ssl.client.auth` needs the listener.
+`sasl.jaas.config` needs the listener and the mechanism in its name, and on SASL_SSL `ssl.client.auth` needs the
+listener.
 """
 
 from collections.abc import Callable, Iterator, Mapping

@@ -1,0 +1,134 @@
+"""TLS over the wire: certificates of clients, limits of handshakes, and the encrypted connection."""
+
+import os
+import random
+import ssl
+from pathlib import Path
+
+import pytest
+
+from kstore.protocol.messages.api_versions import ApiVersionsRequest
+from kstore.server.authentication import handshakes
+from tests.fix_broker import batch, fetch_request, frame, produce_request, records_in
+from tests.fix_cold import evict_file
+from tests.fix_tls import StartSecured, connect, is_served, log_in, principal
+from tests.judge.secured_listeners import Pki
+
+
+def test_certificate_gives_principal(start_secured: StartSecured, pki: Pki) -> None:
+    broker = start_secured({"listener.name.ssl.ssl.principal.mapping.rules": "RULE:CN=(a.*)/$1/U"})
+    for listener, own, name in (
+        ("SSL", pki.alice, "ALICE"),
+        ("OPTIONAL", pki.alice, "CN=alice"),
+        ("OPTIONAL", None, "ANONYMOUS"),
+    ):
+        with connect(broker, listener, pki.context(own)) as client:
+            assert principal(broker, client) == f"User:{name}"
+    with connect(broker, "SSL", pki.context(pki.broker)) as without_rule:
+        assert not is_served(without_rule)
+
+
+def test_refused_certificates_free_their_places(start_secured: StartSecured, pki: Pki, other_pki: Pki) -> None:
+    broker = start_secured()
+    for listener, own in (("SSL", None), ("SSL", pki.expired), ("SSL", other_pki.alice), ("OPTIONAL", other_pki.alice)):
+        with connect(broker, listener, pki.context(own)) as client:
+            assert not is_served(client)
+    broker.wait_for(lambda app: app.listeners._limits.total == 0)
+
+
+def test_sasl_ssl_can_require_certificate_and_login(start_secured: StartSecured, pki: Pki) -> None:
+    broker = start_secured({"listener.name.sasl_ssl.ssl.client.auth": "required"})
+    with connect(broker, "SASL_SSL", pki.context()) as client, pytest.raises((ssl.SSLError, ConnectionError)):
+        log_in(client)
+    with connect(broker, "SASL_SSL", pki.context(pki.broker)) as client:
+        assert not is_served(client)
+    with connect(broker, "SASL_SSL", pki.context(pki.broker)) as client:
+        log_in(client)
+        assert principal(broker, client) == "User:alice"
+
+
+def test_stalled_handshake_loses_its_place(
+    start_secured: StartSecured, pki: Pki, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(handshakes, "MAX_RUNNING", 1)
+    monkeypatch.setattr(handshakes, "CONTENDED_TIMEOUT_S", 0)
+    monkeypatch.setattr("kstore.server.authentication.authenticator.TIMEOUT_MS", 300_000)
+    broker = start_secured()
+    with connect(broker, "SSL") as stalled:
+        stalled.socket.sendall(b"\x16\x03")
+        broker.wait_for(lambda app: bool(app.listeners.authenticator._handshakes._started_at))
+        with connect(broker, "SSL", pki.context(pki.alice)) as client:
+            assert is_served(client)
+        assert stalled.is_closed_by_the_broker()
+
+
+def test_handshakes_count_as_connections_and_end_with_broker(start_secured: StartSecured) -> None:
+    broker = start_secured({"max.connections": 1})
+    with connect(broker, "SSL") as first, connect(broker, "SSL") as second:
+        assert second.is_closed_by_the_broker()
+        broker.stop()
+        assert first.is_closed_by_the_broker()
+
+
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
+def test_pipelined_requests_of_all_sizes(start_secured: StartSecured, pki: Pki, version: ssl.TLSVersion) -> None:
+    rng, context = random.Random(version), pki.context()
+    context.maximum_version = version
+    values = [rng.randbytes(int(2 ** rng.uniform(0, 19.9))) for _ in range(100)]
+    with connect(start_secured(), "OPTIONAL", context) as client:
+        client.create_topic("t")
+        for value in values:
+            client.send(produce_request({("t", 0): batch(value)}), 9)
+        for _ in range(3):
+            client.send(fetch_request({("t", 0): 0}, partition_max_bytes=1 << 30), 12)
+        assert [client.receive().responses[0].partition_responses[0].base_offset for _ in values] == list(range(100))
+        for _ in range(3):
+            assert [each.value for each in records_in(client.receive().responses[0].partitions[0].records)] == values
+
+
+@pytest.mark.parametrize("piece", [3, 1 << 20])
+def test_requests_may_arrive_with_handshake(start_secured: StartSecured, pki: Pki, piece: int) -> None:
+    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+    session = pki.context().wrap_bio(incoming, outgoing, server_hostname="127.0.0.1")
+    broker = start_secured()
+    with connect(broker, "OPTIONAL") as client:
+        while True:
+            try:
+                session.do_handshake()
+                break
+            except ssl.SSLWantReadError:
+                client.socket.sendall(outgoing.read())
+                assert incoming.write(client.socket.recv(1 << 16))
+        # The second one is larger than the first buffer of a connection.
+        for size in (1, 12_000, 1):
+            session.write(frame(ApiVersionsRequest(), 0, client_id="c" * size))
+        while data := outgoing.read(piece):
+            client.socket.sendall(data)
+        broker.wait_for(lambda app: [each.requests for each in app.listeners.connections] == [3])
+
+
+@pytest.mark.parametrize("record", [b"\x17\x03\x03\x00\x20" + bytes(32), b"\x17\x03\x03\xff\xff"])
+def test_forged_record_closes_connection(start_secured: StartSecured, pki: Pki, record: bytes) -> None:
+    broker = start_secured()
+    with connect(broker, "OPTIONAL", pki.context()) as client:
+        assert is_served(client)
+        os.write(client.socket.fileno(), record)
+        broker.wait_for(lambda app: not app.listeners.connections)
+
+
+def test_close_notify_is_answered(start_secured: StartSecured, pki: Pki) -> None:
+    with connect(start_secured(), "OPTIONAL", pki.context()) as client:
+        assert isinstance(client.socket, ssl.SSLSocket)
+        assert client.socket.unwrap().recv(1) == b""
+
+
+def test_records_outside_page_cache_are_sent(start_secured: StartSecured, pki: Pki, cold_path: Path) -> None:
+    broker, values = start_secured(), [os.urandom(900_000) for _ in range(5)]
+    with connect(broker, "OPTIONAL", pki.context()) as client:
+        client.create_topic("t")
+        for value in values:
+            client.produce("t", batch(value))
+        client.fetch("t", 0)
+        evict_file(next((cold_path / "data" / "t-0").glob("*.log")))
+        records = client.fetch("t", 0, partition_max_bytes=1 << 30).records
+        assert [each.value for each in records_in(records)] == values
