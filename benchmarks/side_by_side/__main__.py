@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-from benchmarks.side_by_side import cluster_cells, growth, workloads
+from benchmarks.side_by_side import cluster_cells, growth, tls_cells, workloads
 from benchmarks.side_by_side.brokers import CHECKOUT, Broker, running
 from benchmarks.side_by_side.cells import CELLS, FULL, SHORT, Contest, Figure, Scale, memory, recovery, start_times
 from benchmarks.side_by_side.cluster import both as both_clusters
@@ -37,6 +37,7 @@ def say(text: str) -> None:
 
 def chosen(only: str | None, kafka: str) -> list[str]:
     names = [*(cell.name for cell in CELLS), *OTHERS, *(workload.name for workload in WORKLOADS), *growth.CELLS]
+    names += [cell.name for cell in tls_cells.CELLS]
     if kafka == KAFKA_WITH_ZOOKEEPER:
         names += [*cluster_cells.CELLS, *(workload.name for workload in CLUSTER_WORKLOADS)]
     wanted = only.split(",") if only else names
@@ -65,6 +66,17 @@ def contest(
         loads = Contest(brokers, scale, say)
         say(f"warming up for {scale.warm_up_seconds:.0f} s")
         loads.warm_up()
+        figures = [loads.measure(cell) for cell in cells]
+    return figures, loads.runs, loads.discarded
+
+
+def contest_with_tls(
+    kafka: str, workplace: Path, scale: Scale, wanted: list[str]
+) -> tuple[list[Figure], dict[str, dict[str, list[Run]]], int]:
+    cells = [cell for cell in tls_cells.CELLS if cell.name in wanted]
+    if not cells:
+        return [], {}, 0
+    with tls_cells.tls_contest(kafka, workplace, scale, say) as loads:
         figures = [loads.measure(cell) for cell in cells]
     return figures, loads.runs, loads.discarded
 
@@ -135,6 +147,7 @@ def main() -> int:
         for question, measure in OTHERS.items():
             if question in wanted:
                 figures += measure(other, workplace, scale, say)
+        of_tls = contest_with_tls(other, workplace, scale, wanted)
         workload_scale = workloads.SHORT if arguments.short else workloads.FULL
         of_workloads = workload_contest(other, workplace, workload_scale, wanted)
         cluster_scale = cluster_cells.SHORT if arguments.short else cluster_cells.FULL
@@ -144,6 +157,7 @@ def main() -> int:
     results, first = (parent, "kstore") if arguments.against else (RESULTS, arguments.kafka)
     reports = (
         ([first, *marks], scale._asdict(), figures, runs, discarded),
+        ([first, "tls", *marks], scale._asdict(), *of_tls),
         ([first, "workloads", *marks], workload_scale._asdict(), *of_workloads),
         ([first, "clusters", *marks], cluster_scale._asdict(), *of_clusters),
     )

@@ -184,6 +184,7 @@ CELLS = [
 # Every figure, in the order in which the report has them.
 FIGURES = (
     *(cell.name for cell in CELLS),
+    *("tls-produce-16k", "tls-produce-1m", "tls-fetch"),
     *("start-empty", "start-1000", "start-1000-all", "rss-idle", "rss-1000", "rss-loaded", "recovery"),
     *("cluster-load", "cluster-latency", "cluster-failover", "cluster-failover-all", "cluster-failover-controller"),
     *("cluster-shutdown", "cluster-catchup", "cluster-memory"),
@@ -211,11 +212,17 @@ class Contest:
                     load("produce", broker, topic=where, records=50_000, size=100, **COMMON, **ONE_RECORD)
                     load("fetch", broker, topic=where, records=650_000)
 
+    def warm_up_cell(self, cell: LoadCell, topics: dict[str, str]) -> None:
+        for name in self.brokers:
+            self.once(cell, name, topics)
+
+    def measured_load(self, mode: str, name: str, **options: object) -> Run:
+        return load(mode, self.brokers[name], **options)
+
     def measure(self, cell: LoadCell) -> Figure:
         found: dict[str, list[Run]] = {"kafka": [], "kstore": []}
         with self.prepared(cell) as topics:
-            for name in self.brokers:
-                self.once(cell, name, topics)  # this cell's own warm-up
+            self.warm_up_cell(cell, topics)
             for pair in range(self.scale.pairs):
                 order = ["kafka", "kstore"] if pair % 2 == 0 else ["kstore", "kafka"]
                 for name in order:
@@ -264,14 +271,14 @@ class Contest:
         broker = self.brokers[name]
         records = cell.records(self.scale)
         if cell.mode == "fetch":
-            runs = [load("fetch", broker, topic=topics[name], records=records) for _ in range(3)]
+            runs = [self.measured_load("fetch", name, topic=topics[name], records=records) for _ in range(3)]
             return merged(runs)
         with topic(broker, "measured") as where:
             settle_disk()
             if cell.mode == "java":
                 run = java_producer(broker, topic=where, records=records, size=cell.size, **cell.options)
             else:
-                run = load("produce", broker, topic=where, records=records, size=cell.size, **cell.options)
+                run = self.measured_load("produce", name, topic=where, records=records, size=cell.size, **cell.options)
             proof = load("fetch", broker, topic=where, records=records)
         # Equal work: every record that was acknowledged is read back, and is what was sent.
         assert proof.records == run.records, f"{name} lost records"
