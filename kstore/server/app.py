@@ -211,11 +211,14 @@ class App:
 
     def _reconfigure(self, image: ClusterImage) -> None:
         """Applies a changed broker configuration. The topics apply it to existing logs."""
+        known_warnings = self.context.config.warnings
         try:
             config = self.context.config = self.listeners.config = self._effective(image)
         except ConfigError as error:
             log.error("the changed configuration is not applied: %s", error)
             return
+        if new_warnings := [each for each in config.warnings if each not in known_warnings]:
+            log.warning("%.1000s", "; ".join(new_warnings))
         if self.context.secured_listeners is not None:
             self.context.secured_listeners.reload(config)
         self.logs.reconfigure(log_config(config, {}), producer_id_expiration_ms=config.producer_id_expiration_ms)

@@ -34,7 +34,7 @@ def test_close_ends_all_requests_that_wait_for_the_connection() -> None:
         client = BrokerClient("127.0.0.1", 1, client_id="test")
         begun = asyncio.Event()
 
-        async def never_connect(*_: object) -> None:
+        async def never_connect(*_: object, **__: object) -> None:
             begun.set()
             await asyncio.Event().wait()
 

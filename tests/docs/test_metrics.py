@@ -6,17 +6,17 @@ from pathlib import Path
 import pytest
 
 from kstore.server.metrics.broker_metrics import collect
-from tests.fix_broker import Broker
+from tests.fix_tls import StartSecured
 
 TEXT = (Path(__file__).parents[2] / "docs" / "metrics.md").read_text()
 
 
-@pytest.fixture(scope="module")
-def collected(broker: Broker) -> set[str]:
+@pytest.fixture
+def collected(start_secured: StartSecured) -> set[str]:
     """The names of the metrics that a broker has."""
     return {
         f"{metric.name}_total" if metric.type == "counter" else metric.name
-        for metric in broker.call(lambda app: collect(app.context, app.listeners))
+        for metric in start_secured().call(lambda app: collect(app.context, app.listeners))
     }
 
 

@@ -21,6 +21,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.full]
 
 CROWD = 2000
 MAX_MB = 128
+# A MemoryBIO keeps the room for the largest record that it has held.
+KEPT_RECORD_MB = 0.022
 Ports = dict[str, int]
 
 
@@ -58,7 +60,7 @@ def test_idle_connections_fit(server: Target, ports: Ports, pki: Pki, listener: 
             if size:
                 assert (client.fetch("t", number // 2) if number % 2 else client.produce("t", records)).error_code == 0
         assert server.open_files() > CROWD
-        assert peak_mb(server) < MAX_MB
+        assert peak_mb(server) < MAX_MB + (CROWD * KEPT_RECORD_MB if size else 0)
 
 
 def client_hello(pki: Pki) -> bytes:

@@ -94,6 +94,8 @@ def test_every_key_that_may_change_and_has_an_effect_is_known_here():
         for name in broker_key_names()
         if (key := broker_key(name)) and key.mode != "ro" and key.effect == "honoured"
     }
+    # Tested in tests/server/authentication.
+    changeable -= {name for name in changeable if name.startswith(("ssl.", "sasl."))}
     assert changeable == set(TOPIC_DEFAULTS) | set(CLEANER) | OTHERS | ONLY_AT_START
 
 

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from kstore.cluster.image import NO_LEADER, PROTOCOL_IDS, BrokerEndpoint, BrokerImage, PartitionImage
 from kstore.cluster.topic_names import validate_topic_name
+from kstore.cluster.zk.security import is_sensitive
 from kstore.errors import CorruptMetadataError, InvalidTopicError
 from kstore.model import JsonObject, TopicPartition, uuid_from_text, uuid_to_text
 
@@ -91,10 +92,14 @@ def parse(path: str, data: bytes) -> JsonObject:
     try:
         found = json.loads(data)
     except (ValueError, RecursionError) as error:
-        raise CorruptMetadataError(f"znode {path} holds {data[:64]!r}, which is no JSON: {error}") from None
+        raise CorruptMetadataError(f"znode {path} holds {_shown(path, data)}, which is no JSON: {error}") from None
     if not isinstance(found, dict):
-        raise CorruptMetadataError(f"znode {path} holds {data[:64]!r}, which is no JSON object")
+        raise CorruptMetadataError(f"znode {path} holds {_shown(path, data)}, which is no JSON object")
     return found
+
+
+def _shown(path: str, data: bytes) -> str:
+    return "(hidden)" if is_sensitive(path) else repr(data[:64])
 
 
 def _number(value: object, low: int = 0, high: int = INT32_MAX) -> int:
@@ -385,7 +390,7 @@ def parse_config(path: str, data: bytes) -> dict[str, str]:
     """Raises CorruptMetadataError."""
     found = parse(path, data).get("config")
     if not isinstance(found, dict):
-        raise CorruptMetadataError(f"znode {path} holds no configuration: {data[:64]!r}")
+        raise CorruptMetadataError(f"znode {path} holds no configuration: {_shown(path, data)}")
     return {str(key): str(value) for key, value in found.items()}
 
 

@@ -46,7 +46,7 @@ class ListenerSource:
     def of(cls, config: ServerConfig, name: str) -> Self:
         protocol = config.protocols[name]
         settings = listener_settings(config.given, name, protocol)
-        max_login_bytes = int(settings.get(MAX_RECEIVE, config.value(MAX_RECEIVE)))
+        max_login_bytes = int(settings.get(MAX_RECEIVE) or config.value(MAX_RECEIVE))
         return cls(
             name,
             protocol,

@@ -19,7 +19,7 @@ from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS, broker_default
 from kstore.replica.read_replica import SELECTORS
 from kstore.server.config.authorizer_config import AuthorizerConfig, authorizer_config
 from kstore.server.config.config_check import faults_in, notes_on
-from kstore.server.config.config_keys import broker_key, is_security_key, split_listener_prefix
+from kstore.server.config.config_keys import broker_key, find_broker_key, is_security_key, split_listener_prefix
 from kstore.server.config.endpoints import Endpoint, parse_endpoints, parse_ip_overrides, parse_protocol_map
 from kstore.server.config.properties_file import Property, parse_overrides, read_properties
 
@@ -291,13 +291,13 @@ class ServerConfig:
         self.is_for_localhost = is_of_port and all(endpoint.host == IPV4_LOOPBACK for endpoint in listeners)
         if not self.listeners and not self._faults:
             self._fault("listeners", "none is left for clients; write for example PLAINTEXT://:9092")
-        self._set_protocols()
+        self._set_protocols(listeners)
         advertised = listeners
         if self.value("advertised.listeners"):
             advertised = self._parsed("advertised.listeners", parse_endpoints)
         self._set_advertised({each.listener: each for each in advertised if each.listener not in controllers})
 
-    def _set_protocols(self) -> None:
+    def _set_protocols(self, with_controllers: Sequence[Endpoint]) -> None:
         protocols = self._parsed("listener.security.protocol.map", parse_protocol_map)
         self.protocols = {}
         for endpoint in self.listeners:
@@ -305,10 +305,20 @@ class ServerConfig:
                 self.protocols[endpoint.listener] = protocols[endpoint.listener]
             else:
                 self._fault("listeners", f"{endpoint.listener} is not in listener.security.protocol.map")
+        if all(protocols.get(endpoint.listener, "PLAINTEXT") == "PLAINTEXT" for endpoint in with_controllers):
+            self._refuse_security_keys()
         wanted = self.value("security.inter.broker.protocol")
         name = (self.value("inter.broker.listener.name") or wanted).upper()
         if wanted not in ("PLAINTEXT", self.protocols.get(name)):
-            self._fault("security.inter.broker.protocol", f"there is no listener {name} with the protocol {wanted}")
+            self._fault("security.inter.broker.protocol", f"kstore has no listener {name} with the protocol {wanted}")
+
+    def _refuse_security_keys(self) -> None:
+        """The administrator would take an open broker for a closed one."""
+        for name in filter(is_security_key, self.static):
+            if (key := find_broker_key(name)) and key.effect == "honoured":
+                self._fault(
+                    name, "kstore would be open, because all listeners are PLAINTEXT; secure one or leave it out"
+                )
 
     def _check_security(self) -> None:
         if self.has_secured_listener or any(map(is_security_key, self.given)):

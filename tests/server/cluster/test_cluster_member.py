@@ -72,7 +72,7 @@ def test_requests_to_a_paused_controller_fail_after_another_is_elected(member: C
             member._clients = {}
             listeners = {"inter_broker_listener": "PLAINTEXT", "control_plane_listener": "PLAINTEXT"}
             member._config = SimpleNamespace(**listeners)  # type: ignore[assignment]
-            member._context.node_id = 1
+            member._context.node_id, member._context.client_security = 1, lambda _listener: None
             request = ControlledShutdownRequest(broker_id=1, broker_epoch=10)
             asking = asyncio.ensure_future(member.ask_controller(request, 3, timeout_ms=60_000))
             await asyncio.wait_for(asked.wait(), 10)
@@ -229,7 +229,7 @@ def test_recovery_that_truncated_batches_begins_a_new_incarnation(
     returning._incarnation, returning._boot_id = "before", "boot 1"
     dirs = [SimpleNamespace(has_lost_batches=False), SimpleNamespace(has_lost_batches=has_lost)]
     returning._context.replicas = SimpleNamespace(logs=SimpleNamespace(dirs=dirs))
-    returning._config.inter_broker_listener = "PLAINTEXT"
+    returning._context.config = returning._context.client_security = None
     monkeypatch.setattr("kstore.server.cluster.cluster_member.start_incarnation", lambda *_: "after")
 
     async def accept_peers(*_: object, **__: object) -> None: ...

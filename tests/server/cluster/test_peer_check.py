@@ -10,14 +10,14 @@ def broker(*endpoints: tuple[str, str]) -> BrokerImage:
     return BrokerImage(2, tuple(BrokerEndpoint(name, "h", 9092, protocol) for name, protocol in endpoints))
 
 
-def test_a_plain_listener_of_the_same_name_is_needed() -> None:
-    assert endpoint_error(broker(("PLAINTEXT", "PLAINTEXT")), "PLAINTEXT") is None
+def test_a_listener_of_the_same_name_and_protocol_is_needed() -> None:
+    assert endpoint_error(broker(("PLAINTEXT", "PLAINTEXT")), "PLAINTEXT", "PLAINTEXT") is None
     # Listeners for clients may use TLS and SASL.
-    assert endpoint_error(broker(("PLAINTEXT", "PLAINTEXT"), ("OUT", "SASL_SSL")), "PLAINTEXT") is None
-    fault = endpoint_error(broker(("OUT", "SASL_SSL")), "PLAINTEXT")
+    assert endpoint_error(broker(("PLAINTEXT", "PLAINTEXT"), ("OUT", "SASL_SSL")), "PLAINTEXT", "PLAINTEXT") is None
+    fault = endpoint_error(broker(("OUT", "SASL_SSL")), "PLAINTEXT", "PLAINTEXT")
     assert fault is not None
     assert "broker 2 has no listener PLAINTEXT for brokers, only OUT://h:9092" in fault
-    fault = endpoint_error(broker(("INTERNAL", "SSL")), "INTERNAL")
+    fault = endpoint_error(broker(("INTERNAL", "SSL")), "INTERNAL", "SASL_SSL")
     assert fault is not None
     assert "broker 2 uses SSL on INTERNAL://h:9092" in fault
 

@@ -143,8 +143,7 @@ def test_dynamic_broker_keys_are_accepted(configs: Mapping[str, str], per_broker
         ({"max.connections.per.ip.overrides": "x"}, "host:connections"),
         ({"max.connections.per.ip": "0"}, "max.connections.per.ip: 0 lets in only"),
         ({"listeners": "PLAINTEXT://:1"}, "when it starts"),
-        ({"ssl.keystore.location": "/x"}, "no TLS"),
-        ({"listener.name.plaintext.ssl.keystore.location": "/x"}, "no TLS"),
+        ({"ssl.keystore.location": "/x"}, "for one listener"),
         ({"num.io.threads": "17"}, "17 is less than half of 8, or more than twice"),
         ({"num.io.threads": "3"}, "3 is less than half of 8"),
         ({"log.cleaner.threads": "0"}, "log.cleaner.threads: must be 1 or more"),
@@ -196,7 +195,10 @@ def test_stored_values_that_cannot_take_effect_are_left_out() -> None:
     }
     known = {"log.retention.ms", "kafkas.newest.key"}
     assert set(usable_dynamic(stored, per_broker=False)) == known
-    assert set(usable_dynamic(stored, per_broker=True)) == known | {"principal.builder.class"}
+    assert set(usable_dynamic(stored, per_broker=True)) == known | {
+        "principal.builder.class",
+        "listener.name.sasl_ssl.ssl.keystore.password",
+    }
 
 
 def test_effective_configuration_is_the_file_with_stored_changes() -> None:

@@ -127,23 +127,20 @@ def test_missing_or_malformed_properties_file_is_reported(tmp_path: Path) -> Non
         "listener.name.plaintext.sasl.enabled.mechanisms=PLAIN",
         "listener.name.plaintext.plain.sasl.jaas.config=x",
         "listener.name.plaintext.ssl.client.auth=required",
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "listeners=SSL://:9093",
         "listeners=PLAINTEXT://:9092,SASL_PLAINTEXT://:9093",
         "security.inter.broker.protocol=SASL_SSL",
     ],
 )
-def test_unsupported_features_in_the_configuration_stop_the_start(tmp_path: Path, line: str) -> None:
+def test_security_that_cannot_take_effect_stops_the_start(tmp_path: Path, line: str) -> None:
     found = faults(tmp_path, f"\n{line}\n")
     assert len(found) == 1
     assert found[0].startswith(f"server.properties:2: {line.partition('=')[0]}: ")
     assert "kstore" in found[0]
 
 
-def test_a_named_listener_of_protocol_ssl_stops_the_start(tmp_path: Path) -> None:
+def test_a_named_listener_has_the_protocol_of_the_map(tmp_path: Path) -> None:
     text = "listeners=IN://:9092,OUT://:9093\nlistener.security.protocol.map=IN:PLAINTEXT,OUT:SSL\n"
-    message = "OUT://:9093 is SSL; kstore has PLAINTEXT only, until it has TLS and SASL"
-    assert faults(tmp_path, text) == [f"server.properties:1: listeners: {message}"]
+    assert ServerConfig.from_arguments(str(tmp_path), 0, text.split()).protocols == {"IN": "PLAINTEXT", "OUT": "SSL"}
 
 
 @pytest.mark.parametrize(

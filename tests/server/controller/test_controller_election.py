@@ -133,6 +133,7 @@ class Scene:
         self.configs = FakeConfigs()
         context = self.context = SimpleNamespace(
             node_id=1,
+            client_security=lambda _listener: None,
             clock=SystemClock(),
             loop=asyncio.get_running_loop(),
             config=ServerConfig([Property(key, value, "test") for key, value in (own | dict(properties)).items()]),

@@ -25,7 +25,7 @@ def test_requests_to_a_failed_broker_fail_at_once() -> None:
         async with await asyncio.start_server(is_paused, "127.0.0.1", 0) as server:
             port = server.sockets[0].getsockname()[1]
             cluster: Any = SimpleNamespace(endpoint_of=lambda _id: BrokerEndpoint("PLAINTEXT", "127.0.0.1", port))
-            others = OtherBrokers(cluster, node_id=1)
+            others = OtherBrokers(cluster, node_id=1, security=lambda _listener: None)
             asking = asyncio.ensure_future(others.ask(2, WriteTxnMarkersRequest(markers=[]), 1))
             await asyncio.wait_for(asked.wait(), 10)
             others.on_brokers_failed({3})
