@@ -41,8 +41,9 @@ TIMEOUT_S = 30
 class Client:
     """One connection, blocking."""
 
-    def __init__(self, port: int, *, client_id: str | None = "test") -> None:
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=TIMEOUT_S)
+    def __init__(self, port: int, *, client_id: str | None = "test", source: str | None = None) -> None:
+        """`source` is the client's own address."""
+        self.socket = socket.create_connection(("127.0.0.1", port), TIMEOUT_S, (source, 0) if source else None)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.client_id = client_id
         self._sent = 0

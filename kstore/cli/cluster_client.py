@@ -1,19 +1,23 @@
-"""Sends requests that librdkafka does not support, such as elections and reassignments, over a plain socket."""
+"""Sends requests that librdkafka does not support, such as elections and reassignments, over a blocking socket."""
 
+import argparse
 import socket
 import time
 from collections.abc import Callable, Sequence
 from types import TracebackType
-from typing import Any, NamedTuple, Self
+from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
 from kstore.cli.connection import NO_SUCH_TOPIC
 from kstore.cli.errors import CommandError, UsageError
 from kstore.client.connection import ClientConnection, Response
-from kstore.errors import InvalidRequestError
+from kstore.errors import InvalidRequestError, SaslAuthenticationError
 from kstore.protocol.api_keys import api_name
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
 from kstore.protocol.messages.metadata import MetadataRequest
-from kstore.protocol.schema import Message
+from kstore.protocol.schema import Message, MessageStruct
+
+if TYPE_CHECKING:
+    from kstore.security.client_security import ClientSecurity
 
 DEFAULT_PORT = 9092
 METADATA_VERSION = 9
@@ -45,6 +49,13 @@ def reason(code: int, message: str | None) -> str:
     return known or message or f"error {code}"
 
 
+def raise_if_refused(*results: MessageStruct) -> None:
+    """Raises CommandError for the first of these parts of a response that has an error."""
+    for result in results:
+        if result.error_code:
+            raise CommandError(reason(result.error_code, result.error_message))
+
+
 class Address(NamedTuple):
     host: str
     port: int
@@ -67,11 +78,13 @@ def parse_address(text: str) -> Address:
 class BrokerConnection:
     """A connection to one broker. Raises OSError, CommandError."""
 
-    def __init__(self, address: Address, timeout: float) -> None:
+    def __init__(self, address: Address, timeout: float, security: "ClientSecurity | None" = None) -> None:
         self._name = str(address)
         self._connection = ClientConnection("kstore-cli")
         self._socket = socket.create_connection(address, timeout)
         try:
+            if security is not None:
+                self._authenticate(address.host, security)
             self.versions = {
                 each.api_key: (each.min_version, each.max_version)
                 for each in self.send(ApiVersionsRequest(), 0).api_keys
@@ -80,12 +93,30 @@ class BrokerConnection:
             self.close()
             raise
 
+    def _authenticate(self, host: str, security: "ClientSecurity") -> None:
+        import ssl
+
+        from kstore.client.login import VERSION, LoginRequests
+        from kstore.security.tls import describe_error
+
+        try:
+            if security.tls is not None:
+                self._socket = security.tls.wrap_socket(self._socket, server_hostname=host)
+            if security.login is not None:
+                login, response = LoginRequests(security.mechanism, security.login), None
+                while (request := login.next_request(response)) is not None:
+                    response = self.send(request, VERSION)
+        except ssl.SSLError as error:
+            raise CommandError(f"{self._name}: TLS failed: {describe_error(error)}") from None
+        except SaslAuthenticationError as error:
+            raise CommandError(f"{self._name}: login failed: {error}") from None
+
     def send(self, request: Message, version: int) -> Response:
         self._socket.sendall(self._connection.request(request, version))
         while True:
             data = self._socket.recv(1 << 16)
             if not data:
-                raise OSError(f"{self._name} closed the connection")
+                raise OSError(f"{self._name} closed the connection; a listener with TLS or a login needs --config")
             try:
                 answers = self._connection.feed(data)
             except InvalidRequestError as error:
@@ -107,10 +138,21 @@ class BrokerConnection:
 class ClusterClient:
     """A client for one cluster. Requests go to any broker, or to the controller."""
 
-    def __init__(self, bootstrap: str, timeout: float) -> None:
+    def __init__(self, bootstrap: str, timeout: float, security: "ClientSecurity | None" = None) -> None:
+        self._security = security
         self._bootstrap = bootstrap
         self._timeout = timeout
         self._broker = self._connect([parse_address(text) for text in bootstrap.split(",") if text.strip()])
+
+    @classmethod
+    def from_options(cls, options: argparse.Namespace) -> Self:
+        """For the options of `add_connection`."""
+        if options.client_config is None:
+            return cls(options.bootstrap_server, options.timeout)
+        from kstore.cli.client_config import ClientProperties
+
+        properties = ClientProperties(options.client_config, is_for_librdkafka=False)
+        return cls(options.bootstrap_server, options.timeout, properties.security)
 
     @property
     def timeout_ms(self) -> int:
@@ -120,7 +162,7 @@ class ClusterClient:
         failed = "no address is given"
         for address in addresses:
             try:
-                return BrokerConnection(address, self._timeout)
+                return BrokerConnection(address, self._timeout, self._security)
             except UnicodeError:
                 failed = f"{address.host!r} is not a valid host name"
             except OSError as error:
@@ -180,7 +222,7 @@ class ClusterClient:
             time.sleep(RETRY_S)
 
     def _send_once(self, address: Address, request: Message, version: int) -> Response:
-        link = BrokerConnection(address, self._timeout + 1)
+        link = BrokerConnection(address, self._timeout + 1, self._security)
         try:
             link.check(request, version)
             return link.send(request, version)

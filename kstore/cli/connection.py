@@ -26,6 +26,7 @@ Made = TypeVar("Made")
 
 DEFAULT_BOOTSTRAP = "127.0.0.1:9092"
 BOOTSTRAP_VARIABLE = "KSTORE_BOOTSTRAP_SERVER"
+CONFIG_VARIABLE = "KSTORE_CLIENT_CONFIG"
 NO_SUCH_TOPIC = "there is no such topic; `kstore topics list` shows all topics"
 DEFAULT_TIMEOUT = 10.0
 # Parts of librdkafka's message around the reason: the address from the command line, and the duration.
@@ -45,6 +46,14 @@ def add_connection(parser: argparse.ArgumentParser, *, client_options: bool = Tr
     group.add_argument(
         "--timeout", type=seconds, default=DEFAULT_TIMEOUT, metavar="S", help="how long to wait for a broker (10)"
     )
+    group.add_argument(
+        *(["--config"] if parser.get_default("config") is None else []),  # see TopicOrClientConfig
+        "--command-config",
+        dest="client_config",
+        metavar="FILE",
+        default=os.environ.get(CONFIG_VARIABLE) or None,
+        help=f"a client.properties with Kafka's keys for TLS and the login (${CONFIG_VARIABLE})",
+    )
     if not client_options:
         return
     group.add_argument(
@@ -55,6 +64,16 @@ def add_connection(parser: argparse.ArgumentParser, *, client_options: bool = Tr
         metavar="KEY=VALUE",
         help="a configuration of librdkafka, such as security.protocol=SSL",
     )
+
+
+class TopicOrClientConfig(argparse.Action):
+    """`--config` of commands that configure topics: KEY=VALUE is for the topic, a file is for the connection."""
+
+    def __call__(self, parser: object, options: argparse.Namespace, value: Any, option: str | None = None) -> None:
+        if "=" not in value and os.path.exists(value):
+            options.client_config = value
+        else:
+            options.config = [*options.config, value]
 
 
 def seconds(text: str) -> float:
@@ -94,6 +113,12 @@ class Connection:
         self.bootstrap: str = options.bootstrap_server
         self.timeout: float = options.timeout
         self._client_options = key_values(options.client_options, "-X")
+        if options.client_config is not None:
+            from kstore.cli.client_config import ClientProperties
+
+            properties = ClientProperties(options.client_config, is_for_librdkafka=True)
+            self._client_options = properties.librdkafka_config() | self._client_options
+        self._security_error: str | None = None
         self.last_error: str | None = None
         self.is_refused = False
 
@@ -114,6 +139,8 @@ class Connection:
             self.is_refused = True
         elif error.code() in (kinds._TRANSPORT, kinds._RESOLVE, kinds._SSL, kinds._AUTHENTICATION):
             self.last_error = CONNECT_FAILED.sub("", error.str())
+            if error.code() in (kinds._SSL, kinds._AUTHENTICATION):
+                self._security_error = self.last_error
 
     def admin(self) -> "AdminClient":
         return self._make(self.kafka.admin.AdminClient, {})
@@ -142,6 +169,8 @@ class Connection:
         return str(error.str())
 
     def unreachable(self) -> str:
+        if self._security_error:
+            return f"{self.bootstrap}: {self._security_error}"
         reason = f" ({self.last_error})" if self.last_error else ""
         return (
             f"no broker answers at {self.bootstrap}{reason}: start one there, or give another address with"

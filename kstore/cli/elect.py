@@ -62,7 +62,7 @@ def run_elect(options: argparse.Namespace) -> int:
 
     if options.kind == "unclean" and not options.topics:
         raise UsageError("an unclean election loses records: name the partitions")
-    with ClusterClient(options.bootstrap_server, options.timeout) as client:
+    with ClusterClient.from_options(options) as client:
         wanted = None
         if options.topics:
             wanted = [

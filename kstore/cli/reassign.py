@@ -93,7 +93,7 @@ def broker_ids(text: str) -> list[int]:
 
 def run_reassign(options: argparse.Namespace) -> int:
     check(options)
-    with ClusterClient(options.bootstrap_server, options.timeout) as client:
+    with ClusterClient.from_options(options) as client:
         if options.list:
             rows = list_reassignments(client, selected_partitions(client, options.topics))
             print_table(REASSIGNMENT_COLUMNS, rows, as_json=options.json)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from kstore.cli.arguments import Commands, add_command, add_group, add_json, add_topic, integer
-from kstore.cli.connection import Connection, add_connection, key_values
+from kstore.cli.connection import Connection, TopicOrClientConfig, add_connection, key_values
 from kstore.cli.elect import add_elect
 from kstore.cli.errors import FAILED, CommandError, UsageError
 from kstore.cli.offsets import bounds
@@ -83,7 +83,11 @@ def add_changes(group: Commands) -> None:
         "--replicas", type=integer(1, 2**15 - 1), metavar="N", help="default: the broker's configuration"
     )
     create.add_argument(
-        "--config", action="append", default=[], metavar="KEY=VALUE", help="configuration of the topic; repeatable"
+        "--config",
+        action=TopicOrClientConfig,
+        default=[],
+        metavar="KEY=VALUE",
+        help="configuration of the topic; repeatable",
     )
     create.add_argument("--if-not-exists", action="store_true", help="an existing topic is no error")
     add_json(create)
@@ -92,7 +96,9 @@ def add_changes(group: Commands) -> None:
     )
     add_topic(alter)
     alter.add_argument("--partitions", type=integer(1, 2**31 - 1), metavar="N", help="the new number of partitions")
-    alter.add_argument("--config", action="append", default=[], metavar="KEY=VALUE", help="set this key; repeatable")
+    alter.add_argument(
+        "--config", action=TopicOrClientConfig, default=[], metavar="KEY=VALUE", help="set this key; repeatable"
+    )
     alter.add_argument(
         "--delete-config", action="append", default=[], metavar="KEY", help="reset this key to its default"
     )

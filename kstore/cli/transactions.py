@@ -99,7 +99,7 @@ def add_commands(commands: Commands) -> None:
 def connect(options: argparse.Namespace) -> "ClusterClient":
     from kstore.cli.cluster_client import ClusterClient
 
-    return ClusterClient(options.bootstrap_server, options.timeout)
+    return ClusterClient.from_options(options)
 
 
 def check(code: int, what: str) -> None:

@@ -16,9 +16,8 @@ from kstore.errors import ClusterAuthorizationError, InvalidRequestError, Unsupp
 from kstore.protocol.api_keys import FETCH, PRODUCE, api_name
 from kstore.protocol.messages import schema
 from kstore.rate_limited_logger import RateLimitedLogger
-from kstore.server.access.actions import CLUSTER_ACTION
 from kstore.server.context import Context
-from kstore.server.network.inter_broker_listener import require_broker_listener
+from kstore.server.network.inter_broker_listener import require_broker
 from kstore.server.network.old_clients import unsupported_version
 from kstore.server.responses.respond import respond
 
@@ -111,13 +110,11 @@ def supported_apis(context: Context) -> dict[int, tuple[str, int, int]]:
 
 
 def for_brokers_only(handler: Handler) -> Handler:
-    """Accepts requests only with ClusterAction on the inter-broker listener. Others get
-    CLUSTER_AUTHORIZATION_FAILED."""
+    """Accepts requests only from other brokers. Other clients get CLUSTER_AUTHORIZATION_FAILED."""
 
     def guarded(context: Context, request: Request) -> Any:
         try:
-            context.authorizer.require(request, CLUSTER_ACTION)
-            require_broker_listener(context, request)
+            require_broker(context, request)
         except ClusterAuthorizationError as error:
             refusals.log(request.connection.peer[0], logging.WARNING, "%s:%d: %s", *request.connection.peer[:2], error)
             return respond(request, schema(request.api_key)[1](error_code=error.code))

@@ -5,6 +5,7 @@ ANY and MATCH only occur in filters.
 """
 
 from enum import IntEnum
+from functools import lru_cache
 from typing import NamedTuple, Self
 
 from kstore.errors import InvalidRequestError
@@ -122,3 +123,13 @@ class Acl(NamedTuple):
             raise InvalidRequestError(f"the cluster's resource name is {CLUSTER_NAME}, not {name[:100]!r}")
         if ":" not in self.principal:
             raise InvalidRequestError(f"the principal {self.principal[:100]!r} is not of the form User:name")
+
+
+@lru_cache(maxsize=4096)
+def java_address(address: str) -> str:
+    """An IP address as Java writes it, and so as ACLs name it: `0:0:0:0:0:0:0:1` for `::1`."""
+    if ":" not in address:
+        return address
+    from ipaddress import IPv6Address
+
+    return ":".join(f"{int(group, 16):x}" for group in IPv6Address(address.partition("%")[0]).exploded.split(":"))

@@ -28,6 +28,22 @@ class AclFilter(NamedTuple):
             Permission.of(fields.permission_type),
         )
 
+    @classmethod
+    def of(cls, acl: Acl) -> Self:
+        """The filter that matches only this ACL."""
+        return cls(*acl.pattern, acl.principal, acl.host, acl.operation, acl.permission)
+
+    def request_fields(self) -> dict[str, int | str | None]:
+        return {
+            "resource_type_filter": self.resource_type.value,
+            "resource_name_filter": self.name,
+            "pattern_type_filter": self.pattern_type.value,
+            "principal_filter": self.principal,
+            "host_filter": self.host,
+            "operation": self.operation.value,
+            "permission_type": self.permission.value,
+        }
+
     def matches(self, acl: Acl) -> bool:
         return (
             self._matches_pattern(acl.pattern)

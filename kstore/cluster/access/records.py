@@ -33,12 +33,12 @@ def acl_from_fields(fields: MessageStruct, pattern_type: int) -> Acl:
     return Acl(pattern, fields.principal, fields.host, operation, permission)
 
 
-def acl_fields(acl: Acl) -> dict[str, int | str]:
+def acl_fields(acl: Acl, pattern_field: str = "pattern_type") -> dict[str, int | str]:
     """The fields of an ACL, as records and responses name them."""
     return {
         "resource_type": acl.pattern.resource_type.value,
         "resource_name": acl.pattern.name,
-        "pattern_type": acl.pattern.pattern_type.value,
+        pattern_field: acl.pattern.pattern_type.value,
         "principal": acl.principal,
         "host": acl.host,
         "operation": acl.operation.value,

@@ -4,12 +4,10 @@ Without `authorizer.class.name` everything is allowed. The resource name can be 
 """
 
 import logging
-import socket
 from collections.abc import Iterable
-from functools import lru_cache
 
 from kstore._native.connection import Request
-from kstore.cluster.access.acl import CLUSTER_NAME, Action, ResourceType
+from kstore.cluster.access.acl import CLUSTER_NAME, Action, ResourceType, java_address
 from kstore.errors import (
     ClusterAuthorizationError,
     GroupAuthorizationError,
@@ -118,15 +116,6 @@ class Authorizer:
             api_name(request.api_key),
         )
         self._log.log(facts, logging.INFO, DENIED, *facts)
-
-
-@lru_cache(maxsize=4096)
-def java_address(address: str) -> str:
-    """An IP address as Java writes it, and so as ACLs name it: `0:0:0:0:0:0:0:1` for `::1`."""
-    if ":" not in address:
-        return address
-    packed = socket.inet_pton(socket.AF_INET6, address.partition("%")[0])
-    return ":".join(f"{packed[i] << 8 | packed[i + 1]:x}" for i in range(0, 16, 2))
 
 
 def _printable(text: str) -> str:

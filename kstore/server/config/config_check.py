@@ -104,7 +104,7 @@ def notes_on(properties: Sequence[Property]) -> list[str]:
     """A line for each key that is set and changes nothing here, with the reason."""
     notes = []
     in_cluster = any(entry.key == "zookeeper.connect" and entry.value.strip() for entry in properties)
-    has_authorizer = any(entry.key == "authorizer.class.name" and entry.value.strip() for entry in properties)
+    has_authorizer = {entry.key: entry.value.strip() for entry in properties}.get("authorizer.class.name")
     for name, text in {entry.key: entry.value for entry in properties}.items():
         if name.startswith("config.providers."):
             continue

@@ -67,8 +67,12 @@ async def create(context: Context, request: Request, asked: CreateTopicsRequest)
             results.append(refused(name, InvalidRequestError(f"{name!r} is {count} times in the request")))
         elif name == METADATA_TOPIC:
             results.append(refused(name, InvalidRequestError(f"{name!r} is the metadata log itself")))
+    # With ZooKeeper, Kafka also tells the client of a denied topic that it may not see its configuration.
+    described = (NONE,) if context.cluster is None else (NONE, TopicAuthorizationError.code)
     for result in results:
-        if result.error_code == NONE and not context.authorizer.allows(request, DESCRIBE_TOPIC_CONFIGS, result.name):
+        if result.error_code in described and not context.authorizer.allows(
+            request, DESCRIBE_TOPIC_CONFIGS, result.name
+        ):
             result.configs, result.num_partitions, result.replication_factor = [], -1, -1
             result.topic_config_error_code = TopicAuthorizationError.code
     return CreateTopicsResponse(topics=results)

@@ -93,6 +93,8 @@ def denied(context: Context, request: Request, image: ClusterImage, mention: Men
     name = image.topic_names.get(mention.topic_id) if mention.name is None else mention.name
     if name is None or (is_single and authorizer.allows(request, DELETE_ANY_TOPIC)):
         return None
+    if is_single and mention.name is None and authorizer.allows(request, DELETE_TOPIC, name):
+        return None
     if (is_single or mention.name is None) and (denial := authorizer.denial(request, DESCRIBE_TOPIC, name)):
         return refused(mention, denial)
     if is_single and name not in image.topics:

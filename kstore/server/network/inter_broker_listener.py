@@ -1,6 +1,6 @@
-"""Which requests come from other brokers, by the listener that received them.
+"""Which requests come from other brokers: those with ClusterAction, or without an authorizer those on their listener.
 
-Requests between brokers are refused on all other listeners. ListOffsets and OffsetForLeaderEpoch may name a replica
+Requests between brokers are refused for all other clients. ListOffsets and OffsetForLeaderEpoch may name a replica
 too. It only counts if it is a follower, otherwise the request is treated as a consumer's.
 """
 
@@ -8,17 +8,23 @@ from kstore._native.connection import Request
 from kstore.errors import ClusterAuthorizationError
 from kstore.protocol.api_keys import api_name
 from kstore.replica.partition import CONSUMER, Partition
+from kstore.server.access.actions import CLUSTER_ACTION
 from kstore.server.config.control_plane import is_listener_for_brokers
 from kstore.server.context import Context
 
 
 def may_be_from_broker(context: Context, request: Request) -> bool:
     """Always False without a cluster."""
-    return context.cluster is not None and is_listener_for_brokers(context.config, request.connection.listener_name)
+    if context.cluster is None:
+        return False
+    if context.authorizer.is_enabled:
+        return context.authorizer.allows(request, CLUSTER_ACTION)
+    return is_listener_for_brokers(context.config, request.connection.listener_name)
 
 
-def require_broker_listener(context: Context, request: Request) -> None:
+def require_broker(context: Context, request: Request) -> None:
     """Raises ClusterAuthorizationError."""
+    context.authorizer.require(request, CLUSTER_ACTION)
     if not may_be_from_broker(context, request):
         listener, wanted = request.connection.listener_name, context.config.inter_broker_listener
         raise ClusterAuthorizationError(f"{api_name(request.api_key)} came on {listener}, not on {wanted}")

@@ -3,9 +3,9 @@
 from typing import NamedTuple
 
 from kstore._native.connection import Request
+from kstore.cluster.access.acl import java_address
 from kstore.cluster.image import NO_LEADER, PartitionImage
 from kstore.errors import NONE, LeaderNotAvailableError
-from kstore.server.access.authorizer import java_address
 from kstore.server.context import Context
 
 

@@ -1,0 +1,52 @@
+"""Stores a user without a running broker. A broker that demands a login needs its first user before it starts."""
+
+import argparse
+from contextlib import ExitStack
+
+from kstore._native.system_clock import SystemClock
+from kstore.cli.errors import CommandError
+from kstore.cli.zookeeper import in_session
+from kstore.cluster.access.records import credential_records
+from kstore.cluster.access.users import CredentialChanges
+from kstore.cluster.zk.session import Session
+from kstore.cluster.zk.store import ClusterStore
+from kstore.cluster.zk.user_znodes import UserZnodes
+from kstore.errors import DirectoryInUseError, KstoreError
+from kstore.server.app import open_logs
+from kstore.server.config.server_config import ServerConfig
+from kstore.server.topics.metadata_dir import open_metadata
+
+
+def store_user(options: argparse.Namespace, changes: CredentialChanges) -> None:
+    """Raises CommandError."""
+
+    async def write_znode(session: Session) -> None:
+        await ClusterStore(session).prepare()
+        await UserZnodes(session).change(options.name, changes)
+
+    try:
+        if options.zookeeper is not None:
+            in_session(write_znode, options.zookeeper, options.timeout, makes_chroot=True)
+        elif options.data_dir is not None:
+            write_record(ServerConfig.from_arguments(options.data_dir, 0), options.name, changes)
+        elif connect := (config := ServerConfig.from_file(options.server_config)).zookeeper_connect:
+            in_session(write_znode, connect, options.timeout, security=config.zookeeper_security, makes_chroot=True)
+        else:
+            write_record(config, options.name, changes)
+    except DirectoryInUseError as error:
+        raise CommandError(f"{error}; add the user through the running broker, with --bootstrap-server") from None
+    except KstoreError as error:
+        raise CommandError(str(error)) from None
+
+
+def write_record(config: ServerConfig, user: str, changes: CredentialChanges) -> None:
+    """Opens only the metadata log, and no partition."""
+    now_ms = SystemClock().now_ms()
+    with ExitStack() as opened:
+        logs = open_logs(config)
+        opened.callback(logs.close_handles)
+        metadata = open_metadata(config, logs, now_ms=now_ms)
+        opened.callback(metadata.close, now_ms=now_ms)
+        written = metadata.append(credential_records(metadata.image, user, changes), now_ms=now_ms)
+        written.run()
+        metadata.complete(written, now_ms=now_ms)

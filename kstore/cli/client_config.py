@@ -1,0 +1,44 @@
+"""`--config client.properties`: TLS and login in the keys of Kafka's Java clients, for our sockets and librdkafka."""
+
+import os
+import sys
+
+from kstore.cli.errors import UsageError
+from kstore.errors import ConfigError
+from kstore.security.client_security import client_security
+from kstore.security.stores import read_key_store, read_trust_store
+from kstore.security.tls import IDENTIFICATION
+from kstore.server.config.properties_file import read_properties
+
+KEYS = ("security.protocol", "sasl.mechanism", "sasl.jaas.config", "ssl.key.password", IDENTIFICATION)
+KEY_PREFIXES = ("ssl.keystore.", "ssl.truststore.")
+# librdkafka has no such settings.
+SOCKET_KEYS = ("ssl.protocol", "ssl.enabled.protocols", "ssl.cipher.suites")
+
+
+class ClientProperties:
+    def __init__(self, path: str, *, is_for_librdkafka: bool) -> None:
+        """Names the keys without effect on standard error. Raises UsageError."""
+        try:
+            self._settings = {entry.key: entry.value.strip() for entry in read_properties(path)}
+            self.security = client_security(self._settings, os.environ)
+        except ConfigError as error:
+            raise UsageError(f"{path}: {str(error).removeprefix(f'{path}: ')}") from None
+        used = KEYS if is_for_librdkafka else (*KEYS, *SOCKET_KEYS)
+        # A line without a dot may be the rest of a JAAS entry or of a private key, and is not shown.
+        unused = [key for key in self._settings if "." in key and key not in used and not key.startswith(KEY_PREFIXES)]
+        if unused:
+            print(f"kstore: {path}: without effect here: {', '.join(unused)}", file=sys.stderr)
+
+    def librdkafka_config(self) -> dict[str, str]:
+        config = {"security.protocol": self._settings.get("security.protocol", "PLAINTEXT")}
+        tls, mechanism, login = self.security
+        if login is not None:
+            config |= {"sasl.mechanism": mechanism, "sasl.username": login.username, "sasl.password": login.password}
+        if tls is not None:
+            config[IDENTIFICATION] = "https" if tls.check_hostname else "none"
+            if trusted := read_trust_store(self._settings):
+                config["ssl.ca.pem"] = trusted.pem
+            if own := read_key_store(self._settings):
+                config |= {"ssl.key.pem": own.key_pem, "ssl.certificate.pem": own.chain_pem}
+        return config

@@ -1,0 +1,150 @@
+"""`kstore acls`, `kstore users`, `kstore certs` and `--config`."""
+
+import io
+from pathlib import Path
+
+import pytest
+
+from kstore import Broker
+from kstore.security.scram_credential import ScramCredential, salt_password
+from kstore.server.config.authorizer_config import STANDARD_AUTHORIZER
+from tests.fix_broker import batch
+from tests.judge.java import free_port
+
+CLIENT = "security.protocol=SSL\nssl.truststore.location=certs/ca.pem\nssl.keystore.location=certs/admin.pem\n"
+
+
+@pytest.fixture(autouse=True)
+def _in_own_directory(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def secured(kstore, monkeypatch):
+    """A broker of the library that demands certificates. Commands reach it as its super user."""
+    assert kstore("certs", "127.0.0.1", "--client", "admin").status == 0
+    Path("admin.properties").write_text(CLIENT)
+    address = f"127.0.0.1:{free_port()}"
+    monkeypatch.setenv("KSTORE_BOOTSTRAP_SERVER", address)
+    monkeypatch.setenv("KSTORE_CLIENT_CONFIG", "admin.properties")
+    config = {
+        "listeners": f"SSL://{address}",
+        "ssl.keystore.location": "certs/127.0.0.1.pem",
+        "ssl.truststore.location": "certs/ca.pem",
+        "ssl.client.auth": "required",
+        "authorizer.class.name": STANDARD_AUTHORIZER,
+        "super.users": "User:CN=admin",
+    }
+    with Broker(config=config) as broker:
+        yield broker
+
+
+def test_acls_are_added_selected_and_deleted(kstore, secured):
+    def names(*selection):
+        return [row["name"] for row in kstore("acls", "list", "--json", *selection).rows]
+
+    kstore("acls", "add", "--user", "alice", "--operation", "read", "--topic", "orders", "--group", "billing")
+    kstore(
+        "acls",
+        "add",
+        "--user",
+        "User:bob",
+        "--operation",
+        "All",
+        "--topic",
+        "ord",
+        "--prefixed",
+        "--deny",
+        "--host",
+        "::1",
+    )
+    assert names("--topic", "orders") == ["ord", "orders"]
+    assert names("--user", "alice") == ["orders", "billing"]
+    assert names("--deny") == names("--prefixed") == names("--host", "0::1") == ["ord"]
+    assert "--execute" in kstore("acls", "delete").err
+    assert kstore("acls", "delete", "--topic", "orders", "--execute").status == 0
+    assert names() == ["ord", "billing"]
+    assert kstore("acls", "delete", "--topic", "orders", "--execute").status == 1
+
+
+def test_users_are_added_listed_and_deleted(kstore, secured):
+    kstore("users", "add", "alice", "--password", "p")
+    kstore("users", "add", "alice", "--password", "p", "--mechanism", "scram-sha-256", "--iterations", 5000)
+    assert [row["iterations"] for row in kstore("users", "list", "--json").rows] == [5000, 4096]
+    assert kstore("users", "delete", "alice").status == 0
+    assert kstore("users", "list", "--json").rows == []
+    assert "'alice' has no credential" in kstore("users", "delete", "alice").err
+    assert "user name is empty" in kstore("users", "add", "", "--password", "p").err
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_user_is_added_to_a_stopped_broker_with_a_password_from_a_file(kstore, start_broker, monkeypatch, encoding):
+    broker = start_broker(overrides={"node.id": "7"})
+    broker.connect().create_topic("orders")
+    broker.connect().produce("orders", batch(b"kept"))
+    assert "through the running broker" in kstore("users", "add", "a", "--password", "p", "--data-dir", "data").err
+    broker.stop()
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO("pä ss\r\n".encode(encoding))))
+    assert kstore("users", "add", "alice", "--data-dir", "data").status == 0
+    broker = start_broker()
+    stored = broker.app.context.users.credential("alice", "SCRAM-SHA-512")
+    salted = salt_password("SCRAM-SHA-512", "pä ss", stored.salt, 4096)
+    assert stored == ScramCredential.from_salted_password("SCRAM-SHA-512", salted, stored.salt, 4096)
+    assert broker.connect().values("orders") == [b"kept"]
+    assert not broker.app.context.replicas.get("orders", 0).log.recovered_from_crash
+
+
+def test_first_user_takes_the_node_id_of_a_server_configuration(kstore, start_broker):
+    Path("server.properties").write_text("node.id=7\nlog.dirs=data\nlisteners=PLAINTEXT://127.0.0.1:0")
+    assert kstore("users", "add", "alice", "--password", "p", "--server-config", "server.properties").status == 0
+    assert start_broker(overrides={"node.id": "7"}).app.context.users.credential("alice", "SCRAM-SHA-512")
+
+
+def test_config_of_a_topic_command_is_a_file_or_a_key(kstore, secured, monkeypatch):
+    monkeypatch.delenv("KSTORE_CLIENT_CONFIG")
+    Path("windows.properties").write_text(CLIENT + "linger.ms=5\n", encoding="utf-16", newline="\r\n")
+    created = kstore("topics", "create", "orders", "--config", "windows.properties", "--config", "retention.ms=77")
+    assert created == (0, "created orders\n", "kstore: windows.properties: without effect here: linger.ms\n")
+    assert "retention.ms=77" in kstore("topics", "describe", "orders", "--command-config", "admin.properties").out
+
+
+@pytest.mark.parametrize("command", ["topics", "acls"])
+def test_broker_of_another_authority_is_refused(kstore, secured, command):
+    kstore("certs", "other", "--dir", "other")
+    Path("admin.properties").write_text(CLIENT.replace("certs/ca", "other/ca"))
+    ran = kstore(command, "list")
+    assert ran.status == 1
+    assert "certificate" in ran.err
+
+
+def test_certs_keeps_its_authority_and_overwrites_nothing_unasked(kstore):
+    def files():
+        return {path.name: path.read_bytes() for path in Path("certs").iterdir()}
+
+    kstore("certs", "one")
+    before = files()
+    assert "--replace" in kstore("certs", "two", "one").err
+    assert files() == before
+    assert kstore("certs", "one", "--replace").status == 0
+    assert [name for name, data in files().items() if data != before[name]] == ["one.pem"]
+    assert {Path("certs", name).stat().st_mode & 0o777 for name in ("one.pem", "ca.key")} == {0o600}
+
+
+@pytest.mark.parametrize(
+    ("command", "message"),
+    [
+        ("acls add --user a --operation Read", "name a resource"),
+        ("acls add --user a --operation Reed --cluster", "'Reed' is not one of"),
+        ("acls add --user a --operation Read --topic ord*", "would match no topic"),
+        ("acls list --host 10.0.0.0/8", "is no IP address"),
+        ("users list --config missing", "missing: cannot be read"),
+        ("users add a --password=", "the password is empty"),
+        ("certs", "name a machine"),
+        ("certs ca", "ca.pem would be written twice"),
+        ("certs ../one", "no valid name"),
+    ],
+)
+def test_mistake_is_named(kstore, command, message):
+    ran = kstore(*command.split())
+    assert ran.status == 2
+    assert message in ran.err
