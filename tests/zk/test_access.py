@@ -1,0 +1,93 @@
+"""ACLs and users in ZooKeeper reach every broker, also after lost notifications and beside damaged znodes."""
+
+import json
+
+import pytest
+from kazoo.client import KazooClient
+
+from kstore.cli.main import main
+from kstore.cluster.zk.acl_znodes import acls_json
+from kstore.errors import CorruptMetadataError
+from tests.judge.java import free_port
+from tests.server.access.requests import ask
+from tests.server.access.scene import acl, create_acls, delete_acls, settings, stored_acls
+from tests.zk.members import eventually
+
+pytestmark = pytest.mark.kafka
+
+READ = acl("alice", "Read Topic orders")
+
+
+@pytest.fixture
+def connect(zookeeper, tmp_path):
+    return f"{zookeeper.connect}/{tmp_path.name}"
+
+
+@pytest.fixture
+def start(start_broker, connect, tmp_path):
+    def start(number):
+        member = {"broker.id": str(number), "zookeeper.connect": connect, "controlled.shutdown.enable": "false"}
+        return start_broker(
+            tmp_path / str(number), overrides=settings(free_port(), free_port(), ["alice"], in_cluster=True) | member
+        )
+
+    return start
+
+
+@pytest.fixture
+def znodes(connect):
+    address, _, chroot = connect.partition("/")
+    client = KazooClient(address)
+    client.start(60)
+    client.chroot = client.create(f"/{chroot}")
+    yield client
+    client.stop()
+    client.close()
+
+
+def wait_for_acls(client, expected):
+    eventually(lambda: stored_acls(client), wanted=lambda found: found == expected)
+
+
+def test_acls_of_one_broker_reach_the_other(start):
+    one, two = start(1).connect(), start(2).connect()
+    acls = {READ, acl("alice", "!Write TransactionalId a:b... 10.0.0.1")}
+    assert create_acls(one, [*acls, acl("alice", "Read Group a/b"), acl("alice", "Read Group ..")]) == [0, 0, 42, 42]
+    assert stored_acls(one) == acls
+    wait_for_acls(two, acls)
+    delete_acls(two)
+    wait_for_acls(one, set())
+
+
+def test_all_acls_are_read_again_after_a_new_connection(start, znodes):
+    broker = start(1)
+    admin = broker.connect()
+    create_acls(admin, [acl("alice", "Read Topic old")])
+    znodes.delete("/kafka-acl/Topic/old")
+    znodes.create("/kafka-acl/Topic/orders", acls_json([READ]))
+    broker.app.context.cluster.session._client._connection._socket.shutdown(2)
+    wait_for_acls(admin, {READ})
+
+
+def test_damaged_acls_stay_in_force_and_stop_a_start(start, znodes):
+    admin = start(1).connect()
+    create_acls(admin, [READ])
+    znodes.set("/kafka-acl/Topic/orders", b"{")
+    for notification in (b"\xff", b"TOPIC:orders"):
+        znodes.create("/kafka-acl-changes/acl_changes_", notification, sequence=True)
+    other = acl("alice", "Read Topic other")
+    assert create_acls(admin, [other]) == [0]
+    assert stored_acls(admin) == {READ, other}
+    with pytest.raises(CorruptMetadataError, match="/kafka-acl/Topic/orders"):
+        start(2)
+
+
+def test_users_reach_every_broker_and_keep_their_quotas(start, znodes, connect):
+    path, quota = "/config/users/a%2Fb%20%7E", {"producer_byte_rate": "1000"}
+    znodes.create(path, json.dumps({"version": 1, "config": quota}).encode(), makepath=True)
+    assert main(["users", "add", "a/b ~", "--password", "secret", "--zookeeper", connect]) == 0
+    one, two = start(1), start(2)
+    assert two.app.context.users.credential("a/b ~", "SCRAM-SHA-512").iterations == 4096
+    ask(one.connect(), "AlterUserScramCredentials", 0, deletions=[{"name": "a/b ~", "mechanism": 2}])
+    two.wait_for(lambda app: app.context.users.credential("a/b ~", "SCRAM-SHA-512") is None)
+    assert json.loads(znodes.get(path)[0])["config"] == quota
