@@ -67,7 +67,8 @@ class BrokerRequestBatch:
         """The requests to live brokers: LeaderAndIsr, UpdateMetadata, then StopReplica.
 
         A broker that has just started needs its metadata first, because it cannot follow a leader whose address it does
-        not know. `deleted` topics are sent as deleted.
+        not know. Kafka's transaction coordinator needs it too, because it writes no markers to unknown partitions. A
+        running broker knows all partitions from earlier requests. `deleted` topics are sent as deleted.
         """
         deleted = deleted or {}
         leader_and_isr: list[BrokerRequest] = []

@@ -78,6 +78,7 @@ def test_kafkas_tool_finds_and_aborts_the_same(broker, tools_39: KafkaTools):
     assert f"{producer.id}" in tools_39.run(TOOL, *there, "describe", "--transactional-id", "t")
     partition = ("--topic", "orders", "--partition", "0")
     assert f"{producer.id}" in tools_39.run(TOOL, *there, "describe-producers", *partition)
+    assert "orders" in tools_39.run(TOOL, *there, "find-hanging", *partition, "--max-transaction-timeout", "0")
     tools_39.run(TOOL, *there, "abort", *partition, "--start-offset", "0")
     client.produce("orders", batch(b"after"))
     assert committed_values(client) == [b"after"]

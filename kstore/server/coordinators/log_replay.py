@@ -9,6 +9,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Protocol
 
 from kstore._native.batch import RecordBatch, iter_batches
@@ -42,8 +43,11 @@ class LastRecords:
 
     def __init__(self) -> None:
         self.read = 0
-        # Key -> (base offset of its batch, number in the log, value).
+        # Key -> (number in the log, base offset of its batch, value).
         self._last: dict[bytes | None, tuple[int, int, bytes | None]] = {}
+        # The record before the last one, in case that the last one is damaged.
+        self._previous: dict[bytes | None, tuple[int, int, bytes | None]] = {}
+        self.damaged_batches: list[int] = []  # their base offsets
         self._transactional: list[LogEntry] = []
         self._open: set[int] = set()  # producers with an open transaction
 
@@ -57,8 +61,10 @@ class LastRecords:
                 return end_offset
             if batch.is_control:
                 self._take_marker(batch)
-            else:
+            elif batch.is_crc_valid():
                 self._take_records(batch)
+            else:
+                self.damaged_batches.append(batch.base_offset)
             offset = batch.next_offset
         return offset
 
@@ -72,7 +78,10 @@ class LastRecords:
                 self._open.add(producer_id)
                 transactional.append((number, base_offset, producer_id, (record.key, record.value)))
             else:
-                last[record.key] = (number, base_offset, record.value)
+                key = record.key
+                if key in last:
+                    self._previous[key] = last[key]
+                last[key] = (number, base_offset, record.value)
         self.read = number
 
     def _take_marker(self, batch: RecordBatch) -> None:
@@ -81,6 +90,13 @@ class LastRecords:
         if control is not None and control[0] in (ABORT, COMMIT) and batch.producer_id in self._open:
             self._open.discard(batch.producer_id)
             self._transactional.append((self.read, batch.base_offset, batch.producer_id, control[0] == COMMIT))
+
+    def replay_previous(self, shard: Replayable, key: bytes | None) -> None:
+        """The state before a damaged record stays, so that an open transaction still times out."""
+        if key is not None and key in self._previous:
+            _, base_offset, value = self._previous[key]
+            with suppress(CorruptRecordError):
+                shard.replay(key, value, offset=base_offset)
 
     def in_order(self) -> list[LogEntry]:
         """The remaining records and markers in the order of the log."""
@@ -105,6 +121,8 @@ async def load(shard: Replayable, partition: Partition, *, max_bytes: int, is_gi
             # Compaction may have removed all batches up to the end.
             break
         offset = reached
+    for base_offset in last.damaged_batches:
+        log.error("%r: the batch at %d is passed over: its CRC is wrong", partition.log, base_offset)
     entries = await loop.run_in_executor(None, last.in_order)
     began = time.monotonic()
     for _, base_offset, producer_id, content in entries:
@@ -117,6 +135,9 @@ async def load(shard: Replayable, partition: Partition, *, max_bytes: int, is_gi
             _replay(shard, base_offset, producer_id, content)
         except CorruptRecordError as error:
             log.error("%r: a record of the batch at %d is passed over: %s", partition.log, base_offset, error)
+            if producer_id is None and not isinstance(content, bool):
+                key, _value = content
+                last.replay_previous(shard, key)
     return last.read
 
 

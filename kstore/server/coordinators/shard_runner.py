@@ -91,6 +91,7 @@ class ShardRunner(Generic[ShardType]):
         self.shard = shard
         self._settings = settings  # called for each write, because the configuration may change
         self.is_gone = False
+        self.load_ms = 0
         self._context = context
         self.leader_epoch = leader_epoch
         self._pending: deque[tuple[Write, CoordinatorAppend]] = deque()  # their results are reported in order
@@ -125,12 +126,15 @@ class ShardRunner(Generic[ShardType]):
             return
         if self.is_gone:
             return
-        monotonic_ms = self._monotonic_ms()
+        self.load_ms = self._monotonic_ms() - began_ms
+        self.finish_loading()
+        log.info("loaded %s: %d records, %s in %d ms", self.topic_partition, records, self.shard.contents, self.load_ms)
+
+    def finish_loading(self) -> None:
+        """The shard begins to act on the loaded state, and to accept requests."""
         self._set_clock()
-        self._apply(self.shard.finish_loading(monotonic_ms))
+        self._apply(self.shard.finish_loading(self._monotonic_ms()))
         self._context.deliver.end_turn()
-        elapsed_ms = monotonic_ms - began_ms
-        log.info("loaded %s: %d records, %s in %d ms", self.topic_partition, records, self.shard.contents, elapsed_ms)
 
     def replace(self, failed: "ShardRunner[ShardType]") -> None:
         """Takes over from a runner whose load has failed."""
@@ -239,7 +243,7 @@ class ShardRunner(Generic[ShardType]):
         self.shard.wall_offset_ms = clock.now_ms() - clock.monotonic_ms()
 
     def _set_timer(self) -> None:
-        """Looks again when the shard's next deadline is there. One that moves away is found out at its old time."""
+        """Sets the timer to the next deadline. If the deadline moves later, the old timer fires and is set again."""
         deadline_ms = self.shard.next_deadline_ms
         if deadline_ms is None or self.is_gone or (self._timer is not None and self._timer_ms <= deadline_ms):
             return

@@ -5,7 +5,6 @@ KIP-664, KIP-994 by duration (1), KIP-1152 by a pattern (2)
 Kafka: TransactionStateManager.listTransactionStates, ListTransactionsRequest.json
 """
 
-import re
 from collections.abc import Callable
 
 from kstore._native.connection import Request
@@ -17,8 +16,7 @@ from kstore.server.access.actions import DESCRIBE_TRANSACTIONAL_ID
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 
-# Forms that Kafka's RE2 knows and Python does not: quoted text, classes of Unicode, the end of the text.
-ONLY_RE2 = re.compile(r"\\Q.*?(?:\\E|$)|\\[pP](?:\{\^?\w+\}|\w)|\\z", re.S)
+PATTERN_MEMORY_BYTES = 1024 * 1024
 
 
 def handle(context: Context, request: Request) -> object:
@@ -59,8 +57,15 @@ def transaction_filter(asked: ListTransactionsRequest, now_ms: int) -> Callable[
 
 
 def compiled(pattern: str) -> Callable[[str], object]:
-    """Raises InvalidRegularExpressionError."""
+    """Kafka uses RE2 too. With Python's `re` a pattern could take for ever. Raises InvalidRegularExpressionError."""
+    import re2
+
+    options = re2.Options()
+    options.log_errors, options.never_capture, options.max_mem = False, True, PATTERN_MEMORY_BYTES
     try:
-        return re.compile(ONLY_RE2.sub("x", pattern)).fullmatch
-    except (re.error, OverflowError, RecursionError) as error:
-        raise InvalidRegularExpressionError(f"{pattern!r}: {error}") from error
+        matches: Callable[[str], object] = re2.compile(pattern, options).fullmatch
+    except re2.error as error:
+        raise InvalidRegularExpressionError(f"{pattern[:100]!r}: {error}") from error
+    finally:
+        re2.purge()  # its cache of patterns
+    return matches

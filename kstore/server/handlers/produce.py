@@ -276,14 +276,15 @@ class ProduceOperation:
         found = [
             (partition, self._producer_of(position))
             for topic, batches in self._payload.topics
-            if topic not in self._denials
+            if topic not in self._denials and topic not in INTERNAL_TOPICS
             for index, position, size in batches
             if (partition := self._context.replicas.partitions.get((topic, index))) is not None
             and is_transactional(self._buffer, position, size)
         ]
         if not found:
             return None
-        return self._context.transactions.add_partitions(transactional_id, found[0][1], [each for each, _ in found])
+        _, producer = found[0]
+        return self._context.transactions.add_partitions(transactional_id, producer, [each for each, _ in found])
 
     async def _append_after(self, addition: "Addition") -> None:
         await addition.finish()
@@ -587,8 +588,8 @@ def refuse_all(context: Context, request: Request, payload: ProducePayload, deni
         (
             topic,
             [
-                refused(batch[0], denials.get(topic) or refusal(context, request, payload, topic, *batch))
-                for batch in batches
+                refused(index, denials.get(topic) or refusal(context, request, payload, topic, index, position, size))
+                for index, position, size in batches
             ],
         )
         for topic, batches in payload.topics

@@ -20,7 +20,7 @@ from kstore.protocol.api_keys import api_name
 from kstore.server.context import Context
 from kstore.server.metrics.group_metrics import count_groups, describe_groups
 from kstore.server.metrics.replication_metrics import gauge, replication_metrics
-from kstore.server.metrics.transaction_metrics import copy_transactions, describe_transactions
+from kstore.server.metrics.transaction_metrics import copy_transactions, describe_transactions, partition_transactions
 from kstore.server.network.listener import Listeners
 from kstore.server.topic_stats import TopicTraffic
 
@@ -42,6 +42,7 @@ def collect(context: Context, listeners: Listeners) -> Iterable[Metric]:
         *connections(listeners),
         *replication_metrics(context),
         *logs(context),
+        *partition_transactions(context),
         *cleaner(context),
         *purgatories(context),
         *flushes(context),

@@ -1,4 +1,4 @@
-"""Metrics of the transactional ids that this broker coordinates.
+"""Metrics of the transactional ids that this broker coordinates, and of transactions in its partitions.
 
 Kafka has no metric for their states, so those names are kstore's own.
 """
@@ -6,7 +6,7 @@ Kafka has no metric for their states, so those names are kstore's own.
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
-from prometheus_client.core import GaugeMetricFamily, Metric
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from kstore.server.context import Context
 
@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 # Listed here, because a broker without transactions does not import their modules.
 OPEN_STATES = ("Ongoing", "PrepareCommit", "PrepareAbort")
 STATES = ("Empty", *OPEN_STATES, "CompleteCommit", "CompleteAbort")
+# A transaction is late this long after transaction.max.timeout.ms (KIP-664).
+LATE_AFTER_MS = 5 * 60 * 1000
 
 
 class Copied(NamedTuple):
@@ -24,6 +26,36 @@ class Copied(NamedTuple):
     transactions: "list[TransactionMetadata]"
     completion_retries: int
     now_ms: int
+
+
+def partition_transactions(context: Context) -> Iterator[Metric]:
+    lags = GaugeMetricFamily(
+        "kafka_cluster_partition_laststableoffsetlag",
+        "Offsets that open transactions hold back",
+        labels=["topic", "partition"],
+    )
+    late, latest_ms = 0, context.clock.now_ms() - context.config.transaction_max_timeout_ms - LATE_AFTER_MS
+    for partition in context.replicas:
+        (topic, index), log = partition.topic_partition, partition.log
+        lags.add_metric([topic, str(index)], log.high_watermark - log.last_stable_offset)
+        state = log.producer_state
+        late += any(0 < state.producers[txn.producer_id].last_timestamp < latest_ms for txn in state.ongoing.values())
+    yield lags
+    yield GaugeMetricFamily(
+        "kafka_server_replicamanager_partitionswithlatetransactionscount",
+        "Partitions with a hanging transaction",
+        value=late,
+    )
+    yield CounterMetricFamily(
+        "kafka_server_addpartitionstotxnmanager_verificationfailurerate",
+        "Batches whose partition could not be verified as a part of their transaction",
+        value=context.transactions.verification_failures,
+    )
+    yield GaugeMetricFamily(
+        "kafka_server_transaction_coordinator_metrics_partition_load_time_max",
+        "Milliseconds of the longest load among the partitions of __transaction_state that this broker leads",
+        value=max((runner.load_ms for runner in context.transactions.loaded_runners()), default=0),
+    )
 
 
 def copy_transactions(context: Context) -> Copied:

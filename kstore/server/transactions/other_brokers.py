@@ -1,6 +1,7 @@
 """Requests of transaction coordinators and partition leaders to each other, in a cluster."""
 
 from collections.abc import Collection
+from typing import NamedTuple
 
 from kstore.client.broker_client import BrokerClient, FindSecurity
 from kstore.client.connection import Response
@@ -16,6 +17,16 @@ TIMEOUT_MS = 30_000
 ADD_PARTITIONS_VERSION = 4
 
 
+class Purpose(NamedTuple):
+    broker_id: int
+    api_key: int
+
+
+class Link(NamedTuple):
+    endpoint: BrokerEndpoint
+    client: BrokerClient
+
+
 class OtherBrokers:
     def __init__(self, cluster: ClusterBroker, node_id: int, security: FindSecurity) -> None:
         self._security = security
@@ -23,7 +34,7 @@ class OtherBrokers:
         self._node_id = node_id
         # Broker id and API -> client. A broker handles the requests of a connection in order, and a marker waits for
         # replicas. So a verification has a connection of its own.
-        self._clients: dict[tuple[int, int], tuple[BrokerEndpoint, BrokerClient]] = {}
+        self._clients: dict[Purpose, Link] = {}
         self._is_closed = False
 
     def leader_of(self, key: TopicPartition) -> int:
@@ -86,22 +97,22 @@ class OtherBrokers:
         if self._is_closed:
             raise BrokerUnreachableError("this broker is stopping")
         endpoint = self._cluster.endpoint_of(broker_id)
-        purpose = broker_id, type(request).api_key
+        purpose = Purpose(broker_id, type(request).api_key)
         known = self._clients.get(purpose)
-        if known is None or known[0] != endpoint:
+        if known is None or known.endpoint != endpoint:
             if known is not None:
-                known[1].close()
+                known.client.close()
             client_id = f"broker-{self._node_id}-transactions"
-            known = self._clients[purpose] = (
+            known = self._clients[purpose] = Link(
                 endpoint,
                 BrokerClient.to(endpoint, self._security, client_id=client_id),
             )
-        return await known[1].ask(request, version, timeout_ms=TIMEOUT_MS)
+        return await known.client.ask(request, version, timeout_ms=TIMEOUT_MS)
 
     def on_brokers_failed(self, broker_ids: Collection[int]) -> None:
         """Requests to these brokers fail at once, because their partitions have other leaders now."""
-        for purpose in [each for each in self._clients if each[0] in broker_ids]:
-            self._clients.pop(purpose)[1].close()
+        for purpose in [each for each in self._clients if each.broker_id in broker_ids]:
+            self._clients.pop(purpose).client.close()
 
     def close(self) -> None:
         self._is_closed = True

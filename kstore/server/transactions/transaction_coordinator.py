@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from kstore.cluster.topic_names import TRANSACTIONS_TOPIC
-from kstore.errors import NotCoordinatorError
+from kstore.errors import NONE, KafkaError, NotCoordinatorError
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.coordinators.coordinator import Coordinator
@@ -40,6 +40,7 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
     def __init__(self, context: "CoreContext", groups: "GroupCoordinator") -> None:
         super().__init__(context, TOPIC, self._new_transaction_runner)
         self.other_brokers: OtherBrokers | None = None  # set in a cluster
+        self.verification_failures = 0
         self._groups = groups
         self._markers: MarkerWriter | None = None
 
@@ -78,6 +79,9 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
             if self.other_brokers is None:
                 raise client_error(error, knows_abortable=knows_abortable) from None
             return verification
+        except KafkaError:
+            self.verification_failures += 1
+            raise
         return None
 
     async def ask_other_coordinator(self, transactional_id: str, verifications: "Sequence[Verification]") -> None:
@@ -87,6 +91,7 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
         assert self.other_brokers is not None
         coordinator = TopicPartition(self.topic.name, self.partition_for(transactional_id))
         await ask(self.other_brokers, coordinator, verifications)
+        self.verification_failures += sum(each.response != NONE for each in verifications)
 
     def has_partition(self, partition: Partition, transactional_id: str, producer_id: int, epoch: int) -> bool:
         """True if this broker knows that the partition belongs to the producer's transaction."""

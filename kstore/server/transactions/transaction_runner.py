@@ -7,8 +7,10 @@ from kstore.coordinator.transaction.config import TransactionConfig
 from kstore.coordinator.transaction.shard import TransactionShard
 from kstore.coordinator.transaction.transaction import Decision
 from kstore.model import TopicPartition
+from kstore.replica.partition import Partition
 from kstore.server.coordinators.coordinator_append import ALL_REPLICAS, TIMEOUT_MS
 from kstore.server.coordinators.shard_runner import LogSettings, ShardRunner
+from kstore.server.requests.purgatory import DelayedRequest
 from kstore.server.transactions.marker_writer import MarkerWriter
 
 if TYPE_CHECKING:
@@ -25,6 +27,10 @@ def transaction_config(config: "ServerConfig") -> TransactionConfig:
         id_expiration_ms=config.transactional_id_expiration_ms,
         expiry_check_interval_ms=config.transaction_remove_expired_transaction_cleanup_interval_ms,
     )
+
+
+def is_committed(partition: Partition) -> bool:
+    return partition.log.high_watermark >= partition.log.log_end_offset
 
 
 class TransactionRunner(ShardRunner[TransactionShard]):
@@ -49,6 +55,24 @@ class TransactionRunner(ShardRunner[TransactionShard]):
             timeout_ms=TIMEOUT_MS,
             load_buffer_bytes=self._context.config.transaction_state_log_load_buffer_size,
             compression=NO_COMPRESSION,
+        )
+
+    def finish_loading(self) -> None:
+        """Waits until the loaded records are committed. The last one may be a decision that the next leader does not
+        have, and that leader would decide again (rule transaction-decision). Kafka does not wait."""
+        context, key = self._context, self.topic_partition
+        partition = context.replicas.partitions.get(key)
+        if self.is_gone or partition is None:
+            return
+        if is_committed(partition):
+            super().finish_loading()
+            return
+
+        def check_again(_timed_out: bool) -> None:
+            context.loop.call_soon(self.finish_loading)
+
+        context.deliver.produces.watch(
+            DelayedRequest({key: partition.log.log_end_offset}, check_again), timeout_ms=TIMEOUT_MS
         )
 
     def carry_out(self, decision: Decision) -> None:  # type: ignore[override]

@@ -11,6 +11,7 @@ from kstore.coordinator.writes import ProducerEpoch
 from kstore.error_names import error_name
 from kstore.errors import (
     NONE,
+    ClusterAuthorizationError,
     ConcurrentTransactionsError,
     CoordinatorLoadInProgressError,
     CoordinatorNotAvailableError,
@@ -46,6 +47,8 @@ def client_error(error: KafkaError, *, knows_abortable: bool) -> KafkaError:
         return NotEnoughReplicasError(str(error))
     if isinstance(error, ProducerFencedError):
         return InvalidProducerEpochError(str(error))
+    if isinstance(error, ClusterAuthorizationError):
+        return InvalidTxnStateError(str(error))  # the broker lacks the right, not the client
     if isinstance(error, TransactionAbortableError) and not knows_abortable:
         return InvalidTxnStateError(str(error))
     return error

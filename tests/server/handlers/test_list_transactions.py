@@ -22,8 +22,8 @@ def test_there_are_no_transactions(client, version):
         ("o-.*", NONE),
         (r"\Q(o\E\pL\P{Greek}+\z", NONE),
         ("(", BAD_PATTERN),
-        ("a{9999999999}", BAD_PATTERN),
-        ("(" * 9999 + ")" * 9999, BAD_PATTERN),
+        ("a{9999}", BAD_PATTERN),
+        ("(a{1000}){1000}", BAD_PATTERN),
     ],
 )
 def test_a_pattern_has_to_be_one(client, pattern, code):

@@ -9,8 +9,8 @@ from kstore._native.batch import iter_batches
 from kstore._native.builder import BatchBuilder
 from kstore.clock import ManualClock
 from kstore.cluster.topic_names import TRANSACTIONS_TOPIC
-from kstore.coordinator.transaction.metadata import COMPLETE_COMMIT
-from kstore.coordinator.transaction.records import transaction_key
+from kstore.coordinator.transaction.records import transaction_key, transaction_record
+from kstore.errors import CoordinatorLoadInProgressError, InvalidTopicError, TopicAuthorizationError
 from kstore.log.partition.append import COORDINATOR
 from kstore.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
@@ -23,6 +23,8 @@ from kstore.protocol.messages.list_transactions import ListTransactionsRequest
 from kstore.protocol.messages.transaction_records import TransactionLogValue
 from kstore.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
+from kstore.server.descriptors import raise_descriptor_limit
+from kstore.server.metrics.transaction_metrics import partition_transactions
 from tests.fix_broker import batch, produce_request
 from tests.server.handlers.members import Member
 
@@ -270,20 +272,30 @@ def test_transactions_survive_a_restart(start_broker):
     assert committed_values(producer.client) == [b"kept"]
 
 
-def test_transaction_with_thousands_of_partitions(monkeypatch, start_broker):
+@pytest.mark.parametrize("count", [2000, pytest.param(10_000, marks=pytest.mark.slow)])
+def test_transaction_with_thousands_of_partitions(monkeypatch, start_broker, count):
     monkeypatch.setattr(os, "fsync", lambda _: None)  # the first record of each partition is synced
+    raise_descriptor_limit()
     broker = start_broker(overrides={"transaction.state.log.num.partitions": "1"})
-    client = broker.connect()
-    client.create_topic("orders", 2000)
-    producer = TransactionalProducer(client)
-    assert set(producer.add(*range(2000)).values()) == {NONE}
-    assert producer.produce(1999, b"a") == NONE
+    client, other = broker.connect(), broker.connect()
+    producer = TransactionalProducer(client, topic="t0")
+    topics = [f"t{number}" for number in range(count // 1000)]
+    for topic in topics:
+        client.create_topic(topic, 1000)
+    for topic in topics:
+        assert set(producer.add(*range(1000), topic=topic).values()) == {NONE}
+    assert producer.produce(0, b"a") == NONE
     assert producer.end(commit=True) == NONE
-    broker.wait_for(lambda app: app.context.transactions.runner_at(0).shard.describe("t").state is COMPLETE_COMMIT)
+    answers = 0
+    while other.ask(ListTransactionsRequest(state_filters=["PrepareCommit"]), 0).transaction_states:
+        answers += 1
+    assert answers > 0 or count < 10_000, "other clients are served while the markers are written"
     ends = broker.call(
-        lambda app: [app.context.replicas.get("orders", each).log.log_end_offset for each in range(2000)]
+        lambda app: [
+            app.context.replicas.get(topic, each).log.log_end_offset for topic in topics for each in range(1000)
+        ]
     )
-    assert ends == [1] * 1999 + [2]
+    assert ends == [2] + [1] * (count - 1)
 
 
 def test_damaged_records_of_the_coordinator_are_passed_over(start_broker):
@@ -300,6 +312,7 @@ def test_damaged_records_of_the_coordinator_are_passed_over(start_broker):
         records.append(1, transaction_key("unknown state"), b"\0\0" + value)
         records.append(1, transaction_key("cut"), b"\0\0\0")
         records.append(1, transaction_key("newer version"), b"\0\x63")
+        records.append(1, transaction_key("t"), b"\0\0\0")
         records.append(1, b"", b"")
         records.append(1, b"\0\x63", b"a record of a newer version")
         data = records.build()
@@ -338,3 +351,75 @@ def test_many_transactions_time_out_together(start_broker):
 
     broker.wait_for(lambda app: states(app) == {"CompleteAbort"})
     assert committed_values(client) == []
+
+
+def test_batch_of_the_coordinator_with_a_wrong_crc_is_passed_over(start_broker, tmp_path, caplog):
+    broker = start_broker(overrides={"transaction.state.log.num.partitions": "1"})
+    for name in ("damaged", "intact"):
+        TransactionalProducer(broker.connect(), name)
+    broker.stop()
+    (segment,) = (tmp_path / "data" / f"{TRANSACTIONS_TOPIC}-0").glob("*.log")
+    segment.write_bytes(segment.read_bytes().replace(b"damaged", b"changed"))
+    broker = start_broker()
+    broker.wait_for(lambda app: app.context.transactions.runner_at(0).shard.is_loaded)
+    assert broker.call(lambda app: [name for name, _ in app.context.transactions.listed()]) == ["intact"]
+    assert "CRC is wrong" in caplog.text
+
+
+def test_new_coordinator_writes_no_marker_before_the_decision_is_committed(start_broker):
+    broker = start_broker(overrides={"transaction.state.log.num.partitions": "1"})
+    client = broker.connect()
+    client.create_topic("orders", 1)
+    producer = TransactionalProducer(client)
+    producer.add(0)
+    assert producer.produce(0) == NONE
+
+    def elect_with_uncommitted_decision(app):
+        coordinator, partition = app.context.transactions, app.context.replicas.get(TRANSACTIONS_TOPIC, 0)
+        decided = coordinator.runner_at(0).shard.describe("t").ended(commit=True, now_ms=1)
+        key, value = transaction_record("t", decided, 0)
+        data = bytearray(batch(value, key=key))
+        partition.log.append_as_leader(data, 0, len(data), leader_epoch=partition.leader_epoch, now_ms=1)
+        coordinator.on_resigned(0)
+        coordinator.on_elected(0, partition.leader_epoch)
+
+    broker.call(elect_with_uncommitted_decision)
+    broker.wait_for(lambda app: not app.context.transactions._loading)
+    assert producer.end(commit=True) == CoordinatorLoadInProgressError.code
+    assert committed_values(client) == []
+    broker.call(lambda app: app.context.deliver(app.context.replicas.get(TRANSACTIONS_TOPIC, 0).on_flush()))
+    broker.wait_for(lambda app: app.context.replicas.get("orders", 0).log.last_stable_offset == 2)
+    assert committed_values(client) == [b"x"]
+
+
+def test_client_cannot_add_an_internal_topic(client):
+    producer = TransactionalProducer(client, topic=TRANSACTIONS_TOPIC)
+    assert producer.add(0) == {0: TopicAuthorizationError.code}
+    assert producer.produce(0, version=12) == InvalidTopicError.code
+    assert client.ask(DescribeTransactionsRequest(transactional_ids=["t"]), 0).transaction_states[0].topics == []
+
+
+@pytest.mark.parametrize(("pattern", "expected"), [(r"\Qa.b\E", ["a.b"]), (r"\pL+\z", ["a" * 99]), ("(a*)*b", [])])
+def test_patterns_are_those_of_re2(client, pattern, expected):
+    for name in ("a.b", "a-b", "a" * 99):
+        TransactionalProducer(client, name)
+    found = client.ask(ListTransactionsRequest(transactional_id_pattern=pattern), 2).transaction_states
+    assert [each.transactional_id for each in found] == expected
+
+
+def test_metrics_show_held_back_offsets_late_transactions_and_failed_verifications(start_broker):
+    clock = ManualClock(int(time.time() * 1000))
+    broker = start_broker(overrides={"transaction.state.log.num.partitions": "1"}, clock=clock)
+    client = broker.connect()
+    client.create_topic("orders", 1)
+    producer = TransactionalProducer(client)
+    assert producer.produce(0) == ABORTABLE
+    producer.add(0)
+    assert [producer.produce(0), producer.produce(0)] == [NONE, NONE]
+
+    def values(app):
+        return [sum(sample.value for sample in metric.samples) for metric in partition_transactions(app.context)]
+
+    assert broker.call(values) == [2, 0, 1, 0]
+    clock.step_wall(3_600_000)
+    assert broker.call(values) == [2, 1, 1, 0]
