@@ -54,6 +54,8 @@ NO_LEADER = -1
 # (FetchRequest.java).
 CONSUMER = -1
 DEBUGGING_CONSUMER = -2
+# The fetch offset with which the controller asks a replica only for the end of an epoch.
+BEYOND_LOG_END = 2**62
 
 READ_UNCOMMITTED = 0
 READ_COMMITTED = 1

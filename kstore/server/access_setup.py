@@ -1,10 +1,14 @@
 """Loads the ACLs and users of a broker, before it accepts its first connection."""
 
+import logging
+
+from kstore.cluster.access.acl import CLUSTER_NAME, ResourceType
 from kstore.cluster.access.rules import AccessRules
 from kstore.server.access.authorizer import Authorizer
 from kstore.server.access.metadata_stores import MetadataAcls, MetadataUsers
-from kstore.server.config.server_config import ServerConfig
 from kstore.server.context import Context
+
+log = logging.getLogger(__name__)
 
 
 async def load_access(context: Context) -> None:
@@ -17,6 +21,8 @@ async def load_access(context: Context) -> None:
         context.users = MetadataUsers(context.topics)
     else:
         await _load_from_zookeeper(context, rules)
+    if rules is not None and rules.is_open(ResourceType.CLUSTER, CLUSTER_NAME):
+        log.warning("the cluster has no ACL: with allow.everyone.if.no.acl.found, every client may administer it")
 
 
 async def _load_from_zookeeper(context: Context, rules: AccessRules | None) -> None:
@@ -31,10 +37,6 @@ async def _load_from_zookeeper(context: Context, rules: AccessRules | None) -> N
         cluster.on_connected.append(acls.update_soon)
     context.authorizer = Authorizer(acls)
     users = context.users = ZooKeeperUsers(cluster.session, context.clock, context.start_task)
-    if _has_logins(context.config):
+    if any(protocol.startswith("SASL") for protocol in context.config.protocols.values()):
         await users.update()
         cluster.on_connected.append(users.update_soon)
-
-
-def _has_logins(config: ServerConfig) -> bool:
-    return any(key.endswith("sasl.enabled.mechanisms") for key in (*config.static, *config.broker))

@@ -1,16 +1,20 @@
 """ACLs and users in ZooKeeper reach every broker, also after lost notifications and beside damaged znodes."""
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from kazoo.client import KazooClient
+from kazoo.security import make_digest_acl
 
 from kstore.cli.main import main
 from kstore.cluster.zk.acl_znodes import acls_json
 from kstore.errors import CorruptMetadataError
+from kstore.replica.partition import BEYOND_LOG_END, DEBUGGING_CONSUMER
+from tests.fix_broker import batch
 from tests.judge.java import free_port
-from tests.server.access.requests import ask
-from tests.server.access.scene import acl, create_acls, delete_acls, settings, stored_acls
+from tests.server.access.requests import ask, error_codes
+from tests.server.access.scene import acl, create_acls, delete_acls, log_in, settings, stored_acls, until_success
 from tests.zk.members import eventually
 
 pytestmark = pytest.mark.kafka
@@ -91,3 +95,43 @@ def test_users_reach_every_broker_and_keep_their_quotas(start, znodes, connect):
     ask(one.connect(), "AlterUserScramCredentials", 0, deletions=[{"name": "a/b ~", "mechanism": 2}])
     two.wait_for(lambda app: app.context.users.credential("a/b ~", "SCRAM-SHA-512") is None)
     assert json.loads(znodes.get(path)[0])["config"] == quota
+
+
+def test_cluster_action_is_enough_to_compare_logs_but_not_to_consume(start):
+    broker = start(1)
+    admin = broker.connect()
+    until_success(admin, "Metadata", 12, topics=[{"name": "orders"}])
+    eventually(lambda: admin.produce("orders", batch(b"v")).error_code, wanted=lambda code: code == 0)
+    latest = [{"name": "orders", "partitions": [{"timestamp": -1}]}]
+    with log_in(broker.app.listeners.endpoints[1].port, "alice") as controller:
+
+        def codes():
+            return (
+                *error_codes(ask(controller, "ListOffsets", 7, replica_id=DEBUGGING_CONSUMER, topics=latest)),
+                controller.fetch("orders", BEYOND_LOG_END, last_fetched_epoch=0).error_code,
+                controller.fetch("orders", 0).error_code,
+            )
+
+        assert codes() == (29, 29, 29)
+        create_acls(admin, [acl("alice", "ClusterAction Cluster kafka-cluster")])
+        assert codes() == (0, 0, 29)
+
+
+def test_unreadable_user_stops_no_other_and_reads_add_no_watchers(start, znodes):
+    znodes.ensure_path("/config/users")
+    znodes.create("/config/users/hidden", acl=[make_digest_acl("other", "password", all=True)])
+    broker = start(1)
+    admin = broker.connect()
+    watchers = broker.app.context.cluster.session._client._child_watchers
+    for _ in range(20):
+        assert ask(admin, "DescribeUserScramCredentials", 0).error_code == 0
+    assert max(map(len, list(watchers.values()))) < 10
+
+
+def test_concurrent_changes_of_one_resource_are_all_kept_up_to_the_size_of_a_znode(start):
+    clients = [start(number).connect() for number in (1, 2)]
+    acls = [[acl(f"{side}{number}", "Read Topic orders") for number in range(10)] for side in "ab"]
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(lambda client, own: [create_acls(client, [each]) for each in own], clients, acls))
+    assert set(create_acls(clients[0], [acl(f"{number:30000}", "Read Topic orders") for number in range(40)])) == {42}
+    wait_for_acls(clients[0], {*acls[0], *acls[1]})

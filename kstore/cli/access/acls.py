@@ -68,14 +68,15 @@ def add_commands(commands: Commands) -> None:
 
 def add_selection(parser: argparse.ArgumentParser, *, is_complete: bool) -> None:
     repeated: dict[str, Any] = {"action": "append", "default": []}
+    wildcard = "or * for all" if is_complete else "default: all; * selects ACLs that have *"
     group = parser.add_argument_group("ACLs (options with a value can be repeated)")
-    group.add_argument("--user", type=principal, required=is_complete, metavar="NAME", help="or * for all", **repeated)
+    group.add_argument("--user", type=principal, required=is_complete, metavar="NAME", help=wildcard, **repeated)
     group.add_argument(
         "--operation", type=operation, required=is_complete, metavar="OP", help="Read, Write, All, ...", **repeated
     )
     for resource_type in NAMED_RESOURCES:
         group.add_argument(
-            f"--{resource_type.name.lower().replace('_', '-')}", metavar="NAME", help="or * for all", **repeated
+            f"--{resource_type.name.lower().replace('_', '-')}", metavar="NAME", help=wildcard, **repeated
         )
     group.add_argument("--cluster", action="store_true", help="the cluster itself")
     group.add_argument("--prefixed", action="store_true", help="the names of the resources are prefixes")
@@ -153,9 +154,9 @@ def run_add(options: argparse.Namespace) -> int:
     patterns = patterns_of(options, PatternType.LITERAL)
     if not patterns:
         raise UsageError("name a resource: --topic, --group, --transactional-id or --cluster")
-    for resource_type, name, _ in patterns:
-        if resource_type is ResourceType.TOPIC and WILDCARD in name and (name != WILDCARD or options.prefixed):
-            raise UsageError(f"--topic {name} would match no topic: use * alone, or --prefixed with a name without *")
+    for _, name, _ in patterns:
+        if WILDCARD in name and (name != WILDCARD or options.prefixed):
+            raise UsageError(f"{name} is no pattern: use * alone, or --prefixed with a name without *")
     acls = [
         Acl(pattern, user, address, wanted, options.permission or Permission.ALLOW)
         for pattern in patterns

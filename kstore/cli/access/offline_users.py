@@ -1,6 +1,7 @@
 """Stores a user without a running broker. A broker that demands a login needs its first user before it starts."""
 
 import argparse
+import sys
 from contextlib import ExitStack
 
 from kstore._native.system_clock import SystemClock
@@ -9,7 +10,6 @@ from kstore.cli.zookeeper import in_session
 from kstore.cluster.access.records import credential_records
 from kstore.cluster.access.users import CredentialChanges
 from kstore.cluster.zk.session import Session
-from kstore.cluster.zk.store import ClusterStore
 from kstore.cluster.zk.user_znodes import UserZnodes
 from kstore.errors import DirectoryInUseError, KstoreError
 from kstore.server.app import open_logs
@@ -21,12 +21,12 @@ def store_user(options: argparse.Namespace, changes: CredentialChanges) -> None:
     """Raises CommandError."""
 
     async def write_znode(session: Session) -> None:
-        await ClusterStore(session).prepare()
         await UserZnodes(session).change(options.name, changes)
 
     try:
         if options.zookeeper is not None:
             in_session(write_znode, options.zookeeper, options.timeout, makes_chroot=True)
+            print("kstore: this znode has no ACL; with zookeeper.set.acl use --server-config", file=sys.stderr)
         elif options.data_dir is not None:
             write_record(ServerConfig.from_arguments(options.data_dir, 0), options.name, changes)
         elif connect := (config := ServerConfig.from_file(options.server_config)).zookeeper_connect:

@@ -4,9 +4,11 @@ A super user may do everything. For other clients, one ACL that denies outweighs
 ACL is closed, unless `allow.everyone.if.no.acl.found` opens it. Decisions are cached until an ACL changes.
 """
 
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 
 from kstore.cluster.access.acl import WILDCARD, Acl, Action, Operation, Pattern, PatternType, Permission, ResourceType
+from kstore.cluster.access.acl_filter import AclFilter
 
 # Operation -> other operations whose permission includes it. A denial includes nothing.
 INCLUDED_IN = {
@@ -18,6 +20,9 @@ INCLUDED_IN = {
 MAX_CACHED_DECISIONS = 20_000
 MAX_CACHED_NAME_LENGTH = 255
 
+# (principal, host, resource name). The name None stands for "some resource".
+Question = tuple[str, str, str | None]
+
 
 class AccessRules:
     def __init__(self, *, super_users: Collection[str] = (), is_open_without_acls: bool = False) -> None:
@@ -26,8 +31,7 @@ class AccessRules:
         self._acls: dict[Pattern, frozenset[Acl]] = {}
         # The lengths of all prefixes that have had ACLs. Only these beginnings of a name are looked up.
         self._prefix_lengths: set[int] = set()
-        # (principal, host, action, resource name) -> decision. The name None stands for "some resource".
-        self._decisions: dict[tuple[str, str, Action, str | None], bool] = {}
+        self._decisions: defaultdict[Action, dict[Question, bool]] = defaultdict(dict)
 
     def __iter__(self) -> Iterator[Acl]:
         return (acl for acls in self._acls.values() for acl in acls)
@@ -39,6 +43,11 @@ class AccessRules:
     def acls_of(self, pattern: Pattern) -> frozenset[Acl]:
         return self._acls.get(pattern, frozenset())
 
+    def matching(self, wanted: AclFilter) -> set[Acl]:
+        if wanted.name is None or wanted.resource_type is ResourceType.ANY:
+            return set(filter(wanted.matches, self))
+        return set(filter(wanted.matches, self._covering(wanted.resource_type, wanted.name)))
+
     def replace(self, pattern: Pattern, acls: Iterable[Acl]) -> None:
         """Sets all ACLs of a pattern."""
         self._acls[pattern] = frozenset(acls)
@@ -48,26 +57,31 @@ class AccessRules:
             self._prefix_lengths.add(len(pattern.name))
         self._decisions.clear()
 
+    def is_open(self, resource_type: ResourceType, name: str) -> bool:
+        return self._is_open_without_acls and not self._covering(resource_type, name)
+
     def allows(self, principal: str, host: str, action: Action, name: str) -> bool:
-        key = (principal, host, action, name)
-        decision = self._decisions.get(key)
+        if principal in self._super_users:
+            return True
+        decision = self._decisions[action].get((principal, host, name))
         if decision is None:
-            decision = principal in self._super_users or self._decide(principal, host, action, name)
+            decision = self._decide(principal, host, action, name)
             if len(name) <= MAX_CACHED_NAME_LENGTH:
-                self._remember(key, decision)
+                self._remember(action, (principal, host, name), decision)
         return decision
 
     def allows_some(self, principal: str, host: str, action: Action) -> bool:
         """True if the action is allowed on at least one resource, which need not exist (KIP-679)."""
-        key = (principal, host, action, None)
-        if key not in self._decisions:
-            self._remember(key, principal in self._super_users or self._decide_some(principal, host, action))
-        return self._decisions[key]
+        key = (principal, host, None)
+        if key not in self._decisions[action]:
+            self._remember(action, key, principal in self._super_users or self._decide_some(principal, host, action))
+        return self._decisions[action][key]
 
-    def _remember(self, key: tuple[str, str, Action, str | None], decision: bool) -> None:
-        if len(self._decisions) >= MAX_CACHED_DECISIONS:
-            self._decisions.clear()
-        self._decisions[key] = decision
+    def _remember(self, action: Action, key: Question, decision: bool) -> None:
+        """Drops the action with the most decisions first, so that long listings do not slow down produce and fetch."""
+        if sum(map(len, self._decisions.values())) >= MAX_CACHED_DECISIONS:
+            max(self._decisions.values(), key=len).clear()
+        self._decisions[action][key] = decision
 
     def _decide(self, principal: str, host: str, action: Action, name: str) -> bool:
         acls = self._covering(action.resource_type, name)

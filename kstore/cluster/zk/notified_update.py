@@ -13,7 +13,9 @@ MAX_REQUEST_BYTES = 1_000_000
 async def update_and_notify(
     session: Session, path: str, change: Callable[[bytes], bytes | None], notification: Create
 ) -> None:
-    """`change` gets the data (empty without a znode), and returns the new data, or None to delete the znode. It is
+    """Updates a znode and creates its notification in one transaction.
+
+    `change` gets the data (empty without a znode), and returns the new data, or None to delete the znode. It is
     called again if another writer was first (rule compare-and-set). Raises KafkaError, SessionLostError."""
     for _ in range(MAX_TRIES):
         znode = await session.get(path)
@@ -28,6 +30,9 @@ async def update_and_notify(
             write = Create(path, data or b"")
         else:
             write = Delete(path, znode.version) if data is None else SetData(path, data, znode.version)
-        if not isinstance(await session.multi([write, notification]), OperationFailed):
+        done = await session.multi([write, notification])
+        if not isinstance(done, OperationFailed):
             return
+        if done.reason == "no_node" and isinstance(failed := (write, notification)[done.number], Create):
+            await session.create(failed.path.rpartition("/")[0])
     raise RequestTimedOutError(f"znode {path[:100]} was changed by others {MAX_TRIES} times")

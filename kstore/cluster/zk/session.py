@@ -20,7 +20,7 @@ from kazoo.security import ACL, CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, READ_ACL_UNSAF
 
 from kstore.cluster.zk.connection_diagnosis import explain_failure, normalize
 from kstore.cluster.zk.security import NO_SECURITY, Security, is_open_to_all, is_sensitive
-from kstore.errors import ConfigError, SessionLostError
+from kstore.errors import ConfigError, CorruptMetadataError, SessionLostError
 
 log = logging.getLogger(__name__)
 
@@ -231,11 +231,16 @@ class Session:
     # --- calls ---
 
     async def get(self, path: str, *, watcher: Callable[[], None] | None = None) -> Znode | None:
-        """None if the znode does not exist. `watcher` is called once, when the znode is changed or deleted."""
+        """None if the znode does not exist. `watcher` is called once, when the znode is changed or deleted.
+
+        Raises CorruptMetadataError if its ACL forbids reading.
+        """
         try:
             data, stat = await self._result(self._client.get_async, path, self._on_loop(watcher))
         except exceptions.NoNodeError:
             return None
+        except exceptions.NoAuthError:
+            raise CorruptMetadataError(f"znode {path} cannot be read with this login to ZooKeeper") from None
         return Znode(data, stat.version, stat.czxid, stat.ephemeralOwner, stat.ctime, stat.mzxid)
 
     async def exists(self, path: str, *, watcher: Callable[[], None] | None = None) -> bool:

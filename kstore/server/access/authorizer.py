@@ -4,6 +4,7 @@ Without `authorizer.class.name` everything is allowed. The resource name can be 
 """
 
 import logging
+import zlib
 from collections.abc import Iterable
 
 from kstore._native.connection import Request
@@ -35,8 +36,8 @@ DENIED = (
     " with resourceRefCount = 1"
 )
 LOGGED_CHARACTERS = 255
-# One request may name thousands of resources.
-LOGGED_PER_REQUEST = 10
+# A client chooses the names, and must not fill the disk. Its denials share this many subjects of the rate limit.
+SUBJECTS_PER_CLIENT = 61
 
 OPERATIONS_NOT_ASKED = -(2**31)
 
@@ -46,8 +47,6 @@ class Authorizer:
         self.is_enabled = store is not None
         self._store = store
         self._log = RateLimitedLogger(logging.getLogger(LOGGER_NAME))
-        self._last_denied: Request | None = None
-        self._denials_of_last = 0
 
     def acl_store(self) -> AclStore:
         """Raises SecurityDisabledError."""
@@ -103,10 +102,6 @@ class Authorizer:
         return 0 if self.denial(request, DESCRIBE_CLUSTER) else self.operations(request, CLUSTER_ACTIONS, CLUSTER_NAME)
 
     def _log_denial(self, request: Request, action: Action, name: str) -> None:
-        self._denials_of_last = self._denials_of_last + 1 if request is self._last_denied else 1
-        self._last_denied = request
-        if self._denials_of_last > LOGGED_PER_REQUEST:
-            return
         facts = (
             _printable(request.connection.principal),
             action.operation.label,
@@ -115,7 +110,9 @@ class Authorizer:
             _printable(name),
             api_name(request.api_key),
         )
-        self._log.log(facts, logging.INFO, DENIED, *facts)
+        host, _ = request.connection.peer
+        subject = (request.connection.principal, host, zlib.crc32(repr(facts).encode()) % SUBJECTS_PER_CLIENT)
+        self._log.log(subject, logging.INFO, DENIED, *facts)
 
 
 def _printable(text: str) -> str:

@@ -9,6 +9,7 @@ import asyncio
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Coroutine, Iterable
+from functools import partial
 from typing import Any, Generic, TypeVar
 
 from kstore.clock import Clock
@@ -37,6 +38,8 @@ class ZnodeMirror(ABC, Generic[Key, Value]):
         # `Session.connects` when everything was last read; None before the first time.
         self._read_at_connect: int | None = None
         self._updating = asyncio.Lock()
+        # Directory -> `Session.connects` when its watch was set. kazoo would keep each further watcher in memory.
+        self._watched: dict[str, int] = {}
         self._is_due = False
         self._task: asyncio.Task[None] | None = None
 
@@ -64,7 +67,7 @@ class ZnodeMirror(ABC, Generic[Key, Value]):
             if connects != self._read_at_connect:
                 keys.update(await self._all_keys())
             values = await asyncio.gather(*map(self._read_if_valid, keys))
-            # All values are applied in one turn of the event loop: a new ACL may only be safe together with another.
+            # All values are applied in one turn of the event loop, so no request sees half of a full read.
             for key, value in zip(keys, values, strict=True):
                 if value is not None:
                     self._apply(key, value)
@@ -94,9 +97,7 @@ class ZnodeMirror(ABC, Generic[Key, Value]):
     async def _read_notifications(self) -> tuple[dict[str, int], set[Key]]:
         """The creation times of all notifications, and the keys in the new ones."""
         paths = [
-            f"{directory}/{name}"
-            for directory in self._directories
-            for name in await self._session.children(directory, watcher=self.update_soon)
+            f"{directory}/{name}" for directory in self._directories for name in await self._list_and_watch(directory)
         ]
         seen_ms = {path: self._seen_ms[path] for path in paths if path in self._seen_ms}
         new = [path for path in paths if path not in seen_ms]
@@ -111,6 +112,20 @@ class ZnodeMirror(ABC, Generic[Key, Value]):
             except CorruptMetadataError as error:
                 log.error("%s", error)
         return seen_ms, keys
+
+    async def _list_and_watch(self, directory: str) -> list[str]:
+        if self._watched.get(directory) == self._session.connects:
+            return await self._session.children(directory)
+        self._watched[directory] = self._session.connects
+        try:
+            return await self._session.children(directory, watcher=partial(self._on_notification, directory))
+        except BaseException:
+            self._watched.pop(directory, None)
+            raise
+
+    def _on_notification(self, directory: str) -> None:
+        self._watched.pop(directory, None)
+        self.update_soon()
 
     async def _read_if_valid(self, key: Key) -> Value | None:
         try:

@@ -5,7 +5,7 @@ import operator
 from collections.abc import Callable, Collection, Iterable, Mapping
 
 from kstore.clock import Clock
-from kstore.cluster.access.acl import Acl, Pattern
+from kstore.cluster.access.acl import Acl, Pattern, Permission
 from kstore.cluster.access.rules import AccessRules, group_by_pattern
 from kstore.cluster.access.users import CredentialChanges, Credentials
 from kstore.cluster.zk import acl_znodes, user_znodes, znodes
@@ -39,10 +39,12 @@ class ZooKeeperAcls(ZnodeMirror[Pattern, frozenset[Acl]]):
             await self.update()
 
     async def add(self, acls: Collection[Acl]) -> Failures:
-        return await self._change(acls, operator.or_)
+        return await self._change(sorted(acls, key=lambda acl: acl.permission is not Permission.DENY), operator.or_)
 
     async def remove(self, acls: Collection[Acl]) -> Failures:
-        return await self._change(acls, operator.sub)
+        """Denials are added first and removed last, so that an interrupted change opens nothing."""
+        allowing = {acl for acl in acls if acl.permission is Permission.ALLOW}
+        return {**await self._change(allowing, operator.sub), **await self._change(set(acls) - allowing, operator.sub)}
 
     async def _change(self, acls: Collection[Acl], combine: Combine) -> Failures:
         failures = {}

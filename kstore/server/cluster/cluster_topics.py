@@ -19,6 +19,7 @@ from kstore.errors import (
     BrokerUnreachableError,
     InvalidRequestError,
     InvalidUpdateVersionError,
+    TopicAuthorizationError,
 )
 from kstore.model import ZERO_UUID
 from kstore.protocol.messages.create_topics import CreateTopicsRequest
@@ -131,6 +132,9 @@ class ClusterTopics(Catalog):
     async def _ask_controller(self, topics: list[MessageStruct]) -> None:
         request = CreateTopicsRequest(topics=topics, timeout_ms=TIMEOUT_MS)
         try:
-            await self._broker.ask_controller(request, CREATE_TOPICS_VERSION, timeout_ms=TIMEOUT_MS)
+            response = await self._broker.ask_controller(request, CREATE_TOPICS_VERSION, timeout_ms=TIMEOUT_MS)
         except (BrokerUnreachableError, InvalidRequestError) as error:
             log.info("topics not created yet: %s", error)
+            return
+        if any(topic.error_code == TopicAuthorizationError.code for topic in response.topics):
+            log.warning("topics not created, error=TOPIC_AUTHORIZATION_FAILED: brokers need Create on the cluster")

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from kstore.client.broker_client import BrokerClient, FindSecurity
 from kstore.cluster.image import BROKER_RESOURCE, BrokerEndpoint, BrokerImage
-from kstore.errors import NONE, BrokerUnreachableError, ConfigError, InvalidRequestError
+from kstore.errors import NONE, BrokerUnreachableError, ClusterAuthorizationError, ConfigError, InvalidRequestError
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
 from kstore.server.config.server_config import ServerConfig
 
@@ -93,6 +93,8 @@ async def _ask(broker_id: int, endpoint: BrokerEndpoint, security: FindSecurity)
         raise BrokerUnreachableError(f"{endpoint} gave no answer") from None
     finally:
         client.close()
+    if any(result.error_code == ClusterAuthorizationError.code for result in answer.results):
+        log.warning("configuration of another broker not read, broker=%d: DescribeConfigs is denied", broker_id)
     return {
         entry.name: entry.value
         for result in answer.results

@@ -14,19 +14,23 @@ from typing import NamedTuple
 from kstore.client.broker_client import BrokerClient, FindSecurity
 from kstore.cluster.image import BrokerEndpoint, BrokerImage
 from kstore.cluster.last_replica_standing import NO_EPOCHS, NO_RECORDS, LogEnd, LogEndQuery
-from kstore.errors import NONE, BrokerUnreachableError, InvalidRequestError, OffsetOutOfRangeError
+from kstore.errors import (
+    NONE,
+    BrokerUnreachableError,
+    InvalidRequestError,
+    OffsetOutOfRangeError,
+    TopicAuthorizationError,
+)
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 from kstore.protocol.schema import MessageStruct
+from kstore.replica.partition import BEYOND_LOG_END, DEBUGGING_CONSUMER
 
 log = logging.getLogger(__name__)
 
 LIST_OFFSETS_VERSION = 9
 FETCH_VERSION = 17
-DEBUGGING_CONSUMER = -2
-# Beyond any log end, so that every replica reports a diverging epoch.
-BEYOND_LOG_END = 2**62
 
 LogEnds = dict[TopicPartition, dict[int, LogEnd]]
 
@@ -157,6 +161,8 @@ async def _list_offsets(
         topics=[ListOffsetsRequest.ListOffsetsTopic(name=name, partitions=parts) for name, parts in topics.items()],
     )
     response = await client.ask(request, LIST_OFFSETS_VERSION, timeout_ms=timeout_ms)
+    if any(part.error_code == TopicAuthorizationError.code for topic in response.topics for part in topic.partitions):
+        log.error("logs not compared, error=TOPIC_AUTHORIZATION_FAILED: beside Kafka, brokers need Read on all topics")
     return {
         TopicPartition(topic.name, part.partition_index): part.offset
         for topic in response.topics

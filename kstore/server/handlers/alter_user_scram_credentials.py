@@ -10,7 +10,7 @@ broker accepts both mechanisms of a user in one request.
 
 from kstore._native.connection import Request
 from kstore.cluster.access.users import MECHANISMS, CredentialChanges
-from kstore.errors import DuplicateResourceError, KafkaError, UnsupportedSaslMechanismError
+from kstore.errors import DuplicateResourceError, KafkaError, RequestTimedOutError, UnsupportedSaslMechanismError
 from kstore.protocol.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
     AlterUserScramCredentialsResponse,
@@ -36,13 +36,17 @@ async def alter(
     for entry in (*asked.deletions, *asked.upsertions):
         entries_by_user.setdefault(entry.name, []).append(entry)
     results = []
+    refusal = context.authorizer.denial(request, ALTER_CLUSTER)
     for user, entries in entries_by_user.items():
         result = AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult(user=user, error_message=None)
         try:
-            context.authorizer.require(request, ALTER_CLUSTER)
+            if refusal is not None:
+                raise refusal.with_traceback(None)
             await context.users.change(user, changes_of(entries))
         except KafkaError as error:
             result.error_code, result.error_message = error.code, str(error)
+            if isinstance(error, RequestTimedOutError):
+                refusal = error  # each further user would wait as long
         results.append(result)
     return AlterUserScramCredentialsResponse(results=results)
 

@@ -3,8 +3,6 @@
 API 38, versions 0-3
 KIP-48, KIP-373 tokens of another owner (3)
 Kafka: KafkaApis.handleCreateTokenRequest, CreateDelegationTokenRequest.json
-
-The answer is an error because a delegation token needs a connection that is logged in, and no listener has a login yet.
 """
 
 from kstore._native.connection import Request

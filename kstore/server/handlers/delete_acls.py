@@ -5,6 +5,8 @@ KIP-140, KIP-290 prefixes (1)
 Kafka: AclApis.handleDeleteAcls, DeleteAclsRequest.json
 """
 
+import asyncio
+
 from kstore._native.connection import Request
 from kstore.cluster.access.acl import Acl
 from kstore.cluster.access.acl_filter import AclFilter
@@ -31,10 +33,11 @@ async def delete(context: Context, request: Request, asked: DeleteAclsRequest) -
         deleted: set[Acl] = set()
         matches = []
         for each in filters:
-            found = set(filter(each.matches, store.rules))
+            found = store.rules.matching(each)
             # With ZooKeeper, Kafka reports an ACL only for the first filter that matches it.
             matches.append(found if context.cluster is None else found - deleted)
             deleted |= found
+            await asyncio.sleep(0)  # a filter may have to visit all ACLs
         failures = await store.remove(deleted)
     except KafkaError as error:
         refusal = DeleteAclsResponse.DeleteAclsFilterResult(error_code=error.code, error_message=str(error))

@@ -9,6 +9,7 @@ from collections import Counter
 from typing import NamedTuple
 
 from kstore._native.connection import Request
+from kstore.cluster.access.acl import Action
 from kstore.cluster.image import ClusterImage, TopicImage
 from kstore.cluster.topic_changes import delete_topics
 from kstore.errors import (
@@ -87,20 +88,25 @@ async def delete(context: Context, request: Request, mentions: list[Mention]) ->
 
 
 def denied(context: Context, request: Request, image: ClusterImage, mention: Mention) -> MessageStruct | None:
-    """The result for a topic that the client may not delete. The rules differ between Kafka with ZooKeeper
-    (KafkaApis.handleDeleteTopicsRequest) and without (ControllerApis.deleteTopics)."""
-    authorizer, is_single = context.authorizer, context.cluster is None
+    """The result for a topic that the client may not delete."""
+    authorizer = context.authorizer
     name = image.topic_names.get(mention.topic_id) if mention.name is None else mention.name
-    if name is None or (is_single and authorizer.allows(request, DELETE_ANY_TOPIC)):
+    if name is None or (context.cluster is None and authorizer.allows(request, DELETE_ANY_TOPIC)):
         return None
-    if is_single and mention.name is None and authorizer.allows(request, DELETE_TOPIC, name):
-        return None
-    if (is_single or mention.name is None) and (denial := authorizer.denial(request, DESCRIBE_TOPIC, name)):
-        return refused(mention, denial)
-    if is_single and name not in image.topics:
-        return None
-    denial = authorizer.denial(request, DELETE_TOPIC, name)
-    return refused(Mention(name, mention.topic_id), denial) if denial else None
+    for action in needed_actions(image, mention, is_in_cluster=context.cluster is not None):
+        if denial := authorizer.denial(request, action, name):
+            may_know_name = authorizer.allows(request, DESCRIBE_TOPIC, name)
+            return refused(mention._replace(name=name) if may_know_name else mention, denial)
+    return None
+
+
+def needed_actions(image: ClusterImage, mention: Mention, *, is_in_cluster: bool) -> list[Action]:
+    """Kafka differs with ZooKeeper (KafkaApis.handleDeleteTopicsRequest) and without (ControllerApis.deleteTopics)."""
+    if mention.name is None:
+        return [DESCRIBE_TOPIC, DELETE_TOPIC] if is_in_cluster else [DELETE_TOPIC]
+    if is_in_cluster:
+        return [DELETE_TOPIC]
+    return [DESCRIBE_TOPIC, DELETE_TOPIC] if mention.name in image.topics else [DESCRIBE_TOPIC]
 
 
 def find(image: ClusterImage, mention: Mention, count: int) -> TopicImage:

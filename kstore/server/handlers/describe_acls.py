@@ -22,7 +22,7 @@ def handle(context: Context, request: Request) -> object:
     try:
         context.authorizer.require(request, DESCRIBE_CLUSTER)
         rules = context.authorizer.acl_store().rules
-        found = group_by_pattern(filter(AclFilter.from_request(asked).matches, rules))
+        found = group_by_pattern(rules.matching(AclFilter.from_request(asked)))
     except KafkaError as error:
         return respond(request, DescribeAclsResponse(error_code=error.code, error_message=str(error)))
     return respond(request, DescribeAclsResponse(resources=[describe(*each) for each in found.items()]))

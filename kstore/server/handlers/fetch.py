@@ -34,7 +34,7 @@ from kstore.errors import (
 from kstore.log.partition.partition_log import FetchData
 from kstore.log.segment.page_cache_warmup import Warmup
 from kstore.model import TopicPartition
-from kstore.replica.partition import READ_COMMITTED, Partition
+from kstore.replica.partition import BEYOND_LOG_END, READ_COMMITTED, Partition
 from kstore.replica.read_replica import SELECTORS
 from kstore.replica.throttle import is_listed
 from kstore.server.access.actions import CLUSTER_ACTION, READ_TOPIC
@@ -189,7 +189,7 @@ class FetchOperation(DelayedFetch):
                         session.deactivate(key, wanted)
                         continue
                 if context.authorizer.is_enabled and self._replica_id < 0:
-                    context.authorizer.require(self._request, READ_TOPIC, self._topic_of(wanted))
+                    self._authorize(wanted)
                 result = None if selector is None else selector.redirect(context, wanted)
                 if result is not None:
                     self.must_respond = True
@@ -255,6 +255,11 @@ class FetchOperation(DelayedFetch):
         return FetchResult(
             wanted.partition, NONE, high_watermark, last_stable_offset, log.log_start_offset, aborted, -1, records
         )
+
+    def _authorize(self, wanted: FetchPartition) -> None:
+        """The controller needs no Read to find the last epoch of a log, because it gets no records."""
+        if wanted.fetch_offset != BEYOND_LOG_END or not may_be_from_broker(self._context, self._request):
+            self._context.authorizer.require(self._request, READ_TOPIC, self._topic_of(wanted))
 
     def _topic_of(self, wanted: FetchPartition) -> str:
         if wanted.topic is None:

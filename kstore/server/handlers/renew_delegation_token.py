@@ -3,8 +3,6 @@
 API 39, versions 0-2
 KIP-48
 Kafka: KafkaApis.handleRenewTokenRequest, RenewDelegationTokenRequest.json
-
-The answer is an error because a delegation token needs a connection that is logged in, and no listener has a login yet.
 """
 
 from kstore._native.connection import Request

@@ -57,7 +57,9 @@ def test_some_topic_is_allowed_unless_a_denial_covers_the_whole_pattern(denied, 
 
 
 def test_cache_is_bounded():
-    rules = rules_of(super_users=["User:alice"])
+    rules = rules_of()
+    rules.allows(*ALICE, WRITE_TOPIC, "orders")
     for number in range(MAX_CACHED_DECISIONS + 10):
         rules.allows(*ALICE, READ_TOPIC, str(number))
-    assert len(rules._decisions) <= MAX_CACHED_DECISIONS
+    assert len(rules._decisions[READ_TOPIC]) < MAX_CACHED_DECISIONS
+    assert len(rules._decisions[WRITE_TOPIC]) == 1

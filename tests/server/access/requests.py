@@ -177,6 +177,7 @@ def verdict(value, *, is_denied=False):
         return value
     fields = {name: getattr(value, name) for name in type(value).__slots__ if name not in IGNORED}
     is_denied = is_denied or any(name.endswith("error_code") and code in DENIED for name, code in fields.items())
+    assert not (is_denied and any(getattr(value, name, None) for name in ("configs", "active_producers", "records")))
     if "topic_id" in fields:
         # Ids are random. Kafka without ZooKeeper also makes one for a topic that is only validated.
         fields["topic_id"] = any(fields["topic_id"]) and "num_partitions" not in fields

@@ -5,12 +5,13 @@ import logging
 import pytest
 
 from kstore.cluster.access.acl import java_address
-from kstore.server.access.authorizer import LOGGED_PER_REQUEST, LOGGER_NAME
+from kstore.server.access.authorizer import LOGGER_NAME, SUBJECTS_PER_CLIENT
 from kstore.server.dispatch import APIS
 from tests.fix_broker import batch, fetch_request, produce_request
 from tests.judge.java import free_port
 from tests.server.access.requests import API_KEYS, DENIED, TOPICS, ask, error_codes, samples, verdict
 from tests.server.access.scene import acl, create_acls, delete_acls, fill, log_in, settings, stored_acls, until_success
+from tests.server.transactions.test_transactions import TransactionalProducer
 
 # They come before the login, or every client is refused.
 WITHOUT_AUTHORIZATION = {
@@ -126,7 +127,7 @@ def test_denials_are_logged_in_kafkas_words_and_within_limits(alice, caplog):
         "Principal = User:alice is Denied Operation = Write from host = 127.0.0.1 on resource = Topic:LITERAL:orders"
         " for request = Produce with resourceRefCount = 1"
     )
-    assert len("\n".join(others).splitlines()) == LOGGED_PER_REQUEST
+    assert 0 < len("\n".join(others).splitlines()) == len(others) <= SUBJECTS_PER_CLIENT
 
 
 def test_delegation_tokens_are_disabled_for_a_user_with_a_login(admin, alice):
@@ -135,3 +136,58 @@ def test_delegation_tokens_are_disabled_for_a_user_with_a_login(admin, alice):
 
 def test_ipv6_addresses_are_written_as_java_writes_them():
     assert java_address("2001:db8::1") == "2001:db8:0:0:0:0:0:1"
+
+
+def test_denied_requests_change_nothing(secured, admin, alice):
+    fill(admin)
+    admin.produce("orders", batch(b"v"))
+
+    def state(app):
+        logs = {
+            key: (each.log.log_start_offset, each.log.log_end_offset)
+            for key, each in app.context.replicas.partitions.items()
+        }
+        return app.context.topics.image.offset, logs
+
+    before = secured.call(state)
+    assert create_acls(alice, [acl("alice", "All Topic *")]) == [31]
+    orders = [
+        {"name": "orders", "count": 2, "assignments": None, "partitions": [{"offset": 1}], "partition_indexes": [0]}
+    ]
+    resources = [{"resource_type": 2, "resource_name": "orders", "configs": [{"name": "retention.ms", "value": "1"}]}]
+    for api, fields in {
+        "AlterUserScramCredentials": {"upsertions": [{"name": "new", "mechanism": 1, "iterations": 4096}]},
+        "AlterConfigs": {"resources": resources},
+        "IncrementalAlterConfigs": {"resources": resources},
+        "CreateTopics": {"topics": [{"name": "new", "num_partitions": 1, "replication_factor": 1}]},
+        "CreatePartitions": {"topics": orders},
+        "DeleteTopics": {"topic_names": ["orders"]},
+        "DeleteRecords": {"topics": orders},
+        "DeleteGroups": {"groups_names": ["readers"]},
+        "OffsetCommit": {"group_id": "readers", "topics": orders},
+        "OffsetDelete": {"group_id": "readers", "topics": orders},
+        "InitProducerId": {"transactional_id": "copier", "transaction_timeout_ms": 1000},
+        "WriteTxnMarkers": {"markers": [{"topics": orders}]},
+    }.items():
+        assert error_codes(ask(alice, api, 0, **fields)) & DENIED, api
+    assert secured.call(state) == before
+
+
+def test_waiting_fetch_gets_no_records_after_its_acl_was_deleted(secured, admin, alice):
+    admin.create_topic("orders")
+    create_acls(admin, [acl("alice", "Read Topic orders")])
+    alice.send(fetch_request({("orders", 0): 0}, min_bytes=1, max_wait_ms=60_000), 12)
+    secured.wait_for(lambda app: len(app.context.deliver.fetches) == 1)
+    delete_acls(admin)
+    admin.produce("orders", batch(b"v"))
+    assert [(each.error_code, each.records) for each in alice.receive().responses[0].partitions] == [(29, b"")]
+
+
+def test_open_transaction_takes_no_batch_of_a_client_without_its_id(admin, alice):
+    admin.create_topic("orders")
+    create_acls(admin, [acl("alice", "Write Topic orders")])
+    producer = TransactionalProducer(admin)
+    producer.add(0)
+    assert [producer.produce(0), producer.produce(0)] == [0, 0]
+    producer.client = alice
+    assert producer.produce(0) == 53
