@@ -1,5 +1,7 @@
 """Late EndTxn requests: at transaction version 0 they end the next transaction, at version 2 they do no harm."""
 
+import os
+import time
 from collections import Counter
 from collections.abc import Callable
 
@@ -23,6 +25,8 @@ pytestmark = pytest.mark.kafka
 
 PARTITIONS = 3
 ROUNDS = 2
+# `make chaos-version-2` goes on for so long.
+MINUTES = float(os.environ.get("KSTORE_CHAOS_MINUTES", "0"))
 # A late request comes within this time after the first response of a transaction, before the producer can end it.
 DELAY_S = 0.003
 
@@ -65,12 +69,20 @@ class Scene:
         wait_until(lambda: self.writer.acked >= wanted, timeout=60, what="more transactions are committed")
 
 
+@pytest.mark.timeout(60 * MINUTES + 600)
 def test_late_requests_end_no_transaction_at_version_2(start_kstore: StartKstore) -> None:
+    deadline = time.monotonic() + 60 * MINUTES
+    check_history_at_version_2(start_kstore, ROUNDS)
+    while time.monotonic() < deadline:
+        check_history_at_version_2(start_kstore, 5 * ROUNDS)
+
+
+def check_history_at_version_2(start_kstore: StartKstore, rounds: int) -> None:
     with Network(pids=dict) as network:
         scene = Scene(start_kstore, network, transaction_version=2, java="4.3.0")
 
         def kill_and_disconnect() -> None:
-            for _ in range(ROUNDS):
+            for _ in range(rounds):
                 scene.wait_for_progress()
                 scene.server.kill()
                 scene.server.start()
@@ -81,6 +93,7 @@ def test_late_requests_end_no_transaction_at_version_2(start_kstore: StartKstore
             scene.wait_for_progress()
 
         history = scene.run(kill_and_disconnect)
+    scene.server.kill()
     assert anomalies(history) == []
     assert exposed_anomalies(history) == []
     outcomes = Counter(transaction.outcome for transaction in history.transactions)
@@ -88,6 +101,7 @@ def test_late_requests_end_no_transaction_at_version_2(start_kstore: StartKstore
     # These found the next transaction open.
     refused = scene.late.error_codes[ProducerFencedError.code] + scene.late.error_codes[InvalidProducerEpochError.code]
     assert refused > 20, scene.late.error_codes
+    print(f"{rounds} kills, {dict(outcomes)}, {refused} late requests refused", flush=True)
 
 
 def test_late_requests_end_the_next_transaction_at_version_0(start_kstore: StartKstore) -> None:
