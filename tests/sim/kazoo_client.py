@@ -371,8 +371,8 @@ class SimKazooClient:
     def get_children_async(self, path: str, watch: Callable[[Any], None] | None = None) -> Result:
         return self._call(Operation("children", self._path(path), watched=watch is not None), watch)
 
-    def set_async(self, path: str, value: bytes, version: int = -1) -> Result:
-        return self._call(Operation("set", self._path(path), value, version))
+    def set_async(self, path: str, value: bytes | None, version: int = -1) -> Result:
+        return self._call(Operation("set", self._path(path), value or b"", version))
 
     def delete_async(self, path: str, version: int = -1) -> Result:
         return self._call(Operation("delete", self._path(path), version=version))

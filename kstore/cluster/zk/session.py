@@ -276,7 +276,7 @@ class Session:
             return False
         return True
 
-    async def set(self, path: str, data: bytes, version: int) -> int | None:
+    async def set(self, path: str, data: bytes | None, version: int) -> int | None:
         """Returns the new version, or None if the znode has another version or does not exist."""
         try:
             stat = await self._result(self._client.set_async, path, data, version)

@@ -38,6 +38,10 @@ class ClusterStore:
         """Creates the persistent znodes."""
         for path in znodes.PERSISTENT:
             await self.session.create(path)
+        # A Kafka controller takes null for "no block yet". With empty data it gives out no producer ids.
+        block = await self.session.get(znodes.PRODUCER_IDS)
+        if block is not None and block.data == b"":
+            await self.session.set(znodes.PRODUCER_IDS, None, block.version)
 
     async def cluster_id(self) -> str:
         """The cluster id. The first broker of a new cluster generates it. Raises CorruptMetadataError."""
