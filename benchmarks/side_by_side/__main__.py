@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-from benchmarks.side_by_side import cluster_cells, growth, tls_cells, workloads
+from benchmarks.side_by_side import acl_cost, cluster_cells, growth, tls_cells, workloads
 from benchmarks.side_by_side.brokers import CHECKOUT, Broker, running
 from benchmarks.side_by_side.cells import CELLS, FULL, SHORT, Contest, Figure, Scale, memory, recovery, start_times
 from benchmarks.side_by_side.cluster import both as both_clusters
@@ -37,7 +37,7 @@ def say(text: str) -> None:
 
 def chosen(only: str | None, kafka: str) -> list[str]:
     names = [*(cell.name for cell in CELLS), *OTHERS, *(workload.name for workload in WORKLOADS), *growth.CELLS]
-    names += [cell.name for cell in tls_cells.CELLS]
+    names += [*(cell.name for cell in tls_cells.CELLS), "acls"]
     if kafka == KAFKA_WITH_ZOOKEEPER:
         names += [*cluster_cells.CELLS, *(workload.name for workload in CLUSTER_WORKLOADS)]
     wanted = only.split(",") if only else names
@@ -150,6 +150,7 @@ def main() -> int:
         of_tls = contest_with_tls(other, workplace, scale, wanted)
         workload_scale = workloads.SHORT if arguments.short else workloads.FULL
         of_workloads = workload_contest(other, workplace, workload_scale, wanted)
+        of_acls = acl_cost.measure(growth.Growth({}, workplace, workload_scale, say)) if "acls" in wanted else []
         cluster_scale = cluster_cells.SHORT if arguments.short else cluster_cells.FULL
         of_clusters = cluster_contest(other, workplace, cluster_scale, wanted)
     marks = [mark for mark in ("pinned", "short") if getattr(arguments, mark)]
@@ -159,6 +160,7 @@ def main() -> int:
         ([first, *marks], scale._asdict(), figures, runs, discarded),
         ([first, "tls", *marks], scale._asdict(), *of_tls),
         ([first, "workloads", *marks], workload_scale._asdict(), *of_workloads),
+        (["kstore", "acls", *marks], workload_scale._asdict(), of_acls, {}, 0),
         ([first, "clusters", *marks], cluster_scale._asdict(), *of_clusters),
     )
     for words, scale_of, figures_of, runs_of, discarded_of in reports:

@@ -7,6 +7,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
+from benchmarks.side_by_side.acl_cost import FIGURES as ACL_FIGURES
 from benchmarks.side_by_side.cells import FIGURES, Figure
 from benchmarks.side_by_side.growth import FIGURES as GROWTH_FIGURES
 from benchmarks.side_by_side.load import Run
@@ -14,7 +15,7 @@ from benchmarks.side_by_side.machine import describe
 from benchmarks.side_by_side.statistics import ratio_of_pairs
 from benchmarks.side_by_side.workloads import FIGURES as WORKLOAD_FIGURES
 
-ORDER = {name: place for place, name in enumerate((*FIGURES, *WORKLOAD_FIGURES, *GROWTH_FIGURES))}
+ORDER = {name: place for place, name in enumerate((*FIGURES, *WORKLOAD_FIGURES, *GROWTH_FIGURES, *ACL_FIGURES))}
 
 
 def spread(values: list[float]) -> str:
