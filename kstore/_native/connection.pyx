@@ -59,7 +59,8 @@ cdef enum:
     LONGEST_TURN_NS = 10 * 1000 * 1000
     # Maximum number of bytes that are sent in one turn.
     MAX_SENT_A_TURN = 8 * 1024 * 1024
-    MAX_ENCRYPTED_A_TURN = 2 * 1024 * 1024
+    # Maximum time for encrypting responses in one turn.
+    LONGEST_ENCRYPTION_NS = 2 * 1000 * 1000
     # Small responses are joined up to this size, and sent with one system call.
     JOINED = 64 * 1024
     # Bytes of a file that are checked to be in the page cache, and then sent. The check takes some microseconds.
@@ -799,14 +800,17 @@ cdef class Connection:
 
     cdef int drain_encrypted(self) except -1:
         """As `drain`. At most one scratch buffer is encrypted ahead of the socket."""
-        cdef Py_ssize_t size, sent_now = 0
+        cdef Py_ssize_t size = 0
+        cdef long long deadline = now_ns() + LONGEST_ENCRYPTION_NS
         try:
-            while self.tls.flush() and sent_now < MAX_ENCRYPTED_A_TURN:
+            while self.tls.flush():
                 if self.out_index == len(self.out):
                     self.out.clear()
                     self.out_index = 0
                     self.stop_writing()
                     return 1
+                if size and now_ns() > deadline:
+                    break
                 size = self.gather(self.tls.scratch)
                 if size == 0 and self.out_index < len(self.out):
                     self.stop_writing()
@@ -814,7 +818,6 @@ cdef class Connection:
                     return 0
                 self.tls.encrypt(size)
                 self.progressed = True
-                sent_now += size
         except ConnectionError:
             self.close()
         except (OSError, CorruptRecordError) as error:

@@ -14,7 +14,7 @@ from libc.errno cimport EAGAIN, EINTR, errno
 from libc.stdint cimport uint8_t
 from libc.string cimport memcpy
 
-from ssl import SSLError, SSLWantReadError
+from ssl import SSLWantReadError
 
 cdef extern from "<sys/socket.h>" nogil:
     enum:
@@ -138,7 +138,7 @@ cdef class TlsStream:
     def close(self):
         try:
             self.session.unwrap()
-        except SSLError:
+        except OSError:
             pass  # the client's close_notify is not awaited
         self.unsent.append(self.outgoing.read())
         try:

@@ -37,7 +37,8 @@ DISCARD_UNSENT = Struct("ii").pack(1, 0)
 class _Link(asyncio.BufferedProtocol):
     """An open socket, which receives into the connection's buffer."""
 
-    def __init__(self, client_id: str) -> None:
+    def __init__(self, client_id: str, address: str = "") -> None:
+        self._address = address
         self._connection = ClientConnection(client_id)
         self._transport: asyncio.Transport | None = None
         self._waiting: deque[asyncio.Future[Response]] = deque()
@@ -62,6 +63,9 @@ class _Link(asyncio.BufferedProtocol):
             self.close(str(error))
 
     def connection_lost(self, exc: Exception | None) -> None:
+        if isinstance(exc, ssl.SSLError):
+            # With TLS 1.3 the refusal of this broker's certificate arrives after the handshake.
+            refusals.log(self._address, logging.ERROR, "TLS connection to %s failed: %s", self._address, exc)
         self.close(f"the connection ended: {exc}" if exc else "the connection was closed")
 
     def ask(self, request: Message, version: int) -> asyncio.Future[Response]:
@@ -81,8 +85,7 @@ class _Link(asyncio.BufferedProtocol):
 
         requests, response = LoginRequests(mechanism, login), None
         try:
-            # In a thread, because SCRAM hashes the password for some milliseconds.
-            while (request := await asyncio.to_thread(requests.next_request, response)) is not None:
+            while (request := requests.next_request(response)) is not None:
                 response = await self.ask(request, VERSION)
         except BaseException:
             self.close("the login failed")
@@ -188,7 +191,10 @@ class BrokerClient:
     async def _open(self) -> _Link:
         security = self._find_security()
         _, link = await asyncio.get_running_loop().create_connection(
-            lambda: _Link(self._client_id), self.host, self.port, ssl=security.tls if security else None
+            lambda: _Link(self._client_id, f"{self.host}:{self.port}"),
+            self.host,
+            self.port,
+            ssl=security.tls if security else None,
         )
         if security is not None and security.login is not None:
             await link.log_in(security.mechanism, security.login)

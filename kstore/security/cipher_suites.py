@@ -8,6 +8,7 @@ import ssl
 from collections.abc import Callable, Mapping
 
 from kstore.errors import ConfigError
+from kstore.security.libssl import enable_dhe, set_tls13_suites
 
 PROTOCOLS, SUITES = "ssl.enabled.protocols", "ssl.cipher.suites"
 VERSIONS = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
@@ -58,8 +59,6 @@ def _openssl_name(suite: re.Match[str]) -> str:
 
 def _set_tls12_suites(context: ssl.SSLContext, names: list[str]) -> list[str]:
     """Returns the names that are in use."""
-    from kstore.security.libssl import enable_dhe
-
     wanted = {name: _openssl_name(suite) for name in names if (suite := TLS12_SUITE.fullmatch(name))}
     if any("_DHE_" in name for name in wanted) and not enable_dhe(context):
         wanted = {name: cipher for name, cipher in wanted.items() if "_DHE_" not in name}
@@ -73,8 +72,6 @@ def _set_tls12_suites(context: ssl.SSLContext, names: list[str]) -> list[str]:
 
 def _set_tls13_suites(context: ssl.SSLContext, names: list[str]) -> list[str]:
     """Returns the names that are in use."""
-    from kstore.security.libssl import set_tls13_suites
-
     wanted = [name for name in names if name in TLS13_SUITES]
     if wanted and not set_tls13_suites(context, wanted) and set(wanted) != set(TLS13_SUITES):
         raise ConfigError(f"{SUITES}: this Python cannot choose among {', '.join(TLS13_SUITES)}; list all or none")

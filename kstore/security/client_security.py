@@ -7,6 +7,7 @@ from typing import NamedTuple
 from kstore.errors import ConfigError
 from kstore.security.jaas import Login, check_modules, login_of, parse_module, read_section, system_properties
 from kstore.security.sasl import check_mechanism
+from kstore.security.stores import with_java_trust_store
 from kstore.security.tls import TlsConfig
 
 JAAS = "sasl.jaas.config"
@@ -21,6 +22,8 @@ class ClientSecurity(NamedTuple):
 
 def client_security(settings: Mapping[str, str], environment: Mapping[str, str]) -> ClientSecurity:
     """Raises ConfigError."""
+    stripped = {key: value.strip() for key, value in settings.items()}
+    settings = with_java_trust_store(stripped, system_properties(environment))
     protocol = settings.get("security.protocol", "PLAINTEXT").upper()
     if protocol not in PROTOCOLS:
         raise ConfigError(f"security.protocol: {protocol!r} is not one of {', '.join(PROTOCOLS)}")

@@ -1,4 +1,4 @@
-"""Three settings of an SSLContext for which Python has no method. They call the OpenSSL that Python has loaded.
+"""Settings of an SSLContext for which Python has no method. They call the OpenSSL that Python has loaded.
 
 Each returns False if that is not possible, for example because OpenSSL is linked into the interpreter.
 """
@@ -10,6 +10,7 @@ from functools import cache
 
 # Up to this version, the SSL_CTX pointer is known to be the first field of an SSLContext (Modules/_ssl.c).
 LAST_KNOWN_PYTHON = (3, 14)
+SSL_CTRL_SET_SESS_CACHE_MODE = 44
 SSL_CTRL_SET_DH_AUTO = 118
 
 
@@ -24,6 +25,14 @@ def enable_dhe(context: ssl.SSLContext) -> bool:
     if library is None:
         return False
     return bool(library.SSL_CTX_ctrl(_pointer(context), SSL_CTRL_SET_DH_AUTO, ctypes.c_long(1), None))
+
+
+def disable_session_cache(context: ssl.SSLContext) -> bool:
+    """OpenSSL would keep up to 20,480 sessions of TLS 1.2 after their connections."""
+    library = _library()
+    if library is not None:
+        library.SSL_CTX_ctrl(_pointer(context), SSL_CTRL_SET_SESS_CACHE_MODE, ctypes.c_long(0), None)
+    return library is not None
 
 
 def announce_authorities(context: ssl.SSLContext, pem_path: str) -> bool:

@@ -14,6 +14,7 @@ import re
 import secrets
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Mapping
+from functools import lru_cache
 from typing import Protocol
 
 from kstore.errors import ConfigError, SaslAuthenticationError
@@ -41,6 +42,9 @@ MAX_SCRAM_BYTES = 4096
 
 # Gets user name and mechanism.
 FindCredential = Callable[[str, str], ScramCredential | None]
+
+# The hashing takes milliseconds, and all connections of a broker need the same result.
+_salt_password_once = lru_cache(maxsize=4)(salt_password)
 
 
 def check_mechanism(key: str, mechanism: str | None) -> str:
@@ -160,7 +164,7 @@ class SaslClient:
         salt, iterations, digest = b64decode(challenge["salt"]), int(challenge["iterations"]), HASHES[self.mechanism]
         if not MIN_ITERATIONS <= iterations <= MAX_CLIENT_ITERATIONS:
             raise SaslAuthenticationError(f"the broker asks for {iterations} SCRAM iterations")
-        salted_password = salt_password(self.mechanism, self._login.password, salt, iterations)
+        salted_password = _salt_password_once(self.mechanism, self._login.password, salt, iterations)
         credential = ScramCredential.from_salted_password(self.mechanism, salted_password, salt, iterations)
         final = b"c=biws,r=" + challenge["nonce"]
         signed = b",".join((self.first_token().removeprefix(b"n,,"), token, final))

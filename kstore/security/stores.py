@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 KEYSTORE, KEY, CHAIN = "ssl.keystore.location", "ssl.keystore.key", "ssl.keystore.certificate.chain"
 TRUSTSTORE, TRUSTED = "ssl.truststore.location", "ssl.truststore.certificates"
 KEY_PASSWORD, KEYSTORE_PASSWORD = "ssl.key.password", "ssl.keystore.password"
+TRUSTSTORE_PASSWORD = "ssl.truststore.password"
+JAVA_TRUSTSTORE = "javax.net.ssl.trustStore"
 
 JAVA_FORMATS = {b"\xfe\xed\xfe\xed": "JKS", b"\xce\xce\xce\xce": "JCEKS"}
 PKCS12_START = re.compile(rb"\x30[\x80-\x84]")
@@ -96,17 +98,28 @@ def read_trust_store(settings: Mapping[str, str]) -> TrustStore | None:
         with _reading(TRUSTED):
             return TrustStore(TRUSTED, _pem_certificates(text))
     if not path:
+        # A lost value must not lead to trust in all public authorities.
+        if key := next((key for key in (TRUSTSTORE, TRUSTED, TRUSTSTORE_PASSWORD) if key in settings), None):
+            raise ConfigError(f"{key} is set, but no trust store is named; name one or leave the key out")
         return None
     with _reading(source := f"{TRUSTSTORE}: {path}"):
         data = _read_file(path)
         if not PKCS12_START.match(data):
             return TrustStore(source, _pem_certificates(data.decode("latin-1")))
-        store = _pkcs12(data, settings, "ssl.truststore.password")
+        store = _pkcs12(data, settings, TRUSTSTORE_PASSWORD)
         # Java trusts the certificate of a key, but not the authorities in its chain.
         trusted = store.own + store.with_alias if store.own else store.others
         if not trusted:
             raise ValueError("has no certificate")
         return TrustStore(source, trusted)
+
+
+def with_java_trust_store(settings: Mapping[str, str], system_properties: Mapping[str, str]) -> Mapping[str, str]:
+    """Adds the default trust store of the JVM if `settings` have none."""
+    if JAVA_TRUSTSTORE not in system_properties or TRUSTSTORE in settings or TRUSTED in settings:
+        return settings
+    password = system_properties.get(f"{JAVA_TRUSTSTORE}Password", "")
+    return {**settings, TRUSTSTORE: system_properties[JAVA_TRUSTSTORE], TRUSTSTORE_PASSWORD: password}
 
 
 @contextmanager
@@ -201,13 +214,29 @@ def _pkcs12(data: bytes, settings: Mapping[str, str], password_key: str) -> _Pkc
 
 def _chain(own: Certificate, others: Iterable[Certificate]) -> list[Certificate]:
     """A certificate and its issuers. A store may contain unrelated certificates too."""
-    issuers: dict[str, Certificate] = {}
-    for other in others:
-        issuers.setdefault(other.subject, other)
+    newest_first = sorted(others, key=lambda each: -each.expiry_ms)
     chain = [own]
-    while (issuer := issuers.get(chain[-1].issuer)) and issuer not in chain:
+    while chain[-1].issuer != chain[-1].subject:
+        issuer = next((each for each in newest_first if each not in chain and _has_issued(each, chain[-1])), None)
+        if issuer is None:
+            break
         chain.append(issuer)
     return chain
+
+
+def _has_issued(issuer: Certificate, certificate: Certificate) -> bool:
+    from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+    from cryptography.x509 import load_der_x509_certificate as load
+
+    if issuer.subject != certificate.issuer:
+        return False
+    try:
+        load(certificate.der).verify_directly_issued_by(load(issuer.der))
+    except InvalidSignature:
+        return False
+    except (ValueError, TypeError, UnsupportedAlgorithm):
+        pass  # the name decides if the signature cannot be checked
+    return True
 
 
 def _key_to_pem(key: "PrivateKeyTypes") -> str:

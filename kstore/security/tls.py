@@ -12,6 +12,7 @@ from contextlib import contextmanager, suppress
 
 from kstore.errors import ConfigError
 from kstore.security.cipher_suites import Warn, restrict
+from kstore.security.libssl import announce_authorities, disable_session_cache
 from kstore.security.stores import KEY, KEYSTORE, read_key_store, read_trust_store
 
 log = logging.getLogger(__name__)
@@ -46,6 +47,7 @@ class TlsConfig:
             raise ConfigError(f"TLS needs a key and a certificate: set {KEYSTORE} or {KEY}")
         context = self._context(ssl.PROTOCOL_TLS_SERVER)
         context.num_tickets = 0
+        disable_session_cache(context)
         context.verify_mode = CLIENT_AUTH[self._settings.get("ssl.client.auth", "none")]
         if context.verify_mode != ssl.CERT_NONE:
             self._load_trust(context)
@@ -76,8 +78,6 @@ class TlsConfig:
             raise ConfigError(f"{self.trust_store.source}: a certificate is damaged") from None
 
     def _announce_authorities(self, context: ssl.SSLContext) -> None:
-        from kstore.security.libssl import announce_authorities
-
         if self.trust_store is None:
             self._warn("ssl.client.auth without a trust store accepts certificates of all public authorities")
             return

@@ -128,7 +128,7 @@ def decide_broker(context: Context, stored: Mapping[str, str], wish: Wish) -> di
     usable = from_stored(usable_dynamic(kept, per_broker=per_broker), config)
     changed = check_broker(usable | new, config, per_broker=per_broker)
     if per_broker and context.secured_listeners is not None:
-        context.secured_listeners.load(changed)
+        context.secured_listeners.check(changed, named_keys=wish.after({}, find_broker_key))
     return kept | {name: to_stored(name, text, config) for name, text in new.items()}
 
 

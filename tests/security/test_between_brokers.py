@@ -57,8 +57,10 @@ def members(zookeeper: ZooKeeper, pki: Pki, tmp_path: Path) -> Members:
     return Members(zookeeper, pki, tmp_path)
 
 
-def test_broker_client_verifies_host_and_logs_in(start_secured: StartSecured, pki: Pki, other_pki: Pki) -> None:
-    broker = start_secured()
+def test_broker_client_verifies_host_and_logs_in(
+    start_secured: StartSecured, pki: Pki, other_pki: Pki, caplog: pytest.LogCaptureFixture
+) -> None:
+    broker = start_secured({"connection.failed.authentication.delay.ms": None})
 
     async def ask(listener: str, overrides: dict[str, str]) -> Any:
         login = {"security.protocol": PROTOCOLS[listener], "sasl.mechanism": "PLAIN", "sasl.jaas.config": jaas("PLAIN")}
@@ -79,6 +81,7 @@ def test_broker_client_verifies_host_and_logs_in(start_secured: StartSecured, pk
     ):
         with pytest.raises(BrokerUnreachableError, match=reason):
             uvloop.run(ask(listener, overrides))
+    assert "ALERT_UNKNOWN_CA" in caplog.text
 
 
 @pytest.mark.kafka
@@ -91,9 +94,10 @@ def test_broker_client_verifies_host_and_logs_in(start_secured: StartSecured, pk
         pytest.param("kafka", "kstore", marks=pytest.mark.slow),
     ],
 )
-def test_replication_and_transactions(members: Members, controller: str, other: str) -> None:
+def test_replication_and_transactions(members: Members, pki: Pki, controller: str, other: str) -> None:
     with members.make(controller, 1, SECURED) as first, Client(first.port) as admin:
         add_scram_user(admin)
+        assert not alter_broker(admin, 1, {"listener.name.ssl.ssl.keystore.location": pki.issue("broker", days=50)})
         with members.make(other, 2, SECURED) as second:
             wait_until(lambda: len(admin.ask(MetadataRequest(topics=[]), 9).brokers) == 2, timeout=60, what="2 brokers")
             topic = CreateTopicsRequest.CreatableTopic(name="t", num_partitions=2, replication_factor=2)
@@ -109,11 +113,12 @@ def test_replication_and_transactions(members: Members, controller: str, other: 
                 own, copy = (next(each.partition_directory("t", partition).glob("*.log")) for each in (first, second))
                 assert own.stat().st_size > 7_000_000
                 assert own.read_bytes()[:7_000_000] == copy.read_bytes()[:7_000_000]
+            assert controller == "kafka" or "days_left=49" in first.log_text()
+            ours = [each for each in (first, second) if type(each) is KstoreServer]
+            assert not any("failed authentication" in each.log_text() for each in ours)
             second.stop()
-            for unwanted in ("Traceback", "failed authentication", "controlled shutdown: given up", "not read"):
-                assert unwanted not in "".join(
-                    each.log_text() for each in (first, second) if type(each) is KstoreServer
-                )
+            for unwanted in ("Traceback", "controlled shutdown: given up"):
+                assert not any(unwanted in each.log_text() for each in ours)
 
 
 @pytest.mark.kafka

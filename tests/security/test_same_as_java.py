@@ -50,6 +50,7 @@ RULES = [
     "RULE:(/x/",
     "RULE:(.*)/$1",
     "RULE:(.*)/$1/LU",
+    "RULE:(.*)/$1/L/",
     "DEFAULT DEFAULT",
     "default",
 ]

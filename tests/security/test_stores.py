@@ -4,7 +4,13 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, PrivateFormat, pkcs12
+from cryptography.hazmat.primitives.serialization import (
+    BestAvailableEncryption,
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    pkcs12,
+)
 
 from kstore.errors import ConfigError
 from kstore.security.authority import Identity
@@ -84,6 +90,17 @@ def test_error_names_file_and_cause(
     with pytest.raises(ConfigError, match=f"{KEYSTORE}: {file}: .*{cause}") as raised:
         chain_of({KEYSTORE: str(file), KEY_PASSWORD: password, KEYSTORE_PASSWORD: password})
     assert "-secret" not in str(raised.value)
+
+
+def test_chain_has_issuer_and_not_its_namesake(pki: Pki, tmp_path: Path) -> None:
+    own = Identity.from_pem(pki.broker.read_bytes(), pki.broker.read_bytes())
+    others = [Pki(tmp_path).authority.certificate, pki.authority.certificate]
+    (file := tmp_path / "store").write_bytes(
+        pkcs12.serialize_key_and_certificates(b"own", *own, others, NoEncryption())
+    )
+    store = TlsConfig({KEYSTORE: str(file)}).key_store
+    assert store is not None
+    assert store.chain_pem.encode() == own.certificate_pem + pki.authority.certificate_pem
 
 
 def test_unreadable_file_is_named(tmp_path: Path) -> None:

@@ -5,13 +5,14 @@ import ssl
 import struct
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
 
 from kstore.server.descriptors import raise_descriptor_limit
-from tests.fix_broker import batch
+from tests.fix_broker import Client, batch
 from tests.fix_tls import connect, is_served, log_in
 from tests.fuzz.target import Target
 from tests.judge.java import wait_until
@@ -61,6 +62,20 @@ def test_idle_connections_fit(server: Target, ports: Ports, pki: Pki, listener: 
                 assert (client.fetch("t", number // 2) if number % 2 else client.produce("t", records)).error_code == 0
         assert server.open_files() > CROWD
         assert peak_mb(server) < MAX_MB + (CROWD * KEPT_RECORD_MB if size else 0)
+
+
+def test_unfinished_logins_over_tls_are_bounded(server: Target, ports: Ports, pki: Pki) -> None:
+    def stall(_number: int) -> Client:
+        client = connect(ports, "SASL_SSL", context)
+        client.socket.sendall(struct.pack(">i", 500_000) + bytes(60_000))
+        return client
+
+    context = pki.context()
+    with ExitStack() as stack, ThreadPoolExecutor(250) as threads:
+        for _ in range(CROWD // 250):
+            for client in threads.map(stall, range(250)):
+                stack.enter_context(client)
+        assert peak_mb(server) < MAX_MB
 
 
 def client_hello(pki: Pki) -> bytes:

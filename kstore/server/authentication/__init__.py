@@ -1,4 +1,5 @@
 """TLS handshakes and SASL logins of clients. A broker with only PLAINTEXT listeners does not import this package.
 
-Files in dependency order: listener_tls, secured_listener, secured_listeners, handshakes, login_gate, authenticator.
+Files in dependency order: listener_tls, secured_listener, secured_listeners, places, handshakes, login_gate,
+authenticator.
 """

@@ -1,5 +1,10 @@
 """Takes a new client of a secured listener through its TLS handshake and its SASL login.
 
+    phase       owner of the socket            success           failure
+    handshake   a task here                    add_connection    discard
+    login       Connection with a LoginGate    on_login, admit   on_refusal, on_closed
+    requests    Connection with the dispatcher
+
 Always true: a connection has its principal before it gets the dispatcher. Until then it has a deadline, and takes no
 memory from the requests of other clients. A refusal is delayed, which slows down guessing (KIP-306).
 """
@@ -18,6 +23,7 @@ from kstore.security.tls import describe_error
 from kstore.server.authentication.handshakes import Handshakes
 from kstore.server.authentication.listener_tls import ANONYMOUS, ListenerTls
 from kstore.server.authentication.login_gate import LoginGate
+from kstore.server.authentication.places import Place, Places
 from kstore.server.authentication.secured_listener import SecuredListener
 from kstore.server.authentication.secured_listeners import SecuredListeners
 from kstore.server.config.server_config import ServerConfig
@@ -56,11 +62,13 @@ class _Arrival(NamedTuple):
     peer: Peer
     listener: SecuredListener
     deadline: float
+    place: Place  # with TLS it is held until the end of the login
 
 
 class _Login(NamedTuple):
     gate: LoginGate
     timer: asyncio.TimerHandle
+    place: Place
 
 
 class Authenticator:
@@ -82,6 +90,8 @@ class Authenticator:
         self._find_credential = find_credential
         self._budget = MemoryBudget(LOGIN_MEMORY_BYTES)
         self._handshakes = Handshakes(loop)
+        # Clients of other listeners must not keep brokers from connecting.
+        self._client_places, self._broker_places = Places(), Places()
         self._tasks: set[asyncio.Task[bool]] = set()
         self._logins: dict[Connection, _Login] = {}
 
@@ -89,7 +99,8 @@ class Authenticator:
         listener = self.listeners.by_name[listener_name]
         idle_ms = self._network.config.connections_max_idle_ms
         timeout_ms = idle_ms if 0 < idle_ms < TIMEOUT_MS else TIMEOUT_MS
-        arrival = _Arrival(client, peer, listener, self._loop.time() + timeout_ms / 1000)
+        place = Place(self._broker_places if listener.source.is_for_brokers else self._client_places)
+        arrival = _Arrival(client, peer, listener, self._loop.time() + timeout_ms / 1000, place)
         if listener.tls is None:
             self._open(arrival, None, ANONYMOUS)
             return
@@ -98,7 +109,8 @@ class Authenticator:
         task.add_done_callback(partial(self._on_handshake_end, arrival))
 
     def sweep(self) -> None:
-        self._handshakes.sweep()
+        self._client_places.sweep()
+        self._broker_places.sweep()
 
     def close(self) -> None:
         for task in self._tasks:
@@ -114,7 +126,7 @@ class Authenticator:
         """True if the socket belongs to a connection now."""
         attempt = Attempt(arrival.listener.name, TLS)
         try:
-            established = await self._handshakes.accept(arrival.client, tls.context, arrival.deadline)
+            established = await self._handshakes.accept(arrival.client, tls.context, arrival.place, arrival.deadline)
             if established is None:
                 return False
             principal = ANONYMOUS if arrival.listener.mechanisms else tls.principal(established.certificate)
@@ -125,9 +137,9 @@ class Authenticator:
         except ValueError as error:
             reason = str(error)
         else:
-            self.successes[attempt] += 1
             self._open(arrival, established.stream, principal)
             return True
+        arrival.place.release()
         self._on_failure(attempt, arrival.peer, reason)
         await asyncio.sleep(self._delay_s)
         return False
@@ -139,6 +151,7 @@ class Authenticator:
             is_open = not task.cancelled() and task.result()
         finally:
             if not is_open:
+                arrival.place.release()
                 self._network.discard(arrival.client, arrival.peer, arrival.listener.name)
 
     def _open(self, arrival: _Arrival, stream: TlsStream | None, principal: str) -> None:
@@ -148,14 +161,18 @@ class Authenticator:
         if listener.mechanisms:
             gate = LoginGate(listener, self._find_credential, self._dispatch, self)
             connection.hand_over(dispatch=gate, budget=self._budget, max_frame=listener.source.max_login_bytes)
-            timer = self._loop.call_at(arrival.deadline, self.on_refusal, connection, "the login took too long")
-            self._logins[connection] = _Login(gate, timer)
+            give_up = arrival.place.evict = partial(self.on_refusal, connection, "the login took too long")
+            self._logins[connection] = _Login(gate, self._loop.call_at(arrival.deadline, give_up), arrival.place)
+        else:
+            self.successes[Attempt(listener.name, TLS)] += 1
+            arrival.place.release()
         connection.open()
 
     # --- SASL ---
 
     def on_login(self, connection: Connection, user_name: str) -> None:
-        self.successes[self._end_login(connection)] += 1
+        attempt = self._end_login(connection)
+        self.successes[attempt] += 1
         connection.principal = f"User:{user_name}"
         self._network.admit(connection)
 
@@ -166,11 +183,14 @@ class Authenticator:
 
     def on_closed(self, connection: Connection, *, has_failed: bool) -> None:
         if connection in self._logins:
-            self.failures[self._end_login(connection)] += has_failed
+            attempt = self._end_login(connection)
+            if has_failed:
+                self.failures[attempt] += 1
 
     def _end_login(self, connection: Connection) -> Attempt:
         login = self._logins.pop(connection)
         login.timer.cancel()
+        login.place.release()
         return Attempt(connection.listener_name, login.gate.mechanism)
 
     def _on_failure(self, attempt: Attempt, peer: Peer, reason: str) -> None:

@@ -11,12 +11,10 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from kstore._native.tls_stream import SCRATCH_BYTES, TlsStream
+from kstore.server.authentication.places import Place
 from kstore.server.lazy_threads import LazyThreads
 
 THREADS = 2
-MAX_RUNNING = 256
-# While others wait for a place, a handshake that is older than this loses its place.
-CONTENDED_TIMEOUT_S = 3
 MAX_RECEIVED_BYTES = 64 * 1024
 READ_BYTES = 4096
 # The first byte of a handshake record, and of a hello in the format of SSL 2.
@@ -32,47 +30,20 @@ class Established(NamedTuple):
     certificate: bytes | None  # the client's, verified
 
 
-class _Places:
-    """A semaphore that serves the latest client first, so that it need not wait for a whole crowd of stalled ones."""
-
-    def __init__(self, count: int) -> None:
-        self.waiting: dict[asyncio.Event, None] = {}
-        self._free = count
-
-    async def __aenter__(self) -> None:
-        if self._free:
-            self._free -= 1
-            return
-        granted = asyncio.Event()
-        self.waiting[granted] = None
-        try:
-            await granted.wait()
-        except asyncio.CancelledError:
-            self.waiting.pop(granted, None)
-            if granted.is_set():
-                self._release()
-            raise
-
-    async def __aexit__(self, *_error: object) -> None:
-        self._release()
-
-    def _release(self) -> None:
-        if self.waiting:
-            granted, _ = self.waiting.popitem()
-            granted.set()
-        else:
-            self._free += 1
+class _Step(NamedTuple):
+    is_complete: bool = False
+    error: ssl.SSLError | None = None
 
 
 class Handshakes:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self._threads = LazyThreads("tls-handshake", THREADS)
-        self._places = _Places(MAX_RUNNING)
-        self._started_at: dict[asyncio.Timeout, float] = {}
         self._scratch = bytearray(SCRATCH_BYTES)
 
-    async def accept(self, client: socket.socket, context: ssl.SSLContext, deadline: float) -> Established | None:
+    async def accept(
+        self, client: socket.socket, context: ssl.SSLContext, place: Place, deadline: float
+    ) -> Established | None:
         """None if the client leaves without a byte, as a health check does. Raises OSError, also TimeoutError."""
         async with asyncio.timeout_at(deadline) as timeout:
             hello = b""
@@ -80,23 +51,14 @@ class Handshakes:
                 hello = await self._loop.sock_recv(client, READ_BYTES)
             if not hello:
                 return None
-            async with self._places:
-                self._started_at[timeout] = self._loop.time()
-                try:
-                    return await self._exchange(client, context, hello)
-                except ssl.SSLError:
-                    if not hello.startswith(HELLO_STARTS):
-                        raise HandshakeError("the client does not use TLS; check its security.protocol") from None
-                    raise
-                finally:
-                    del self._started_at[timeout]
-
-    def sweep(self) -> None:
-        if self._places.waiting:
-            now = self._loop.time()
-            for timeout, started_at in self._started_at.items():
-                if now - started_at >= CONTENDED_TIMEOUT_S and not timeout.expired():
-                    timeout.reschedule(now)
+            place.evict = lambda: None if timeout.expired() else timeout.reschedule(0)
+            await place.take()
+            try:
+                return await self._exchange(client, context, hello)
+            except ssl.SSLError:
+                if not hello.startswith(HELLO_STARTS):
+                    raise HandshakeError("the client does not use TLS; check its security.protocol") from None
+                raise
 
     def close(self) -> None:
         self._threads.close()
@@ -109,28 +71,27 @@ class Handshakes:
             received += incoming.write(data)
             if received > MAX_RECEIVED_BYTES:
                 raise HandshakeError(f"the handshake has more than {MAX_RECEIVED_BYTES} bytes")
-            outcome = await self._loop.run_in_executor(self._threads, _advance, session)
-            if isinstance(outcome, ssl.SSLError):
+            step = await self._loop.run_in_executor(self._threads, _advance, session)
+            if step.error is not None:
                 with suppress(OSError):
                     client.send(outgoing.read(), socket.MSG_NOSIGNAL)  # the alert with the reason
                 # The error refers to this frame, which would keep OpenSSL's memory until a garbage collection.
                 del session
-                raise outcome
+                raise step.error
             if outgoing.pending:
                 await self._loop.sock_sendall(client, outgoing.read())
-            if outcome:
+            if step.is_complete:
                 stream = TlsStream(client, session, incoming, outgoing, self._scratch)
                 return Established(stream, session.getpeercert(binary_form=True))
             data = await self._loop.sock_recv(client, READ_BYTES)
         raise HandshakeError("the client closed the connection")
 
 
-def _advance(session: ssl.SSLObject) -> bool | ssl.SSLError:
-    """True if the handshake is complete."""
+def _advance(session: ssl.SSLObject) -> _Step:
     try:
         session.do_handshake()
     except ssl.SSLWantReadError:
-        return False
+        return _Step()
     except ssl.SSLError as error:
-        return error.with_traceback(None)
-    return True
+        return _Step(error=error.with_traceback(None))
+    return _Step(is_complete=True)

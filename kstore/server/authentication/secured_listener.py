@@ -13,7 +13,7 @@ from kstore.errors import ConfigError
 from kstore.security.client_security import ClientSecurity
 from kstore.security.jaas import LoginModule, check_modules, login_of, parse_module, plain_passwords
 from kstore.security.sasl import PLAIN, FindCredential, PlainServer, SaslServer, ScramServer, check_mechanism
-from kstore.security.stores import KEYSTORE, TRUSTSTORE
+from kstore.security.stores import KEYSTORE, TRUSTSTORE, with_java_trust_store
 from kstore.server.authentication.listener_tls import ListenerTls
 from kstore.server.config.listener_security import (
     ENABLED,
@@ -43,9 +43,9 @@ class ListenerSource:
     file_versions: list[object]
 
     @classmethod
-    def of(cls, config: ServerConfig, name: str) -> Self:
+    def of(cls, config: ServerConfig, name: str, system_properties: Mapping[str, str]) -> Self:
         protocol = config.protocols[name]
-        settings = listener_settings(config.given, name, protocol)
+        settings = with_java_trust_store(listener_settings(config.given, name, protocol), system_properties)
         max_login_bytes = int(settings.get(MAX_RECEIVE) or config.value(MAX_RECEIVE))
         return cls(
             name,

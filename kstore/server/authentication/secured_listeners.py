@@ -1,7 +1,7 @@
-"""The listeners with TLS or SASL of one broker. A change of the configuration applies to all of them or to none."""
+"""The listeners with TLS or SASL of one broker, and changes of their configuration."""
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from functools import cache, partial
 
 from kstore.clock import Clock
@@ -24,11 +24,14 @@ class SecuredListeners:
         properties = system_properties(environment)
         if properties.get(CHECK_REVOCATION, "").lower() == "true":
             raise ConfigError(f"KAFKA_OPTS: {CHECK_REVOCATION}: kstore cannot check whether a certificate is revoked")
+        self._properties = properties
         self._clock = clock
         # As in Kafka, a changed JAAS file needs a restart.
         self._read_section = cache(partial(read_section, properties))
         self.by_name: dict[str, SecuredListener] = {}
-        self._use(self.load(config))
+        for name, protocol in config.protocols.items():
+            if protocol != "PLAINTEXT":
+                self._use(self._load(config, name))
 
     def client_security(self, listener: str) -> ClientSecurity | None:
         """For a new connection to another broker. None if the listener is PLAINTEXT."""
@@ -38,35 +41,45 @@ class SecuredListeners:
         assert security is not None, f"{listener} is not a listener for brokers"
         return security
 
-    def load(self, config: ServerConfig) -> list[SecuredListener]:
-        """The listeners whose keys or files have changed. They are not used yet. Raises ConfigError."""
-        changed = []
-        for name in (name for name, protocol in config.protocols.items() if protocol != "PLAINTEXT"):
-            source, earlier = ListenerSource.of(config, name), self.by_name.get(name)
-            if earlier is not None and earlier.source == source:
-                continue
-            try:
-                changed.append(SecuredListener(source, self._read_section))
-                if earlier is not None:
-                    changed[-1].check_replaces(earlier, self._clock.now_ms())
-            except ConfigError as error:
-                raise ConfigError(f"listener {name}: {error}") from None
-        return changed
+    def check(self, config: ServerConfig, named_keys: Collection[str]) -> None:
+        """Raises ConfigError if a change cannot be applied. A bad file does not block changes of other keys."""
+        for name, earlier in self.by_name.items():
+            source = ListenerSource.of(config, name, self._properties)
+            is_named = any(key.startswith(f"listener.name.{name.lower()}.ssl.") for key in named_keys)
+            if is_named or source.settings != earlier.source.settings:
+                self._load(config, name)
 
     def reload(self, config: ServerConfig) -> None:
-        try:
-            self._use(self.load(config))
-        except ConfigError as error:
-            log.error("the earlier certificates and passwords stay in use: %s", error)
+        for name in self.by_name:
+            try:
+                self._use(self._load(config, name))
+            except ConfigError as error:
+                log.error("the earlier certificates and passwords stay in use: %s", error)
 
-    def _use(self, listeners: list[SecuredListener]) -> None:
-        for listener in listeners:
-            self.by_name[listener.name] = listener
-            for warning in dict.fromkeys(listener.warnings):
-                log.warning("listener %s: %s", listener.name, warning)
-            if listener.tls is not None:
-                own = listener.tls.key_store.chain[0]
-                days = (own.expiry_ms - self._clock.now_ms()) // DAY_MS
-                level = logging.WARNING if days < EXPIRY_WARNING_DAYS else logging.INFO
-                event = "certificate has expired" if days < 0 else "certificate loaded"
-                log.log(level, "listener %s: %s, subject=%r days_left=%d", listener.name, event, own.subject, days)
+    def _load(self, config: ServerConfig, name: str) -> SecuredListener:
+        """Returns the current listener if its keys and files have not changed. Raises ConfigError."""
+        source, earlier = ListenerSource.of(config, name, self._properties), self.by_name.get(name)
+        if earlier is not None and earlier.source == source:
+            return earlier
+        try:
+            listener = SecuredListener(source, self._read_section)
+            if earlier is not None:
+                listener.check_replaces(earlier, self._clock.now_ms())
+        except ConfigError as error:
+            stored = ", ".join(key for key in config.broker if key.startswith(f"listener.name.{name.lower()}."))
+            hint = f" (set at run time, which overrides the file: {stored})" if stored and earlier is None else ""
+            raise ConfigError(f"listener {name}: {error}{hint}") from None
+        return listener
+
+    def _use(self, listener: SecuredListener) -> None:
+        if listener is self.by_name.get(listener.name):
+            return
+        self.by_name[listener.name] = listener
+        for warning in dict.fromkeys(listener.warnings):
+            log.warning("listener %s: %s", listener.name, warning)
+        if listener.tls is not None:
+            own = listener.tls.key_store.chain[0]
+            days = (own.expiry_ms - self._clock.now_ms()) // DAY_MS
+            level = logging.WARNING if days < EXPIRY_WARNING_DAYS else logging.INFO
+            event = "certificate has expired" if days < 0 else "certificate loaded"
+            log.log(level, "listener %s: %s, subject=%r days_left=%d", listener.name, event, own.subject, days)

@@ -63,7 +63,10 @@ def config_error(
         return f"zookeeper.connect: broker {broker_id} has {VERSION}={version}; kstore joins brokers of 3.9 only"
     name = configs.get(LISTENER) or configs.get(PROTOCOL) or listener
     if name.upper() not in (listener, *alternatives):
-        return f"zookeeper.connect: broker {broker_id} uses the listener {name} between brokers, this one {listener}"
+        return (
+            f"zookeeper.connect: broker {broker_id} uses the listener {name} between brokers, this one {listener};"
+            " a change in a running cluster needs both listeners and an authorizer on all brokers"
+        )
     return None
 
 

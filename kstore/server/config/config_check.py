@@ -9,6 +9,7 @@ from kstore.errors import InvalidConfigError
 from kstore.server.config.config_keys import (
     AUTHORIZER_KEYS,
     CLASS_KEYS,
+    FOREIGN_SECURITY_KEYS,
     base_name,
     broker_key,
     closest_key,
@@ -80,7 +81,7 @@ def _fault_of(name: str, text: str, *, may_be_plugins: bool) -> str | None:
         if name in GONE:
             # With a plugin's class configured the key may be the plugin's own: notes_on names the successor.
             return None if may_be_plugins else f"{name}: {_successor(name, text)}"
-        return None if is_plugin_key(name) else _unknown(name, may_be_plugins)
+        return None if is_plugin_key(name) or name in FOREIGN_SECURITY_KEYS else _unknown(name, may_be_plugins)
     try:
         key.parse(text)
     except InvalidConfigError as error:
@@ -115,6 +116,8 @@ def notes_on(properties: Sequence[Property]) -> list[str]:
             reason = reason_for(key)
         elif name in AUTHORIZER_KEYS:
             reason = None if has_authorizer else "without authorizer.class.name every client may do everything"
+        elif base in FOREIGN_SECURITY_KEYS:
+            reason = "it is a key of clients or start scripts, which Kafka's broker ignores too"
         elif base in GONE:
             reason = _successor(base, text)
         else:

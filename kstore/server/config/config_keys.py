@@ -28,6 +28,17 @@ OWN_DEFAULTS = {
 AUTHORIZER_KEYS = ("super.users", "allow.everyone.if.no.acl.found")
 PLUGIN_PREFIXES = ("config.providers.", "kafka.csv.metrics.", "metrics.jmx.", "rlmm.config.", "rsm.config.")
 
+# Keys of clients and of the start scripts of container images. Secured brokers often have them, and Kafka ignores them.
+FOREIGN_SECURITY_KEYS = (
+    "sasl.mechanism",
+    "security.protocol",
+    "ssl.key.credentials",
+    "ssl.keystore.credentials",
+    "ssl.keystore.filename",
+    "ssl.truststore.credentials",
+    "ssl.truststore.filename",
+)
+
 # Keys that name a plugin class. If one of them is set, unknown keys may belong to that class.
 CLASS_KEYS = (
     "alter.config.policy.class.name",

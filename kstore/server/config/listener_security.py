@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 
 from kstore.errors import ConfigError
 from kstore.security.principal_mapping import RULES, PrincipalMapping
-from kstore.security.sasl import MECHANISMS, check_mechanism
+from kstore.security.sasl import check_mechanism
 from kstore.server.config.config_check import REFUSALS
 from kstore.server.config.config_keys import base_name, broker_key, is_security_key
 
@@ -47,13 +47,16 @@ def enabled_mechanisms(settings: Mapping[str, str]) -> list[str]:
 def _keys_of(given: Mapping[str, str], listener: str, protocol: str) -> dict[str, str]:
     """Name without the prefix -> the key that sets it."""
     prefix = f"listener.name.{listener.lower()}."
-    keys = {key: key for key in given if key != CLIENT_AUTH or protocol == "SSL"}
-    keys |= {key.removeprefix(prefix): key for key in given if key.startswith(prefix)}
-    used = ["ssl."] if protocol.endswith("SSL") else []
+    own = {key.removeprefix(prefix): key for key in given if key.startswith(prefix)}
+    visible = {key: key for key in given if key != CLIENT_AUTH or protocol == "SSL"} | own
+    keys: dict[str, str] = {}
+    if protocol.endswith("SSL"):
+        keys |= {name: key for name, key in visible.items() if name.startswith("ssl.")}
     if protocol.startswith("SASL"):
-        enabled = given[keys[ENABLED]] if ENABLED in keys else ""
-        used += ["sasl.", *(f"{mechanism.lower()}.{JAAS}" for mechanism in MECHANISMS if mechanism in enabled)]
-    return {name: key for name, key in keys.items() if name.startswith(tuple(used)) and name != JAAS}
+        keys |= {name: key for name, key in visible.items() if name.startswith("sasl.") and name != JAAS}
+        mechanisms = given[keys[ENABLED]].lower().split(",") if ENABLED in keys else []
+        keys |= {name: own[name] for each in mechanisms if (name := f"{each.strip()}.{JAAS}") in own}
+    return keys
 
 
 def check_security(given: Mapping[str, str], protocols: Mapping[str, str], fault: Fault) -> list[str]:

@@ -19,7 +19,14 @@ from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS, broker_default
 from kstore.replica.read_replica import SELECTORS
 from kstore.server.config.authorizer_config import AuthorizerConfig, authorizer_config
 from kstore.server.config.config_check import faults_in, notes_on
-from kstore.server.config.config_keys import broker_key, find_broker_key, is_security_key, split_listener_prefix
+from kstore.server.config.config_keys import (
+    FOREIGN_SECURITY_KEYS,
+    base_name,
+    broker_key,
+    find_broker_key,
+    is_security_key,
+    split_listener_prefix,
+)
 from kstore.server.config.endpoints import Endpoint, parse_endpoints, parse_ip_overrides, parse_protocol_map
 from kstore.server.config.properties_file import Property, parse_overrides, read_properties
 
@@ -314,8 +321,9 @@ class ServerConfig:
 
     def _refuse_security_keys(self) -> None:
         """The administrator would take an open broker for a closed one."""
-        for name in filter(is_security_key, self.static):
-            if (key := find_broker_key(name)) and key.effect == "honoured":
+        for name in self.static:
+            key = find_broker_key(name)
+            if base_name(name) in FOREIGN_SECURITY_KEYS or (key and key.effect == "honoured" and is_security_key(name)):
                 self._fault(
                     name, "kstore would be open, because all listeners are PLAINTEXT; secure one or leave it out"
                 )

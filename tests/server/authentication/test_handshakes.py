@@ -3,12 +3,13 @@
 import os
 import random
 import ssl
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
-from kstore.server.authentication import handshakes
+from kstore.server.authentication import places
 from tests.fix_broker import batch, fetch_request, frame, produce_request, records_in
 from tests.fix_cold import evict_file
 from tests.fix_tls import StartSecured, connect, is_served, log_in, principal
@@ -50,16 +51,46 @@ def test_sasl_ssl_can_require_certificate_and_login(start_secured: StartSecured,
 def test_stalled_handshake_loses_its_place(
     start_secured: StartSecured, pki: Pki, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(handshakes, "MAX_RUNNING", 1)
-    monkeypatch.setattr(handshakes, "CONTENDED_TIMEOUT_S", 0)
+    monkeypatch.setattr(places, "MAX_PLACES", 1)
+    monkeypatch.setattr(places, "CONTENDED_TIMEOUT_S", 0)
     monkeypatch.setattr("kstore.server.authentication.authenticator.TIMEOUT_MS", 300_000)
     broker = start_secured()
     with connect(broker, "SSL") as stalled:
         stalled.socket.sendall(b"\x16\x03")
-        broker.wait_for(lambda app: bool(app.listeners.authenticator._handshakes._started_at))
+        broker.wait_for(lambda app: bool(app.listeners.authenticator._client_places.taken_at))
         with connect(broker, "SSL", pki.context(pki.alice)) as client:
             assert is_served(client)
         assert stalled.is_closed_by_the_broker()
+    with connect(broker, "SASL_SSL", pki.context()) as stalled, connect(broker, "OPTIONAL", pki.context()) as client:
+        assert is_served(client)
+        assert stalled.is_closed_by_the_broker()
+
+
+def test_endless_handshake_is_refused(start_secured: StartSecured, caplog: pytest.LogCaptureFixture) -> None:
+    with connect(start_secured(), "SSL") as client:
+        client.socket.sendall((b"\x16\x03\x01\x10\x00" + b"\x01\x02\x00\x00\x03\x03".ljust(0x1000)) * 16)
+        assert client.is_closed_by_the_broker()
+    assert "the handshake has more than 65536 bytes" in caplog.text
+
+
+def test_sessions_are_not_kept(start_secured: StartSecured, pki: Pki) -> None:
+    broker, context = start_secured(), pki.context()
+    context.maximum_version = ssl.TLSVersion.TLSv1_2
+    context.options |= ssl.OP_NO_TICKET
+    with connect(broker, "OPTIONAL", context) as client:
+        assert is_served(client)
+        assert broker.app.context.secured_listeners.by_name["OPTIONAL"].tls.context.session_stats()["number"] == 0
+
+
+@pytest.mark.full
+def test_connection_outlives_key_update(start_secured: StartSecured) -> None:
+    address = f"127.0.0.1:{start_secured().app.context.advertised['OPTIONAL'].port}"
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    with subprocess.Popen(["openssl", "s_client", "-brief", "-connect", address], bufsize=0, **pipes) as client:
+        client.stdin.write(b"K\n")
+        assert any(b"KEYUPDATE" in line for line in client.stderr)
+        client.stdin.write(frame(ApiVersionsRequest(), 0, correlation_id=77))
+        assert client.stdout.read(8)[4:] == (77).to_bytes(4)
 
 
 def test_handshakes_count_as_connections_and_end_with_broker(start_secured: StartSecured) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from kstore._native.system_clock import SystemClock
+from kstore.clock import ManualClock
 from kstore.cluster.image import ClusterImage
 from kstore.errors import ConfigError
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
@@ -52,6 +53,7 @@ def cluster_config(pki: Pki, *lines: str) -> ServerConfig:
         (PLAIN_JAAS, jaas("PLAIN")[:-1], "expected an option or ';'"),
         ("ssl.keystore.location", None, "listener SSL: TLS needs a key"),
         ("ssl.keystore.location", "/missing.pem", "/missing.pem: cannot be read: No such file"),
+        ("ssl.truststore.location", "", "no trust store is named"),
         ("ssl.client.auth", "yes", "not one of required"),
         ("ssl.principal.mapping.rules", "RULE:x", "neither DEFAULT nor RULE"),
     ],
@@ -142,7 +144,48 @@ def test_brokers_must_be_able_to_connect_to_each_other(pki: Pki, other_pki: Pki)
     config = cluster_config(pki, "inter.broker.listener.name=SSL")
     foreign = {f"listener.name.ssl.{key}": value for key, value in other_pki.stores(other_pki.broker).items()}
     with pytest.raises(ConfigError, match="a broker with the old stores cannot connect"):
-        SecuredListeners(config, SystemClock(), {}).load(config.with_dynamic({}, foreign))
+        SecuredListeners(config, SystemClock(), {}).check(config.with_dynamic({}, foreign), foreign)
+
+
+def test_expired_certificate_of_brokers_can_be_replaced(pki: Pki, other_pki: Pki) -> None:
+    config = cluster_config(pki, "inter.broker.listener.name=SSL")
+    listeners = SecuredListeners(config, ManualClock(1 << 50), {})
+    earlier = listeners.client_security("SSL")
+    foreign = {f"listener.name.ssl.{key}": value for key, value in other_pki.stores(other_pki.broker).items()}
+    listeners.reload(config.with_dynamic({}, foreign))
+    assert listeners.client_security("SSL") != earlier
+
+
+def test_trust_store_of_jvm_and_its_replacement(
+    start_secured: StartSecured, pki: Pki, other_pki: Pki, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with pytest.raises(ConfigError, match="no trust store is named"):
+        start_secured({"ssl.truststore.location": None, "ssl.truststore.password": "x"})
+    monkeypatch.setenv("KAFKA_OPTS", f"-Djavax.net.ssl.trustStore={pki.trust}")
+    broker = start_secured({"ssl.truststore.location": None})
+    with connect(broker, "SSL", pki.context(pki.alice)) as client:
+        assert not alter_broker(client, 1, {"listener.name.ssl.ssl.truststore.location": other_pki.trust})
+    for own in (pki.alice, other_pki.alice):
+        with connect(broker, "SSL", pki.context(own)) as client:
+            assert is_served(client) == (own == other_pki.alice)
+
+
+def test_lost_store_blocks_only_its_own_keys(start_secured: StartSecured, pki: Pki) -> None:
+    broker, store = start_secured({"ssl.allow.dn.changes": "true"}), pki.issue("renamed")
+    client = broker.connect()
+    assert not alter_broker(client, 1, {LOCATION: store})
+    store.unlink()
+    assert not alter_broker(client, 1, {"leader.replication.throttled.rate": 1000})
+    assert "No such file" in alter_broker(client, 1, {LOCATION: store})
+    broker.stop()
+    with pytest.raises(ConfigError, match=f"set at run time, which overrides the file: {LOCATION}"):
+        start_secured()
+
+
+def test_key_of_clients_is_accepted_only_by_secured_broker(pki: Pki) -> None:
+    assert "security.protocol has no effect" in str(cluster_config(pki, "security.protocol=SSL").notes)
+    with pytest.raises(ConfigError, match="kstore would be open"):
+        ServerConfig.from_arguments("data", 0, ["security.protocol=SSL"])
 
 
 def test_stored_security_never_falls_back_to_file(pki: Pki) -> None:
