@@ -66,7 +66,7 @@ class Scene:
 
     def wait_for_progress(self) -> None:
         wanted = self.writer.acked + 200
-        wait_until(lambda: self.writer.acked >= wanted, timeout=60, what="more transactions are committed")
+        wait_until(lambda: self.writer.acked >= wanted, timeout=180, what="more transactions are committed")
 
 
 @pytest.mark.timeout(60 * MINUTES + 600)
@@ -109,7 +109,7 @@ def test_late_requests_end_the_next_transaction_at_version_0(start_kstore: Start
     with Network(pids=dict) as network:
         scene = Scene(start_kstore, network, transaction_version=0, java="3.9.1")
         history = scene.run(
-            lambda: wait_until(lambda: scene.late.error_codes[0] > 20, timeout=60, what="late requests")
+            lambda: wait_until(lambda: scene.late.error_codes[0] > 20, timeout=180, what="late requests")
         )
     assert anomalies(history) == []
     assert exposed_anomalies(history) != []

@@ -1,7 +1,8 @@
 """Seeded sequences of transactional requests, valid and invalid, get the same answers from Kafka and kstore.
 
 Both brokers get the same requests from the same producers. Producer ids are compared by the order in which they were
-given out. A request is repeated while its answer asks for that: Kafka writes markers behind its answers, kstore before.
+given out. A request is repeated while its answer asks for that, because markers are written after the answer. All
+fields of the answers are compared except times and messages, and at the end the bytes of the partitions.
 
 `KSTORE_TRANSACTION_STEPS` and `KSTORE_TRANSACTION_SEEDS` (1,2,5) ask more than `make test` does.
 """
@@ -29,6 +30,8 @@ from kafka.protocol.producer import (
     TxnOffsetCommitRequest,
 )
 
+from kstore._native.batch import iter_batches
+from tests.fix_broker import Client
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
 from tests.judge.features import set_transaction_version
@@ -44,6 +47,7 @@ TOPIC, PARTITIONS, GROUP = "orders", 3, "g"
 IDS = ("t0", "t1", "t2")
 REPEATED = {14, 15, 16, 51}  # loading, not available, not coordinator, concurrent transactions
 PATIENCE_S = 20.0
+MASKED = ("error_message", "last_timestamp", "transaction_start_time_ms")
 
 
 class Identity(NamedTuple):
@@ -54,10 +58,18 @@ class Identity(NamedTuple):
     epoch: int
 
 
+class RecordingClient(WireClient):
+    last_answer: dict[str, Any]
+
+    def ask(self, request: Any, version: int, **options: Any) -> dict[str, Any]:
+        self.last_answer = super().ask(request, version, **options)
+        return self.last_answer
+
+
 class Side:
     def __init__(self, port: int) -> None:
         self.port = port
-        self.client = WireClient(port)
+        self.client = RecordingClient(port)
         self.ids: list[int] = []
 
     def label(self, producer_id: int) -> int:
@@ -74,6 +86,25 @@ class Side:
             f"{prefix}producer_id": self.ids[identity.label] if known else 999_999,
             f"{prefix}producer_epoch": identity.epoch,
         }
+
+    def masked(self, value: Any, name: str = "") -> Any:
+        if isinstance(value, dict):
+            if value.get("error_code") and "log_start_offset" in value:
+                # Kafka has -1 here after a failed verification, kstore the real offset. Clients do not read it then.
+                value = value | {"log_start_offset": -1}
+            return {key: self.masked(each, key) for key, each in value.items() if key not in MASKED}
+        if isinstance(value, list):
+            return sorted(map(self.masked, value), key=repr)
+        return self.ids.index(value) if name == "producer_id" and value in self.ids else value
+
+    def batches(self, partition: int) -> list[tuple[int, bytes]]:
+        """The producer and the bytes of each batch, without its CRC, timestamps and producer id."""
+        with Client(self.port) as reader:
+            found = [
+                (each.producer_id, each.to_bytes())
+                for each in iter_batches(reader.fetch(TOPIC, 0, partition=partition).records)
+            ]
+        return [(self.label(producer_id), data[:17] + data[21:27] + data[51:]) for producer_id, data in found]
 
     def repeat(self, ask: Any) -> Any:
         """The answer, once none of its codes asks to repeat the request."""
@@ -108,12 +139,24 @@ class Steps:
         self.sequences: dict[tuple[int, int, int], int] = {}
         self.refused: set[tuple[int, int, int]] = set()
         self.story: list[str] = []
+        self.differences: dict[tuple[str, str], str] = {}
 
     def both(self, what: str, ask: Any) -> Any:
         theirs, ours = (side.repeat(lambda side=side: ask(side)) for side in self.sides)
         self.story.append(f"{what}: {theirs}")
         assert ours == theirs, "\n".join([*self.story[-40:], f"kstore: {ours}"])
+        kafka, kstore = (side.masked(side.client.last_answer) for side in self.sides)
+        if kafka != kstore:
+            self.differences[what.split()[0], str(codes_in(theirs))] = f"{what}\n Kafka:  {kafka}\n kstore: {kstore}"
         return theirs
+
+    def run(self) -> None:
+        for _ in range(STEPS):
+            self.step()
+        self.look()
+        assert not self.differences, "\n".join(self.differences.values())
+        kafka, kstore = ([side.batches(partition) for partition in range(PARTITIONS)] for side in self.sides)
+        assert kstore == kafka
 
     def step(self) -> None:
         kinds = [self.init, self.produce, self.produce, self.produce, self.end, self.end]
@@ -347,9 +390,7 @@ def pair(start_kafka: StartKafka, start_kstore: StartKstore) -> Iterator[Callabl
 @pytest.mark.parametrize("seed", SEEDS)
 def test_same_requests_get_same_answers(pair: Callable[[str], tuple[Side, Side]], seed: int) -> None:
     steps = Steps(*pair("3.9.1"), seed)
-    for _ in range(STEPS):
-        steps.step()
-    steps.look()
+    steps.run()
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -357,6 +398,4 @@ def test_same_answers_in_transaction_version_2(pair: Callable[[str], tuple[Side,
     kafka, kstore = pair("4.3.0")
     set_transaction_version(kstore.port, 2)
     steps = Steps(kafka, kstore, seed, has_epoch_per_transaction=True)
-    for _ in range(STEPS):
-        steps.step()
-    steps.look()
+    steps.run()

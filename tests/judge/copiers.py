@@ -13,22 +13,23 @@ from tests.judge.java import java_command
 PARTITIONS = 3
 
 
+def java_copier(bootstrap: str, client: str, number: int) -> list[str]:
+    return [
+        *java_command(client, heap="128m", log_level="ERROR"),
+        "org.apache.kafka.tools.TransactionalMessageCopier",
+        *("--broker-list", bootstrap),
+        *("--input-topic", "input", "--input-partition", str(number), "--output-topic", "output"),
+        *("--consumer-group", "copiers", "--transactional-id", f"copier-{number}"),
+        *("--transaction-size", "200", "--transaction-timeout", "10000"),
+        *("--group-mode", "--use-group-metadata", "--enable-random-aborts"),
+    ]
+
+
 class Copiers:
     """One copier for each input partition, all in one group. One that has ended is started again."""
 
-    def __init__(self, bootstrap: str, client: str) -> None:
-        self._commands = [
-            [
-                *java_command(client, heap="128m", log_level="ERROR"),
-                "org.apache.kafka.tools.TransactionalMessageCopier",
-                *("--broker-list", bootstrap),
-                *("--input-topic", "input", "--input-partition", str(number), "--output-topic", "output"),
-                *("--consumer-group", "copiers", "--transactional-id", f"copier-{number}"),
-                *("--transaction-size", "200", "--transaction-timeout", "10000"),
-                *("--group-mode", "--use-group-metadata", "--enable-random-aborts"),
-            ]
-            for number in range(PARTITIONS)
-        ]
+    def __init__(self, command: Callable[[int], list[str]]) -> None:
+        self._commands = [command(number) for number in range(PARTITIONS)]
         self._processes: list[subprocess.Popen[bytes] | None] = [None] * PARTITIONS
 
     def keep_running(self) -> None:
@@ -76,7 +77,7 @@ def copy_during(
 ) -> dict[int, list[int]]:
     """Copies records while the disturbances happen. Returns the committed copies, by partition."""
     fill_input(bootstrap, records, replication_factor)
-    with Copiers(bootstrap, client) as copiers:
+    with Copiers(lambda number: java_copier(bootstrap, client, number)) as copiers:
         return read_copies(disturbances, bootstrap, records=records, keep_copying=copiers.keep_running, timeout=timeout)
 
 

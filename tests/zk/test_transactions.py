@@ -1,5 +1,7 @@
 """Exactly-once copies of a topic in a cluster, while brokers are killed."""
 
+import signal
+import sys
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
@@ -7,9 +9,13 @@ from pathlib import Path
 import pytest
 from confluent_kafka.admin import AdminClient
 
-from tests.judge.copiers import copy_during, expected_copies
+from kstore.protocol.messages.metadata import MetadataRequest
+from tests.fix_broker import Client
+from tests.judge import librdkafka_copier
+from tests.judge.copiers import Copiers, copy_during, expected_copies, fill_input, java_copier, read_copies
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
+from tests.server.access.scene import until_success
 from tests.zk.members import QUICK, Member, bootstrap, eventually, kafka_member, kstore_member
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(420)]
@@ -39,6 +45,46 @@ def test_every_record_is_copied_exactly_once_while_brokers_are_killed(
             running.enter_context(member)
         disturbances = [killing(member) for member in members]
         copied = copy_during(disturbances, bootstrap(members), records=RECORDS, replication_factor=3, timeout=360)
+    assert copied == expected_copies(RECORDS)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("client", ["java", "librdkafka"])
+def test_group_of_copiers_copies_exactly_once_while_brokers_are_paused_killed_and_restarted(
+    zookeeper_of_its_own: ZooKeeper, tmp_path: Path, client: str
+) -> None:
+    members = [kstore_member(tmp_path, number, zookeeper_of_its_own, REPLICATED) for number in (1, 2, 3)]
+    paused, killed, restarted = members
+    servers = bootstrap(members)
+
+    def command(number: int) -> list[str]:
+        if client == "java":
+            return java_copier(servers, "3.9.1", number)
+        return [sys.executable, librdkafka_copier.__file__, servers, str(number)]
+
+    def wait_for_brokers(count: int) -> None:
+        with Client(killed.port) as asked:
+            eventually(lambda: len(asked.ask(MetadataRequest(), 1).brokers), wanted=count.__eq__, timeout=90)
+
+    def pause_until_the_session_expires() -> None:
+        paused.signal(signal.SIGSTOP)
+        wait_for_brokers(2)
+        paused.signal(signal.SIGCONT)
+        wait_for_brokers(3)
+
+    def restart() -> None:
+        restarted.stop()
+        restarted.start()
+
+    with ExitStack() as running:
+        for member in members:
+            running.enter_context(member)
+        wait_for_brokers(3)
+        fill_input(servers, RECORDS, 3)
+        copiers = running.enter_context(Copiers(command))
+        disturbances = [pause_until_the_session_expires, killed.kill, killed.start, restart]
+        copied = read_copies(disturbances, servers, records=RECORDS, keep_copying=copiers.keep_running, timeout=700)
     assert copied == expected_copies(RECORDS)
 
 
@@ -93,3 +139,12 @@ def test_every_record_is_copied_exactly_once_while_kstore_replaces_kafka_and_bac
             timeout=400,
         )
     assert copied == expected_copies(RECORDS)
+
+
+def test_kafka_gives_out_the_first_producer_id_in_a_cluster_that_kstore_founded(
+    zookeeper_of_its_own: ZooKeeper, tmp_path: Path
+) -> None:
+    with kstore_member(tmp_path, 1, zookeeper_of_its_own) as founder:
+        founder.stop()
+    with kafka_member(tmp_path, 2, zookeeper_of_its_own) as kafka, Client(kafka.port) as client:
+        assert until_success(client, "InitProducerId", 4, transactional_id=None).producer_id >= 0
