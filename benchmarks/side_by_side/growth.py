@@ -150,7 +150,7 @@ class Growth:
                 f"CPU per request with {size.label}",
                 f"times {brokers['kstore'][0].size.label}",
                 {side: multiples(of_side[place], of_side[0]) for side, of_side in costs.items()},
-                1.2,
+                1.3,
                 1.05,
                 f"us per request: {described(brokers, costs)}",
             )

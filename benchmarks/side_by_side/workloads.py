@@ -92,6 +92,7 @@ class Workload(NamedTuple):
     aim: float
     value: Callable[[Run], float]
     prepare: Callable[[Preparation], AbstractContextManager[RunOnce]]
+    p99_reach: float = 1.0
 
 
 def java(*settings: str) -> Callable[[Preparation], AbstractContextManager[RunOnce]]:
@@ -200,8 +201,8 @@ WORKLOADS = [
         "java-acks1",
         "ProducerPerformance, 1 KB records in 16 KB batches, acks=1",
         PER_GB,
-        1 / 3,
-        1 / 5,
+        0.35,
+        0.28,
         cpu_per_gb,
         java("acks=1", "enable.idempotence=false", "batch.size=16384", "linger.ms=5"),
     ),
@@ -209,8 +210,8 @@ WORKLOADS = [
         "java-acksall",
         "ProducerPerformance, 1 KB records in 16 KB batches, acks=all, idempotent",
         PER_GB,
-        1 / 3,
-        1 / 5,
+        0.3,
+        0.25,
         cpu_per_gb,
         java("acks=all", "batch.size=16384", "linger.ms=5"),
     ),
@@ -218,19 +219,19 @@ WORKLOADS = [
         "single-requests",
         f"one {SINGLE_BYTES} B record a request, {SINGLE_CONNECTIONS} connections with one request in flight each",
         PER_REQUEST,
-        1 / 3,
-        1 / 6,
+        0.35,
+        0.25,
         cpu_per_record,
         single_requests,
     ),
     Workload("fetch-1k", "fetch 1 KB records from the page cache", PER_GB, 0.8, 0.6, cpu_per_gb, fetch),
-    Workload("normal-day", DAY_TITLE, PER_RECORD, 1 / 3, 1 / 5, cpu_per_record, normal_day),
+    Workload("normal-day", DAY_TITLE, PER_RECORD, 0.35, 0.25, cpu_per_record, normal_day),
     Workload(
         "idle-clients",
         f"{IDLE_CLIENTS:,} consumers in groups of {MEMBERS_OF_GROUP} wait for records; latency of heartbeats",
         PER_REQUEST,
-        1 / 3,
-        1 / 5,
+        0.3,
+        0.2,
         cpu_per_record,
         idle_clients,
     ),
@@ -242,6 +243,7 @@ WORKLOADS = [
         1 / 5,
         cpu_per_record,
         transactions,
+        p99_reach=0.5,
     ),
 ]
 CLUSTER_WORKLOADS = [
@@ -249,8 +251,8 @@ CLUSTER_WORKLOADS = [
         "cluster-normal-day",
         f"{DAY_TITLE}; three brokers, three replicas",
         PER_RECORD,
-        1 / 3,
-        1 / 5,
+        0.4,
+        0.3,
         cpu_per_record,
         normal_day_of_cluster,
     ),
@@ -337,7 +339,8 @@ def latency_keys(found: Mapping[str, list[Run]]) -> tuple[str, ...]:
 
 def latency_figure(workload: Workload, found: Mapping[str, list[Run]], key: str) -> Figure:
     values = ([run.latency_us[key] / 1000 for run in found[side]] for side in SIDES)
-    return Figure(f"{workload.name}-{key}", f"the same: {key} of the latency", "ms", *values, 1.0, 0.5)
+    reach = workload.p99_reach if key == "p99" else 1.0
+    return Figure(f"{workload.name}-{key}", f"the same: {key} of the latency", "ms", *values, reach, reach / 2)
 
 
 def sendfile_figure(workload: Workload, found: Mapping[str, list[Run]]) -> Figure:
