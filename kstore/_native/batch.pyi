@@ -32,7 +32,7 @@ class RecordsSummary:
     def count(self) -> int: ...
     @property
     def min_timestamp(self) -> int:
-        """With log append time, or without records: the batch's max timestamp."""
+        """The smallest timestamp of the records. With LogAppendTime, or without records, the batch's max timestamp."""
 
     @property
     def max_timestamp(self) -> int:
@@ -40,7 +40,7 @@ class RecordsSummary:
 
     @property
     def offset_of_max_timestamp(self) -> int:
-        """Offset of the first record with it. With LogAppendTime, the last offset."""
+        """Offset of the first record with the largest timestamp. With LogAppendTime, the last offset."""
 
     @property
     def has_null_key(self) -> bool: ...
@@ -54,18 +54,21 @@ class RecordBatch:
     read."""
 
     def __init__(self, buffer: Buffer, position: int = 0, limit: int = -1) -> None:
-        """Raises CorruptRecordError (with `position`) when no whole batch lies there, and
-        UnsupportedForMessageFormatError (with `position`) for message formats 0 and 1."""
+        """Creates the view.
+
+        Raises CorruptRecordError (with `position`) when no whole batch lies there, and UnsupportedForMessageFormatError
+        (with `position`) for message formats 0 and 1.
+        """
 
     @property
     def buffer(self) -> Buffer: ...
     @property
     def position(self) -> int:
-        """In the buffer."""
+        """Position of the batch in its buffer."""
 
     @property
     def file_position(self) -> int:
-        """In the file it was read from, -1 when it was not."""
+        """Position of the batch in the file that it was read from; -1 if it is not from a file."""
 
     @property
     def size_in_bytes(self) -> int: ...
@@ -95,7 +98,7 @@ class RecordBatch:
     def is_control(self) -> bool: ...
     @property
     def has_delete_horizon(self) -> bool:
-        """Then the base timestamp is the horizon (KIP-534)."""
+        """True if the base timestamp is the delete horizon (KIP-534)."""
 
     @property
     def last_offset_delta(self) -> int: ...
@@ -115,17 +118,20 @@ class RecordBatch:
 
     @property
     def count(self) -> int:
-        """As the header claims; 0 is legal in a compacted log."""
+        """Number of records according to the header; 0 is legal in a compacted log."""
 
     def is_crc_valid(self) -> bool: ...
     def ensure_valid(self) -> int:
         """Raises CorruptRecordError with `offset` and `position` when the CRC does not match."""
 
     def stamp(self, base_offset: int, leader_epoch: int) -> int:
-        """Writes both in place; they lie outside the CRC. TypeError when the buffer is read-only."""
+        """Sets base offset and leader epoch in place; the CRC covers neither.
+
+        Raises TypeError for a read-only buffer.
+        """
 
     def set_timestamps(self, timestamp_type: int, max_timestamp: int) -> int:
-        """Writes both in place with a new CRC; does nothing when they are there already."""
+        """Sets timestamp type and max timestamp in place, and updates the CRC. Does nothing if both are unchanged."""
 
     def check_records(self, max_bytes: int | None = None, consecutive: bool = True) -> RecordsSummary:
         """Walks all records, decompressing them piece by piece, to at most `max_bytes` where that is given.
@@ -149,12 +155,12 @@ class RecordBatch:
         markers. None when the batch is empty."""
 
     def __buffer__(self, flags: int, /) -> memoryview:
-        """The batch is its bytes, too, to be read."""
+        """The bytes of the batch, for reading."""
 
     def memoryview(self) -> memoryview: ...
     def to_bytes(self) -> bytes: ...
     def __len__(self) -> int:
-        """size_in_bytes"""
+        """The size of the batch in bytes."""
 
 def iter_batches(
     buffer: Buffer, position: int = 0, limit: int = -1, *, allow_partial_tail: bool = False

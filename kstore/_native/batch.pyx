@@ -1,4 +1,4 @@
-"""Record batches as views into a buffer, and the records in them. See batch.pyi for what callers read."""
+"""Record batches as views into a buffer, and the records in them. batch.pyi documents the API."""
 
 cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_FillInfo, PyBuffer_Release, PyObject_GetBuffer
@@ -59,11 +59,11 @@ NONE, GZIP, SNAPPY, LZ4, ZSTD = range(5)
 COMPRESSION_NAMES = ("none", "gzip", "snappy", "lz4", "zstd")
 CREATE_TIME, LOG_APPEND_TIME = range(2)
 
-# Below this a walk is over sooner than another thread could use the GIL.
+# The GIL is kept for fewer bytes than this, because the work ends before another thread could use it.
 cdef enum:
     GIL_RELEASE_SIZE = 8 * 1024
 
-# What a RecordBatch shows that was never bound to bytes (made by __new__ alone).
+# Header of a RecordBatch that has no buffer, because only `__new__` was called.
 cdef uint8_t NOTHING[61]
 
 
@@ -71,7 +71,7 @@ cdef uint8_t NOTHING[61]
 @cython.no_gc
 @cython.freelist(8)
 cdef class _Window:
-    """Lends bytes to the crc32c package: half the price of a memoryview."""
+    """Exposes C memory as a buffer to the crc32c package, at half the cost of a memoryview."""
 
     cdef const uint8_t *data
     cdef Py_ssize_t size
@@ -81,7 +81,7 @@ cdef class _Window:
 
 
 cdef uint32_t crc32c_of(const uint8_t *data, Py_ssize_t size, uint32_t before=0) except? 0:
-    """The CRC of bytes that follow others with the CRC `before`."""
+    """The CRC32C of `data`. `before` is the CRC of the preceding bytes, if there are any."""
     cdef _Window window = _Window.__new__(_Window)
     window.data = data
     window.size = size
@@ -264,7 +264,7 @@ cdef class RecordBatch:
         return 0
 
     cdef object packed(self):
-        """The records as they lie in the batch."""
+        """The bytes of the records as the batch stores them, without decompression."""
         return self.memoryview()[KS_BATCH_HEADER_SIZE:]
 
     cpdef RecordsSummary check_records(self, object max_bytes=None, bint consecutive=True):
@@ -283,7 +283,7 @@ cdef class RecordBatch:
         if start_offset > self.last_offset or (is_append_time and timestamp > max_timestamp):
             return None
         start_check(self, &walk, False)
-        # With log append time all records have the batch's.
+        # With LogAppendTime all records have the timestamp of the batch.
         ks_records_seek(&walk, INT64_MIN if is_append_time else timestamp, <int32_t> max(0, start_offset - base_offset))
         self.walk_records(&walk, max_bytes)
         if walk.found_offset_delta < 0:
@@ -293,7 +293,7 @@ cdef class RecordBatch:
     cdef int walk_records(self, ks_records_walk *walk, object max_bytes) except -1:
         """Walks all records, or up to the one that is sought.
 
-        Compressed ones come in pieces: a batch that promises gigabytes gets no more memory than a piece takes.
+        Compressed records are decompressed in pieces, so even a batch of gigabytes needs the memory of one piece only.
         """
         cdef Py_buffer view
         if ks_load16(self.data + KS_BATCH_ATTRIBUTES) & KS_CODEC_MASK == 0:
@@ -358,7 +358,7 @@ cdef class RecordBatch:
 
 
 cdef object header_error(int64_t status, const uint8_t *p, Py_ssize_t available, object position):
-    """What is wrong with the bytes at `p`, that are no batch."""
+    """The exception that says why the bytes at `p` are not a valid batch."""
     if status == KS_EMAGIC:
         why = f"batch at position {position} has message format {p[KS_BATCH_MAGIC]}"
         return placed(UnsupportedForMessageFormatError(why), position)

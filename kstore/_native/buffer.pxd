@@ -10,7 +10,8 @@ from libc.string cimport memcpy
 
 ctypedef const unsigned char* bytes_ptr
 
-# What a reader returns when it has raised. Rare in real data, so `except?` seldom has to look twice.
+# Return value of a read function that has raised. It is rare in real data, so `except?` seldom has to check for an
+# exception.
 cdef enum:
     FAILED = -1159983647
 
@@ -133,7 +134,7 @@ cdef inline int64_t read_int64(Cursor* c) except? FAILED:
 
 
 cdef inline int64_t read_uvarint(Cursor* c) except -1:
-    """At most five bytes and 32 bits; longer forms than needed are taken, as Kafka takes them."""
+    """Reads an unsigned varint of at most five bytes and 32 bits. Needlessly long forms are accepted, as in Kafka."""
     cdef uint64_t value = 0
     cdef int shift = 0
     cdef unsigned char byte
@@ -171,7 +172,7 @@ cdef inline Py_ssize_t read_count(Cursor* c, bint compact, Py_ssize_t min_size) 
 
 
 cdef inline Py_ssize_t read_size(Cursor* c, bint compact, bint is_text) except? FAILED:
-    """The size of a string (16 bits) or of bytes (32 bits), or -1 for null; those bytes are there."""
+    """Reads the size of a string (16 bits) or of bytes (32 bits), -1 for null, and checks that so many bytes follow."""
     cdef Py_ssize_t size
     if compact:
         size = <Py_ssize_t>read_uvarint(c) - 1
@@ -256,7 +257,7 @@ cdef inline int write_raw(Writer* w, const void* data, Py_ssize_t size) except -
 
 
 cdef inline int write_count(Writer* w, bint compact, Py_ssize_t count) except -1:
-    """The count of an array or the size of bytes; -1 for null."""
+    """Writes the count of an array or the size of bytes; -1 for null."""
     if count > 0x7FFFFFFE:
         raise OverflowError(f"{count} elements or bytes do not fit the wire")
     if compact:

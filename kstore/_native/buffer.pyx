@@ -33,7 +33,7 @@ cdef str decode_text(Cursor* c, bytes_ptr p, Py_ssize_t size):
 
 
 cdef int skip_tags(Cursor* c) except -1:
-    """Steps over a tagged-field section whose fields nobody asked for; nothing is made for them."""
+    """Skips a tagged-field section, without creating objects for its fields."""
     cdef int64_t count = read_uvarint(c)
     cdef int64_t size
     if count > (c.end - c.p) // 2:

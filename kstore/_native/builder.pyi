@@ -1,5 +1,7 @@
-"""Record batches (message format v2) from records: what Java's MemoryRecordsBuilder writes, byte for byte,
-apart from the codecs' own freedom."""
+"""Builds record batches (message format v2) from records.
+
+Except for the output of the codecs, the bytes are the same as those of Java's MemoryRecordsBuilder.
+"""
 
 from collections.abc import Iterable, Sequence
 from typing import final
@@ -12,8 +14,8 @@ Headers = Sequence[tuple[str | Buffer, Buffer | None]]
 
 @final
 class BatchBuilder:
-    """One batch in the making. Records lie in it as they will be written, so `build` copies nothing unless it
-    compresses. A record that is refused leaves the batch as it was.
+    """Builds one batch. Records lie in it as they will be written, so `build` copies nothing unless it compresses. A
+    record that is refused leaves the batch as it was.
 
     `level` None is Kafka's default of the codec. With `timestamp_type` 1 the batch's max timestamp is
     `log_append_time`. With `delete_horizon_ms` the base timestamp is the horizon (KIP-534).
@@ -36,19 +38,24 @@ class BatchBuilder:
         delete_horizon_ms: int | None = None,
     ) -> None: ...
     def append(self, timestamp: int, key: Buffer | None, value: Buffer | None, headers: Headers = ()) -> None:
-        """Gives the record the next offset. MessageTooLargeError when the batch would pass 2^31 - 1 bytes."""
+        """Appends a record with the next offset.
+
+        Raises MessageTooLargeError if the batch would exceed 2^31 - 1 bytes.
+        """
 
     def append_with_offset(
         self, offset: int, timestamp: int, key: Buffer | None, value: Buffer | None, headers: Headers = ()
     ) -> None:
-        """ValueError unless the offset is above the last one and within 2^31 of the base offset."""
+        """Appends a record with the given offset.
+
+        Raises ValueError unless the offset is above the last one and within 2^31 of the base offset.
+        """
 
     def extend(self, records: Iterable[Record | tuple[object, ...]]) -> None:
         """Appends Records, or (timestamp, key, value[, headers]) tuples, with the next offsets."""
 
     def override_last_offset(self, last_offset: int) -> None:
-        """Lets the batch reach further than its records do: compaction keeps the last offset of the
-        original."""
+        """Sets a last offset beyond the last record, because compaction keeps the last offset of the original batch."""
 
     @property
     def count(self) -> int: ...

@@ -1,4 +1,4 @@
-"""Builds record batches from records. See builder.pyi for what callers read."""
+"""Builds record batches from records. builder.pyi documents the API."""
 
 cimport cython
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
@@ -141,7 +141,7 @@ cdef class BatchBuilder:
         cdef int32_t header_count = 0
         cdef span key_span, value_span
         cdef uint8_t *p
-        # All that may run foreign code comes first: from the first write on nothing can fail.
+        # Conversions come first, because they may run the caller's code. Nothing can fail after the first write.
         if not PyBytes_CheckExact(key) and key is not None:
             key = bytes_of(key)
         if not PyBytes_CheckExact(value) and value is not None:

@@ -23,7 +23,7 @@ cdef class Compactor:
     cdef object _out
     cdef ks_last_batch *_last
     cdef ks_kept *_kept
-    cdef ks_judgement _judgement  # over the compressed batch in hand
+    cdef ks_judgement _judgement  # decisions on the records of the current compressed batch
 
     cdef int make_room(self, int64_t more, int64_t records) except -1
     cdef int compact_compressed(self, RecordBatch batch, bint discard, bint marker_is_free) except -1

@@ -53,10 +53,10 @@ class OffsetMap:
     @latest_offset.setter
     def latest_offset(self, offset: int) -> None: ...
     def put(self, key: bytes, offset: int) -> bool:
-        """False if the map is full. It is then unchanged."""
+        """Stores the offset of a key. Returns False, and changes nothing, if the map is full."""
 
     def get(self, key: bytes) -> int:
-        """-1 for an unknown key."""
+        """The offset of a key, or -1 for an unknown key."""
 
     def index_chunk(
         self, data: Buffer, position: int, start_offset: int, transactions: OpenTransactions | None = None
@@ -92,7 +92,10 @@ class Compactor:
         transactions: OpenTransactions | None = None,
         room: int = ...,
     ) -> None:
-        """`last_batches` has (producer id, last offset or -1, epoch) of all producers that may continue."""
+        """Creates a compactor with an empty output.
+
+        `last_batches` has (producer id, last offset or -1, epoch) of all producers that may continue.
+        """
 
     @property
     def map(self) -> OffsetMap: ...

@@ -1,4 +1,4 @@
-"""The inner loops of compaction. See compaction.pyi for what callers read."""
+"""The inner loops of compaction. compaction.pyi documents the API."""
 
 cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
@@ -218,7 +218,7 @@ def check_chunk(data, Py_ssize_t position):
 
 
 cdef object refusal(int64_t status, const uint8_t *p, const uint8_t *limit):
-    """Why a walk over batches ended at `p`."""
+    """The exception for the error `status` of the batch at `p`."""
     offset = ks_load64(p) if limit - p >= 8 else -1
     try:
         raise_status(status, f"the batch at offset {offset}")
@@ -233,7 +233,7 @@ cdef object bad_batch(RecordBatch batch):
 @cython.final
 @cython.no_gc
 cdef class Run:
-    """Whole records in memory."""
+    """A sequence of complete, uncompressed records in memory."""
 
     cdef Chunk chunk
     cdef const uint8_t *start
@@ -468,7 +468,7 @@ cdef class Compactor:
             yield memoryview(records)[: end - data]
 
     def finish(self):
-        """Gives each new batch its CRC; the output is then whole."""
+        """Writes the CRC of each new batch, which completes the output."""
         cdef size_t i
         cdef uint8_t *p
         for i in range(self._c.kept_count):

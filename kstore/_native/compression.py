@@ -1,4 +1,4 @@
-"""The codecs of record batches: gzip, snappy, lz4, zstd, by the libraries that do them best.
+"""The codecs of record batches: gzip, snappy, lz4, zstd, each from a library.
 
 The input is not trusted. Output comes in pieces, so memory stays small whatever the ratio is: 1 MB of equal records
 can be several GB. A caller that must not work for long sets `max_bytes`.
@@ -31,7 +31,7 @@ XERIAL_HEADER = b"\x82SNAPPY\x00" + (1).to_bytes(4, "big") + (1).to_bytes(4, "bi
 XERIAL_MAGIC_SIZE = 8
 XERIAL_BLOCK_SIZE = 32 * 1024
 
-PIECE_SIZE = 256 * 1024  # of output
+PIECE_SIZE = 256 * 1024  # size of one output piece
 FIRST_INPUT_SIZE = 1024
 INPUT_SIZE = 64 * 1024  # size of one input piece, because the libraries copy unread input
 
@@ -45,14 +45,14 @@ class _Damaged(Exception):
 
 
 def compress(codec: int, data: Buffer, level: int | None = None) -> bytes:
-    """`data` in the given codec. `level` None is Kafka's default; snappy has no levels."""
+    """Compresses `data` with the given codec. `level` None is Kafka's default; snappy has no levels."""
     if codec == NONE:
         return bytes(data)
     return _codec_of(codec).compress(data, _level(codec, level))
 
 
 def compress_pieces(codec: int, pieces: Iterable[Buffer], level: int | None = None) -> Iterator[Buffer]:
-    """The same for data that come in pieces, with little more memory than a piece takes."""
+    """Compresses data that comes in pieces, with little more memory than one piece takes."""
     if codec == NONE:
         return iter(pieces)
     return _codec_of(codec).compress_pieces(pieces, _level(codec, level))
@@ -63,7 +63,7 @@ def _level(codec: int, level: int | None) -> int:
 
 
 def decompress(codec: int, data: Buffer, max_bytes: int | None = None) -> Buffer:
-    """The content of `data` in one piece. Raises as decompress_pieces."""
+    """Decompresses `data` in one piece. Raises as decompress_pieces."""
     if codec == NONE:
         if max_bytes is not None and len(data) > max_bytes:
             raise _too_large(max_bytes)
@@ -73,7 +73,7 @@ def decompress(codec: int, data: Buffer, max_bytes: int | None = None) -> Buffer
 
 
 def decompress_pieces(codec: int, data: Buffer, max_bytes: int | None = None) -> Iterator[bytes]:
-    """The content of `data`, in pieces of about PIECE_SIZE.
+    """Decompresses `data`, and yields pieces of about PIECE_SIZE.
 
     Raises DecompressionError for data that are damaged or incomplete, DecompressionLimitError for more than
     `max_bytes` or very many tiny parts, and UnsupportedCompressionTypeError for an unknown codec.
@@ -152,7 +152,10 @@ def _compress_gzip_pieces(pieces: Iterable[Buffer], level: int) -> Iterator[byte
 
 
 def _decompress_gzip(data: Buffer, budget: _Budget) -> Iterator[bytes]:
-    """One or more members. Bytes behind them that begin no member are padding (GZIPInputStream.readTrailer)."""
+    """Decompresses one or more gzip members.
+
+    Bytes behind them that begin no member are padding (GZIPInputStream.readTrailer).
+    """
     import zlib
 
     view = memoryview(data)
@@ -199,7 +202,7 @@ def _compress_snappy_pieces(pieces: Iterable[Buffer], level: int) -> Iterator[by
 
 
 def _decompress_snappy(data: Buffer, budget: _Budget) -> Iterator[bytes]:
-    """Xerial's frames of blocks, or one raw block as clients of librdkafka's kind send it."""
+    """Decompresses snappy blocks in xerial framing, or one raw block as clients like librdkafka send it."""
     view = memoryview(data)
     if bytes(view[:XERIAL_MAGIC_SIZE]) != XERIAL_HEADER[:XERIAL_MAGIC_SIZE]:
         yield _decompress_block(view, budget)
@@ -280,8 +283,10 @@ def _compress_lz4_pieces(pieces: Iterable[Buffer], level: int) -> Iterator[bytes
 
 
 def _decompress_lz4(data: Buffer, budget: _Budget) -> Iterator[bytes]:
-    """One frame; bytes behind it are ignored, as in Kafka. Linked blocks are refused: no Java client reads them
-    (Lz4BlockInputStream.java)."""
+    """Decompresses one lz4 frame; bytes behind it are ignored, as in Kafka.
+
+    Linked blocks are refused: no Java client reads them (Lz4BlockInputStream.java).
+    """
     import lz4.frame
 
     if bytes(data[:4]) != _LZ4_MAGIC or len(data) < 7:
@@ -336,7 +341,7 @@ def _compress_zstd_pieces(pieces: Iterable[Buffer], level: int) -> Iterator[byte
 
 
 def _decompress_zstd(data: Buffer, budget: _Budget) -> Iterator[bytes]:
-    """One or more frames, with or without a content size (zstd-jni streams write none)."""
+    """Decompresses one or more zstd frames, with or without a content size (zstd-jni streams write none)."""
     import zstandard
 
     idle: list[zstandard.ZstdDecompressor] = _contexts.__dict__.setdefault("decompressors", [])
@@ -348,7 +353,7 @@ def _decompress_zstd(data: Buffer, budget: _Budget) -> Iterator[bytes]:
             end, most = _zstd_frame(view, position, budget)
             frame = view[position:end]
             declared = -1 if most < 0 else zstandard.frame_content_size(frame)
-            # No refusal yet of a frame that declares more than the limit: a search may end early.
+            # A frame that declares more than the limit is not refused yet, because a search may end early.
             if declared > most:
                 raise _Damaged(f"a frame of at most {most} bytes declares {declared}")
             if most < 0:

@@ -26,9 +26,11 @@ class ConsumerFetches:
         respond_to_follower: Callable[[Any, Request], object],
         respond_otherwise: Callable[..., object],
     ) -> None:
-        """`respond_otherwise(request, payload, fetch_context, has_waited=...)` is the general path for a consumer.
+        """Creates the handler. `respond_otherwise(request, payload, fetch_context, has_waited=...)` is the general path
+        for a consumer.
 
-        `may_read(request, topic)` asks the authorizer. It is None if there is none."""
+        `may_read(request, topic)` asks the authorizer. It is None if there is none.
+        """
 
     @property
     def respond_otherwise(self) -> Callable[..., object]: ...

@@ -68,7 +68,7 @@ cdef class ConsumerFetches:
         return response
 
     cdef object start(self, Request request, FetchPayload payload, FetchContext context, object config):
-        """The response, PENDING, or None if the general path has to respond."""
+        """Starts a fetch. Returns the response, PENDING, or None if the general path has to respond."""
         if (
             payload.min_bytes != 1
             or payload.max_wait_ms <= 0
@@ -121,8 +121,8 @@ cdef class ConsumerFetches:
             copied = found.cached_bytes()
             if copied is None:
                 return records
-            # Records that `max_bytes` may have cut are not all that another consumer may get. With `committed` there
-            # are no aborted ones among them.
+            # Records are cached for other consumers only if `max_bytes` cannot have cut them, and if none is aborted.
+            # `committed` guarantees the latter.
             if found.size < max_bytes and (committed or not log._has_aborted):
                 recent.add(log, offset, end, <const unsigned char *>PyBytes_AS_STRING(copied), len(copied))
             return copied
@@ -134,7 +134,7 @@ cdef class ConsumerFetches:
 cdef class ConsumerFetch:
     @property
     def session(self):
-        """Only sessions of followers are notified of changes."""
+        """Always None, because only the sessions of followers are notified of changes."""
         return None
 
     def on_new_data(self, purgatory, topic_partition):
@@ -153,7 +153,7 @@ cdef class ConsumerFetch:
         return log.high_watermark > wanted.fetch_offset
 
     cpdef complete(self, timed_out):
-        """Never raises, because other requests are completed after this one."""
+        """Responds to the waiting fetch. Never raises, because other requests are completed after this one."""
         try:
             response = self.respond()
             if response is not PENDING:
@@ -168,7 +168,7 @@ cdef class ConsumerFetch:
         return response
 
     def __call__(self):
-        """The connection has closed."""
+        """Called when the connection closes while the fetch waits."""
         self.stop_waiting()
 
     cdef int stop_waiting(self) except -1:
@@ -184,7 +184,10 @@ cdef class ConsumerFetch:
         return self.fetches.purgatory.add(self, self.partitions)
 
     cdef object read(self, bint is_over):
-        """The response, PENDING if there is nothing yet (unless the wait `is_over`), None for the general path."""
+        """Reads the partitions.
+
+        Returns the response, PENDING if there is nothing yet (unless the wait `is_over`), None for the general path.
+        """
         cdef FetchPartition wanted
         cdef PartitionFields partition
         cdef LogFields log

@@ -6,14 +6,17 @@ from kstore._native.connection import Request
 from kstore.errors import InvalidRequestError
 
 class RequestDispatcher:
-    """`__call__` returns what the handler returns. It only raises InvalidRequestError, which closes the connection."""
+    """Passes each request to the handler of its API.
+
+    `__call__` returns what the handler returns. It only raises InvalidRequestError, which closes the connection.
+    """
 
     def __init__(self, context: Any) -> None: ...
     @property
     def context(self) -> Any: ...
     @property
     def handlers(self) -> dict[int, tuple[Any, int, int]]:
-        """Those that were loaded, with their lowest and highest version, by API key."""
+        """The handlers loaded so far, with their lowest and highest version, by API key."""
 
     def __call__(self, request: Request) -> Any: ...
 

@@ -7,7 +7,7 @@ cdef enum:
 cdef class Durations:
     cdef readonly long long count
     cdef long long sum_ns
-    # The last one holds all that took longer.
+    # The last bucket counts all longer durations.
     cdef long long buckets[BUCKETS]
 
     cpdef void observe(self, long long nanoseconds) noexcept

@@ -7,8 +7,9 @@ class Durations:
     def count(self) -> int: ...
     @property
     def seconds(self) -> float:
-        """The sum of all that was observed."""
+        """The sum of all observed durations, in seconds."""
 
     def observe(self, nanoseconds: int) -> None: ...
     def cumulative(self) -> list[tuple[float, int]]:
-        """(seconds, how many took no longer), from a microsecond to infinity by powers of two."""
+        """The buckets as (upper bound in seconds, cumulative count), from a microsecond to infinity by powers of
+        two."""

@@ -23,7 +23,7 @@ cdef class Durations:
         cdef int bucket = 0
         if nanoseconds < 0:
             nanoseconds = 0
-        # Rounded up, so that a bucket's bound is in it.
+        # Rounded up, so that a bucket includes its upper bound.
         us = (<unsigned long long>nanoseconds + 999) // 1000
         if us > 1:
             bucket = 64 - __builtin_clzll(us - 1)

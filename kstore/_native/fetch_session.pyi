@@ -105,7 +105,7 @@ class FetchSessions:
     def __init__(self) -> None: ...
     @property
     def sessions(self) -> dict[int, Session]:
-        """By id. The longest unused session comes first."""
+        """The sessions by id. The longest unused session comes first."""
 
     def open_or_refuse(
         self, payload: FetchPayload, correlation_id: int, version: int, monotonic_ms: int
@@ -122,7 +122,10 @@ class FetchSessions:
         monotonic_ms: int,
         replica: Replica = ...,
     ) -> FetchContext:
-        """Raises the KafkaError for the whole response if the client's session is not the one here."""
+        """Opens the session of a request.
+
+        Raises the KafkaError for the whole response if the client's session is not the one here.
+        """
 
     def close(self, session_id: int) -> None:
-        """Does nothing if there is no such session."""
+        """Closes a session, if it exists."""

@@ -12,7 +12,7 @@ from kstore.errors import (
     KafkaError,
 )
 
-# Also for Python.
+# `cpdef` makes these constants visible to Python too.
 cpdef enum:
     # From this version on requests name topics by their ids.
     TOPIC_IDS_FROM = 13

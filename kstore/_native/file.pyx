@@ -35,7 +35,7 @@ cdef class FileHandle:
 
 
 cdef FileHandle open_handle(str path, int flags, bint wait=True):
-    """Raises OSError; without `wait` NotCachedError where the disk would have to be asked for a name."""
+    """Opens a file. Raises OSError, and without `wait` NotCachedError if looking up the path needs the disk."""
     cdef FileHandle handle = FileHandle.__new__(FileHandle)
     cdef const char *name
     cdef int64_t fd
@@ -74,6 +74,6 @@ def check_page_cache(directory, name):
 
 
 def modified_ns(path):
-    """When the file was written to last, from memory: NotCachedError where the disk would have to be asked."""
+    """Modification time of the file. Raises NotCachedError if it is not in memory."""
     cdef FileHandle handle = open_handle(os.fspath(path), READ_FLAGS, False)
     return os.fstat(handle.fd).st_mtime_ns

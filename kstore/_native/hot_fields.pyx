@@ -1,4 +1,4 @@
-"""hot_fields.pxd has the fields."""
+"""Base classes with the attributes that each produce and fetch uses. hot_fields.pxd declares them."""
 
 
 cdef class SegmentFields:

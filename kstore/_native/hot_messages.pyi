@@ -11,7 +11,7 @@ from typing import Any, Protocol, TypeAlias
 from typing_extensions import Buffer
 
 class SizedRecords(Protocol):
-    """Records that are sent from where they lie, such as a slice of a file."""
+    """Records that are sent without a copy, such as a slice of a file."""
 
     @property
     def size(self) -> int: ...
@@ -88,13 +88,13 @@ FetchResult: TypeAlias = tuple[
 NodeEndpoint: TypeAlias = tuple[int, str, int, str | None]
 
 def set_flexible_versions(versions: dict[int, int]) -> None:
-    """Tells from which version on each API's requests are flexible; `api_keys` does it on import."""
+    """Sets the first flexible request version of each API. `api_keys` calls it on import."""
 
 def decode_request_header(buffer: Buffer, position: int, limit: int) -> RequestHeader:
     """The header of the request in [position, limit). Raises InvalidRequestError, also for an unknown key."""
 
 def decode_produce(buffer: Buffer, position: int, limit: int, version: int) -> ProducePayload:
-    """Raises InvalidRequestError, and UnsupportedVersionError below 3 and above 11."""
+    """Decodes a Produce request. Raises InvalidRequestError, and UnsupportedVersionError outside versions 3 to 12."""
 
 def encode_produce_response(
     correlation_id: int,
@@ -103,12 +103,14 @@ def encode_produce_response(
     throttle_time_ms: int = 0,
     node_endpoints: Sequence[NodeEndpoint] = (),
 ) -> bytes:
-    """A whole frame. A result is (partition, error_code, base_offset, log_append_time_ms, log_start_offset,
-    record_errors, error_message, (leader_id, leader_epoch) or None), an endpoint (node_id, host, port, rack).
+    """Encodes a Produce response as a whole frame.
+
+    A result is (partition, error_code, base_offset, log_append_time_ms, log_start_offset, record_errors, error_message,
+    (leader_id, leader_epoch) or None), an endpoint (node_id, host, port, rack).
     """
 
 def decode_fetch(buffer: Buffer, position: int, limit: int, version: int) -> FetchPayload:
-    """Raises InvalidRequestError, and UnsupportedVersionError below 4 and above 17."""
+    """Decodes a Fetch request. Raises InvalidRequestError, and UnsupportedVersionError outside versions 4 to 18."""
 
 def encode_fetch_response(
     correlation_id: int,
@@ -119,7 +121,7 @@ def encode_fetch_response(
     topics: Sequence[tuple[str | None, bytes | None, Sequence[FetchResult]]],
     node_endpoints: Sequence[NodeEndpoint] = (),
 ) -> list[Any]:
-    """A whole frame in parts: bytes, and between them the records that are sent from where they lie.
+    """Encodes a Fetch response as the parts of a frame: bytes, and between them the records that are not copied.
 
     A result is (partition, error_code, high_watermark, last_stable_offset, log_start_offset, aborted or None,
     preferred_read_replica, records, (diverging epoch, end offset) or None, (leader_id, leader_epoch) or None,

@@ -50,7 +50,7 @@ cdef PyObject* known_texts[KNOWN_TEXTS]
 
 
 cdef object text_at(Cursor* c, bytes_ptr p, Py_ssize_t size):
-    """The str of these bytes. A table of 512, overwritten on collision, so it stays below 200 KB."""
+    """Decodes a string through a cache. Its 512 entries are overwritten on collision, so it stays below 200 KB."""
     cdef uint64_t mixed
     cdef PyObject** place
     cdef PyObject* known
@@ -270,7 +270,10 @@ cdef int read_replica_state(Cursor* c, FetchPayload payload) except -1:
 
 
 cdef int read_fetch_tags(Cursor* c, FetchPayload payload) except -1:
-    """Tag 0: cluster id; tag 1 from version 15 on: replica id and epoch (KIP-595, KIP-903)."""
+    """Reads the tagged fields of a Fetch request.
+
+    Tag 0: cluster id; tag 1 from version 15 on: replica id and epoch (KIP-595, KIP-903).
+    """
     cdef int64_t count, tag, size
     cdef bytes_ptr outer_end
     c.field = b"tagged fields"
@@ -301,8 +304,8 @@ cdef int read_fetch_tags(Cursor* c, FetchPayload payload) except -1:
 
 
 cdef int skip_fetch_partition_tags(Cursor* c) except -1:
-    """The replica's directory id (tag 0, from version 17 on, KIP-853) and the high watermark that it knows (tag 1, from
-    18 on, KIP-1166): only a leader of the metadata log looks at them."""
+    """Skips the replica's directory id (tag 0, from version 17 on, KIP-853) and the high watermark that it knows (tag
+    1, from 18 on, KIP-1166): only a leader of the metadata log looks at them."""
     cdef int64_t count, tag, size
     c.field = b"topics.partitions tagged fields"
     if c.version < 17:
@@ -483,7 +486,7 @@ cdef int write_text(Writer* w, bint compact, object text) except -1:
 
 
 cdef int write_int32_pair(Writer* w, int tag, object pair) except -1:
-    """A tagged LeaderIdAndEpoch."""
+    """Writes a LeaderIdAndEpoch as a tagged field."""
     cdef int32_t leader_id, leader_epoch
     leader_id, leader_epoch = pair
     write_uvarint(w, <uint32_t>tag)
@@ -494,7 +497,7 @@ cdef int write_int32_pair(Writer* w, int tag, object pair) except -1:
 
 
 cdef int write_node_endpoints(Writer* w, object endpoints) except -1:
-    """The tagged section that ends the body: tag 0, where the named leaders can be reached (KIP-951)."""
+    """Writes the tagged section that ends the body. Tag 0 has the endpoints of the named leaders (KIP-951)."""
     cdef Writer inner
     cdef unsigned char scratch[512]
     if not endpoints:

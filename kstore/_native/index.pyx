@@ -1,4 +1,4 @@
-"""Offset and time indexes of a segment. See index.pyi for what callers read."""
+"""Offset and time indexes of a segment. index.pyi documents the API."""
 
 cimport cython
 from libc.stdint cimport INT32_MAX, int64_t, uint8_t
@@ -84,7 +84,7 @@ cdef class OffsetIndex(Index):
         cdef uint8_t entry[12]
         cdef size_t n
         self.load(wait)
-        # The smallest entry at or behind the end of the fetch: the one after those that lie before it.
+        # `n` entries lie before the end of the fetch, so entry `n` is the first one at or after it.
         n = self.upper_bound(KS_OFFSET_POSITION, position + fetch_size - 1, entry, wait)
         if n >= self._tail_first + self._tail_count:
             return None

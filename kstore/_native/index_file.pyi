@@ -4,7 +4,7 @@ import os
 
 class Index:
     def __init__(self, path: str | os.PathLike[str], base_offset: int, max_bytes: int, writable: bool = True) -> None:
-        """With `writable`, a missing file is created."""
+        """Creates the index object for a file. With `writable`, a missing file is created."""
 
     @property
     def path(self) -> str: ...

@@ -1,12 +1,11 @@
-"""The file under both indexes: what of it is in memory, searching, cutting. See index_file.pyi for what callers read.
+"""Caching, searching and truncation of an offset or time index file. index_file.pyi documents the API.
 
     file    | block 0 | block 1 | ... | block k | entries not yet written
     memory  | fence 0 | fence 1 | ... | the tail ........................|
 
-The last entries lie in memory; they are where almost all look-ups end. Of the blocks before them, one key
-each (the fence) tells which block to read, so a look-up far back costs one small read whatever the size of
-the index, and a full index costs a few KB of memory. Fences are read when first needed: unused sealed segments
-cost nothing.
+The last entries lie in memory; they are where almost all look-ups end. One key of each earlier block (its fence) tells
+which block to read, so a look-up far back costs one small read whatever the size of the index, and a full index costs a
+few KB of memory. Fences are read when first needed: unused sealed segments cost nothing.
 
 The file is open only while it is loaded or written to, and after a look-up far back until `release_descriptor`: a
 thousand partitions hold no descriptors for their indexes.
@@ -40,7 +39,7 @@ cdef enum:
     BLOCK = 512  # entries between two fences: one read of 4 or 6 KB
     BLOCK_BYTES = 512 * 12
     TAIL_BLOCKS = 4  # blocks that stay in memory when the tail is cut
-    WRITE_BEHIND = 4096  # bytes that wait for a write at most
+    WRITE_BEHIND = 4096  # maximum size of the entries that wait for a write
 
 cdef int READ_FLAGS = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW
 cdef int WRITE_FLAGS = os.O_RDWR | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_CREAT
@@ -73,7 +72,7 @@ cdef class Index:
         return KS_OFFSET_KEY
 
     cdef int after_change(self) except -1:
-        """The last entry is another one now."""
+        """Hook for subclasses, called when the last entry has changed."""
         return 0
 
     cdef FileHandle opened(self, bint wait=True):
@@ -81,7 +80,7 @@ cdef class Index:
             if self._closed or self.path is None:
                 raise ValueError(f"{self.path} is closed")
             flags = WRITE_FLAGS if self.writable else READ_FLAGS
-            # Making a file may always have to wait.
+            # Without `wait` no file is created, because that may always block.
             self._handle = open_handle(self.path, flags if wait else flags & ~os.O_CREAT, wait)
         return self._handle
 
@@ -117,7 +116,7 @@ cdef class Index:
         cdef size_t first = 0
         if entries > BLOCK:
             first = (entries - 1) // BLOCK * BLOCK
-        # Not straight into the tail, which another thread could free while the GIL is away.
+        # Read into a local block, because another thread could free the tail while the GIL is released.
         self.read_entries(first, entries - first, block, wait)
         self.reserve(entries - first)
         if entries > 0:
@@ -136,8 +135,11 @@ cdef class Index:
         return True
 
     cdef size_t without_trailing_zeros(self, size_t entries, bint wait) except? 0:
-        """How many entries are real. Kafka preallocates the file; a crash leaves the zeros. Entries rise, so
-        only the first of the real ones can be zero, and the border is found by bisection."""
+        """Number of entries before the zeros at the end of the file.
+
+        Kafka preallocates the file; a crash leaves the zeros. Entries rise, so only the first of the real ones can be
+        zero, and the border is found by bisection.
+        """
         cdef size_t low = 0, high = entries, middle
         if entries == 0 or not self.is_zero(entries - 1, wait):
             return entries
@@ -176,7 +178,7 @@ cdef class Index:
             n = self._fence_count
             self.read_entries(n * BLOCK, 1, entry, wait)
             if n != self._fence_count:
-                continue  # another thread has been here while the GIL was away
+                continue  # another thread changed the index while the GIL was released
             key = ks_index_value(entry, 0, self.key_field())
             if n > 0 and key <= self._fences[n - 1]:
                 raise CorruptIndexError(f"{self.path} does not rise at entry {n * BLOCK}")
@@ -221,7 +223,7 @@ cdef class Index:
                 try:
                     self.build_fences(False)
                 except (NotCachedError, OSError, CorruptIndexError):
-                    # An append neither waits nor fails for what only searches need: the tail grows instead.
+                    # Only searches need fences, so an append must not wait or fail for them. The tail grows instead.
                     return self.reserve(self._tail_count + 1)
                 while self._fence_count * BLOCK < self._tail_first + cut:
                     first = self._fence_count * BLOCK - self._tail_first
@@ -320,7 +322,8 @@ cdef class Index:
             self._tail_count = entries - self._tail_first
         if self._written > entries:
             self._written = entries
-        # In the file at once: entries that point behind the end of the log must not come back after a crash.
+        # Truncate the file at once, because entries that point behind the end of the log must not come back after a
+        # crash.
         self.write_pending()
         self.after_change()
         return 0
@@ -399,7 +402,7 @@ cdef class Index:
         self._handle = None
 
     def release(self):
-        """Writes what waits, and lets descriptor and memory go until they are needed again."""
+        """Writes pending entries, then closes the descriptor and frees the memory until the next use."""
         if self._loaded and self.writable and not self._closed:
             self.write_pending()
         self.forget()

@@ -1,7 +1,7 @@
 """Java's String.hashCode, by which Kafka spreads names over partitions."""
 
 def java_hash(text: str) -> int:
-    """In [-2^31, 2^31)."""
+    """Java's String.hashCode of a string, in [-2^31, 2^31)."""
 
 def partition_for(key: str, partition_count: int) -> int:
     """The partition that stores a group or a transactional id: the absolute value of its hash, modulo the number of

@@ -1,7 +1,7 @@
 """The append of an ordinary batch by a leader, and what follows every append to a segment.
 
-Ordinary is a batch that a producer without errors sends to a log without problems: valid, quick to check, stored as it
-is, in the sequence of a known producer. Markers of transactions and records of coordinators are ordinary too.
+An ordinary batch is one that a producer without errors sends to a log without problems: valid, quick to check, stored
+as it is, in the sequence of a known producer. Markers of transactions and records of coordinators are ordinary too.
 """
 
 from typing import TYPE_CHECKING, Any

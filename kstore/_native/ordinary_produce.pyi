@@ -22,13 +22,14 @@ class OrdinaryProduces:
         is_allowed: Callable[[Request, ProducePayload], bool] | None,
         respond_otherwise: Callable[[Request, ProducePayload, dict[int, tuple[Any, ...]]], object],
     ) -> None:
-        """`is_in_transaction(partition, transactional_id, producer_id, epoch)` is true if the partition is known to
-        belong to the transaction of the producer.
+        """Creates the handler. `is_in_transaction(partition, transactional_id, producer_id, epoch)` is true if the
+        partition is known to belong to the transaction of the producer.
 
         `is_allowed(request, payload)` asks the authorizer about the whole request. It is None if there is none.
 
         `respond_otherwise(request, payload, appended)` is the general path. `appended` has the results of batches
-        that are in the log already, by the position of the batch in the request."""
+        that are in the log already, by the position of the batch in the request.
+        """
 
     @property
     def respond_otherwise(self) -> Callable[[Request, ProducePayload, dict[int, tuple[Any, ...]]], object]: ...

@@ -80,7 +80,7 @@ cdef class OrdinaryProduces:
         self, ProducePayload payload, object topic, object index, object buffer, Py_ssize_t position, Py_ssize_t size,
         int64_t now_ms
     ):
-        """The result as `encode_produce_response` takes it, or None if nothing was done."""
+        """Appends one batch. Returns the result as `encode_produce_response` takes it, or None if nothing was done."""
         cdef const unsigned char *batch = <const unsigned char *>PyByteArray_AS_STRING(buffer) + position
         cdef int allowed_attributes = 0
         cdef LogAppendInfo info

@@ -54,7 +54,7 @@ class Purgatory:
         """Completes the requests whose partitions have all reached their offsets."""
 
 class FetchPurgatory(Purgatory):
-    """`subscriptions` are the follower sessions to notify of each partition."""
+    """The fetches that wait for records. `subscriptions` are the follower sessions to notify of each partition."""
 
     def __init__(self, timers: AnyTimers, subscriptions: Any = None) -> None: ...
     @property

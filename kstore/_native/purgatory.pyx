@@ -5,7 +5,8 @@ from libc.stdint cimport int64_t
 
 
 cdef enum:
-    # Further lengths get timers of their own. A queue lives as long as its first timer, even if that is cancelled.
+    # Maximum number of timer queues, one per timeout length. Further lengths get timers of their own. A queue lives as
+    # long as its first timer, even if that is cancelled.
     MAX_QUEUES = 64
 
 
@@ -20,7 +21,10 @@ cdef class Timer:
 
 
 cdef Timer new_queue():
-    """A queue is a ring of timers. The one returned here is its end: after the last timer and before the first."""
+    """Creates an empty timer queue.
+
+    A queue is a ring of timers. The one returned here is its end: after the last timer and before the first.
+    """
     cdef Timer end = Timer.__new__(Timer)
     end.previous = end.next = end
     return end

@@ -11,7 +11,7 @@ class ReceiveBuffer:
     """
 
     def __init__(self, size: int) -> None:
-        """Raises MemoryError."""
+        """Allocates the buffer. Raises MemoryError."""
 
     @property
     def size(self) -> int: ...

@@ -1,4 +1,4 @@
-"""Memory that is received into again and again. See receive_buffer.pyi for what callers read."""
+"""A receive buffer that is reused. receive_buffer.pyi documents the API."""
 
 cimport cython
 from cpython.buffer cimport PyBuffer_FillInfo

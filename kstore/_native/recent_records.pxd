@@ -12,7 +12,7 @@ cdef class Tail:
 
 
 cdef class RecentRecords:
-    # The one with the oldest batches comes first.
+    # The tail with the oldest batches comes first.
     cdef dict tails
     # Memory of all tails.
     cdef Py_ssize_t size

@@ -5,4 +5,4 @@ class RecentRecords:
 
     @property
     def memory(self) -> int:
-        """In bytes."""
+        """The memory that the cached batches use, in bytes."""

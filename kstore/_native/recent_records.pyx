@@ -14,10 +14,10 @@ from libc.string cimport memcpy
 from kstore._native.hot_fields cimport LogFields
 
 cdef enum:
-    # For the logs of one directory.
+    # Memory limit for the cached batches of all logs in one directory.
     MAX_MEMORY = 1024 * 1024
     MAX_TAIL = 16 * 1024
-    # Objects of a tail, and of one batch in it.
+    # Estimated bytes of the Python objects of one tail, and of one batch in it.
     TAIL_OVERHEAD = 512
     BATCH_OVERHEAD = 128
 
@@ -70,7 +70,7 @@ cdef class RecentRecords:
         return 0
 
     cdef int forget(self, Tail tail) except -1:
-        """The log may keep the empty tail."""
+        """Drops the cached batches of one log. The log may keep the empty tail."""
         if tail in self.tails:
             del self.tails[tail]
             self.size -= TAIL_OVERHEAD + PyByteArray_GET_SIZE(tail.data) + BATCH_OVERHEAD * (len(tail.positions) - 1)

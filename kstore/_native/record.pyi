@@ -1,7 +1,7 @@
-"""Records (message format v2) as objects, and the walk that makes them (DefaultRecord.java).
+"""Records (message format v2) as objects, and the iterator that decodes them (DefaultRecord.java).
 
-The walk is that of RecordBatch.records(): over the batch itself, or over pieces of what its codec gives, which are
-joined only where a record is split.
+RecordBatch.records() returns the iterator. It reads the batch itself, or its decompressed pieces, which are joined only
+where a record is split.
 """
 
 from collections.abc import Sequence
@@ -28,7 +28,7 @@ class Record:
     def timestamp(self) -> int: ...
     @property
     def timestamp_ms(self) -> int:
-        """The same, under the name that it has where records are appended by hand."""
+        """Alias of `timestamp`, with the name that the append methods use."""
 
     @property
     def key(self) -> bytes | None: ...

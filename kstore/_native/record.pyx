@@ -1,4 +1,4 @@
-"""Records as objects, and the walk that makes them. See record.pyi for what callers read."""
+"""Records as objects, and the iterator that decodes them. record.pyi documents the API."""
 
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -76,7 +76,7 @@ cdef class RecordIterator:
         return self
 
     def __length_hint__(self):
-        # Of what is there, not of what the header claims: list() would believe it.
+        # Limited by the remaining bytes, because list() would allocate for any count that the header claims.
         return min(self._count - self._index, (self._limit - self._p) // KS_SMALLEST_RECORD)
 
     def __next__(self):
@@ -106,7 +106,7 @@ cdef class RecordIterator:
         return record
 
     cdef object fail(self, str why):
-        """The refusal of the record that is next; after it the iterator is over."""
+        """Ends the iteration, and returns the error for the next record, which is invalid."""
         error = bad_record(self._owner, self._index, why)
         self._p = self._limit
         self._count = self._index

@@ -82,7 +82,10 @@ class FileRecords:
         """Releases preallocated blocks after the last byte."""
 
     def flush(self) -> None:
-        """fdatasync. After an OSError, written data may be lost, and the call must not be repeated."""
+        """Makes the file durable with fdatasync.
+
+        After an OSError, written data may be lost, and the call must not be repeated.
+        """
 
     def release(self) -> None:
         """Closes the descriptor until the next use. For sealed segments."""

@@ -50,8 +50,11 @@ cdef int WRITE_FLAGS = os.O_RDWR | os.O_CLOEXEC | os.O_NOFOLLOW
 
 
 cdef object find_in_batch(object path, RecordBatch batch, int64_t timestamp, int64_t start_offset, bint wait):
-    """RecordBatch.find_timestamp. Without `wait` NotCachedError for a batch that takes long to decompress; the next
-    search finds what a search that may wait has found meanwhile."""
+    """Searches a batch for a timestamp.
+
+    Without `wait`, raises NotCachedError if the batch is slow to decompress, unless a search with `wait` has cached the
+    result.
+    """
     try:
         return batch.find_timestamp(timestamp, start_offset, QUICK_DECOMPRESSED_BYTES)
     except DecompressionLimitError:
@@ -264,7 +267,7 @@ cdef class FileRecords:
         raise_status(status, self.path)
 
     def release(self):
-        """Lets the descriptor go until it is needed again."""
+        """Closes the descriptor until the next use."""
         self._handle = None
 
     def close(self):

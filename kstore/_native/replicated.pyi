@@ -20,17 +20,17 @@ class ReplicatedBatches:
     def __init__(
         self, records: Buffer, position: int = 0, limit: int = -1, *, next_offset: int, max_leader_epoch: int
     ) -> None:
-        """Raises CorruptRecordError for a wrong CRC or length, UnsupportedForMessageFormatError."""
+        """Checks the batches. Raises CorruptRecordError for a wrong CRC or length, UnsupportedForMessageFormatError."""
 
     @property
     def position(self) -> int: ...
     @property
     def size_in_bytes(self) -> int:
-        """Of all batches; 0 if there is none."""
+        """Total size of the batches; 0 if there is none."""
 
     @property
     def first_offset(self) -> int:
-        """-1 if there is none."""
+        """Base offset of the first batch; -1 if there is none."""
 
     @property
     def next_offset(self) -> int:
@@ -42,7 +42,7 @@ class ReplicatedBatches:
 
     @property
     def last_leader_epoch(self) -> int:
-        """Of the last batch; -1 if there is none."""
+        """Leader epoch of the last batch; -1 if there is none."""
 
     @property
     def epochs(self) -> list[tuple[int, int]]:

@@ -1,4 +1,4 @@
-"""Walking a file of batches, by headers or whole. See scan.pyi for what callers read."""
+"""Iterates over a file of batches: only their headers, or with their records. scan.pyi documents the API."""
 
 cimport cython
 from cpython.bytearray cimport PyByteArray_AS_STRING
@@ -114,7 +114,10 @@ cdef class HeaderIterator:
 
 @cython.final
 cdef class CheckedHeaders:
-    """Holds one chunk, whatever a batch says of its size: its CRC is continued from chunk to chunk."""
+    """Iterates over the headers of batches with a valid CRC.
+
+    It computes the CRC chunk by chunk, so it holds only one chunk, whatever size a batch claims.
+    """
 
     def __iter__(self):
         return self
@@ -202,8 +205,7 @@ cdef object end_error(int64_t status, str path, int64_t position):
 
 @cython.final
 cdef class SegmentScan:
-    """Reads chunk after chunk; the batches are views into the chunk, which is used again when nobody holds a
-    view."""
+    """Iterates over batches chunk by chunk. They are views of the chunk, which is reused when no view is left."""
 
     def __iter__(self):
         return self
@@ -267,7 +269,7 @@ cdef class SegmentScan:
         if remaining == 0:
             return False
         if self._chunk is not None and self._scanned == 0 and self._loaded > 0:
-            # The batch is larger than the chunk: its length decides, as far as the file has so many bytes.
+            # The batch is larger than the chunk. Read its whole length, if the file has so many bytes.
             size = ks_batch_size(<uint8_t *> PyByteArray_AS_STRING(self._chunk), remaining)
             if size < 0:
                 return self.stop(size)

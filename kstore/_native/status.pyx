@@ -1,4 +1,4 @@
-"""The one door from the C core's status codes to exceptions."""
+"""Turns the status codes of the C core into exceptions."""
 
 import os
 

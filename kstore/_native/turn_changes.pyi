@@ -16,8 +16,11 @@ class TurnChanges:
     def __init__(
         self, produces: Purgatory, fetches: FetchPurgatory, call_soon: Callable[[Callable[[], None]], Any] | None
     ) -> None:
-        """`call_soon` schedules the end of the turn for changes outside of requests. Without it the owner has to call
-        `end_turn`."""
+        """Creates an empty set of changes.
+
+        `call_soon` schedules the end of the turn for changes outside of requests. Without it the owner has to call
+        `end_turn`.
+        """
 
     @property
     def produces(self) -> Purgatory: ...

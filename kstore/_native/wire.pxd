@@ -5,7 +5,7 @@ cdef enum Kind:
     BOOL, INT8, INT16, UINT16, INT32, UINT32, INT64, FLOAT64, UUID, STRING, BYTES, ARRAY, STRUCT
 
 
-# Where the value of a field comes from when the bytes do not hold it.
+# The source of a field's default value, for a message that does not contain the field.
 cdef enum Fallback:
     SHARED, NEW_LIST, NEW_STRUCT
 

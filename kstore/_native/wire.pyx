@@ -34,7 +34,8 @@ KINDS = {
     "array": ARRAY, "struct": STRUCT,
 }
 
-# An unknown tagged field that is kept: two tuples, an int and the header of a bytes, and its place while sorting.
+# Memory of an unknown tagged field that is kept: two tuples, an int and the header of a bytes, and its place while
+# sorting.
 cdef enum:
     TAG_COST = 400
 
