@@ -34,7 +34,7 @@ class Parser(argparse.ArgumentParser):
 
 
 def add_group(commands: Commands, name: str, summary: str) -> Commands:
-    """A command that only has subcommands, such as `topics`."""
+    """Adds a command that only has subcommands, such as `topics`."""
     parser = commands.add_parser(name, help=summary, description=summary)
     return parser.add_subparsers(metavar="COMMAND", required=True, title="commands")
 
@@ -42,7 +42,7 @@ def add_group(commands: Commands, name: str, summary: str) -> Commands:
 def add_command(
     commands: Commands, name: str, run: Run, *, summary: str, description: str = "", examples: str = ""
 ) -> argparse.ArgumentParser:
-    """A command. `run` gets the parsed arguments and returns the exit status."""
+    """Adds a command. `run` gets the parsed arguments and returns the exit status."""
     parser: argparse.ArgumentParser = commands.add_parser(
         name,
         help=summary,

@@ -12,13 +12,13 @@ from kstore.server.config.properties_file import read_properties
 
 KEYS = ("security.protocol", "sasl.mechanism", "sasl.jaas.config", "ssl.key.password", IDENTIFICATION)
 KEY_PREFIXES = ("ssl.keystore.", "ssl.truststore.")
-# librdkafka has no such settings.
+# Keys that apply only to kstore's own sockets, because librdkafka has no such settings.
 SOCKET_KEYS = ("ssl.protocol", "ssl.enabled.protocols", "ssl.cipher.suites")
 
 
 class ClientProperties:
     def __init__(self, path: str, *, is_for_librdkafka: bool) -> None:
-        """Names the keys without effect on standard error. Raises UsageError."""
+        """Reads the client settings. Names the keys without effect on standard error. Raises UsageError."""
         try:
             self._settings = {entry.key: entry.value.strip() for entry in read_properties(path)}
             self.security = client_security(self._settings, os.environ)

@@ -65,7 +65,7 @@ class Address(NamedTuple):
 
 
 def parse_address(text: str) -> Address:
-    """`host`, `host:port`, `[::1]:port`. Raises UsageError."""
+    """Parses `host`, `host:port` or `[::1]:port`. Raises UsageError."""
     host, colon, port = text.strip().rpartition(":")
     if not colon or text.endswith("]"):
         host, port = text.strip(), str(DEFAULT_PORT)
@@ -146,7 +146,7 @@ class ClusterClient:
 
     @classmethod
     def from_options(cls, options: argparse.Namespace) -> Self:
-        """For the options of `add_connection`."""
+        """Creates a client from the command line options of `add_connection`."""
         if options.client_config is None:
             return cls(options.bootstrap_server, options.timeout)
         from kstore.cli.client_config import ClientProperties

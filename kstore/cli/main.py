@@ -68,7 +68,7 @@ def on_signal(number: int, _frame: object) -> None:
 
 
 def run(arguments: Sequence[str] | None) -> tuple[int, str]:
-    """Returns the exit status and the error message."""
+    """Runs the command. Returns the exit status and the error message."""
     try:
         parser = build_parser()
         complete_if_asked(parser)

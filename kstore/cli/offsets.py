@@ -32,7 +32,7 @@ class RequestedOffset(NamedTuple):
 
 
 def parse_offset(text: str) -> RequestedOffset:
-    """An argument type, for example for `--from`."""
+    """Parses an offset argument, such as the value of `--from`."""
     if text in NAMES:
         return RequestedOffset(NAMES[text])
     try:
@@ -115,7 +115,7 @@ def partitions_of(connection: Connection, client: "Client", topic: str) -> list[
 
 
 def parse_topic(text: str) -> tuple[str, list[int]]:
-    """`orders`, or `orders:0,3` for some of its partitions. Raises CommandError."""
+    """Parses a topic argument: `orders`, or `orders:0,3` for some of its partitions. Raises CommandError."""
     topic, colon, numbers = text.partition(":")
     try:
         return topic, [int(number) for number in numbers.split(",")] if colon else []

@@ -36,7 +36,10 @@ def timestamp_text(timestamp_ms: int) -> str:
 
 @lru_cache(64)
 def second_text(seconds: int) -> str | None:
-    """Cached, because consecutive records often have the same second."""
+    """Formats Unix seconds as a UTC time; None if they are out of range.
+
+    Cached, because consecutive records often have the same second.
+    """
     try:
         return (EPOCH + timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%S")
     except OverflowError:

@@ -142,7 +142,7 @@ def check(options: argparse.Namespace) -> None:
 
 
 def plan(client: ClusterClient, options: argparse.Namespace) -> tuple[Mapping[Key, Sequence[int]], Placement]:
-    """Current and new replicas. Raises CommandError, UsageError."""
+    """Returns the current and the new replicas of the partitions to reassign. Raises CommandError, UsageError."""
     wanted = read_file(options.file) if options.file else None
     words = options.topics if wanted is None else [f"{topic}:{number}" for topic, number in wanted]
     current = {
@@ -186,7 +186,7 @@ def read_file(name: str) -> Placement:
 
 
 def whole_number(value: Any) -> int:
-    """Raises ValueError, TypeError, OverflowError."""
+    """Converts a value to an int, and refuses fractions. Raises ValueError, TypeError, OverflowError."""
     number = int(value)
     if isinstance(value, float) and number != value:
         raise ValueError(f"{value} is not a whole number")

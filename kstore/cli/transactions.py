@@ -244,8 +244,11 @@ def run_hanging(options: argparse.Namespace) -> int:
 
 
 def hanging(client: "ClusterClient", topics: list[str] | None) -> list[OpenTransaction]:
-    """A transaction may begin or end during the search. So only those count that are still open after the coordinators
-    were asked."""
+    """Finds open transactions that no coordinator will end.
+
+    A transaction may begin or end during the search. So only those count that are still open after the coordinators
+    were asked.
+    """
     found = [
         each for each in open_in_partitions(client, topics) if time.time() * 1000 - each.last_timestamp_ms > SETTLING_MS
     ]
@@ -313,7 +316,8 @@ def write_abort_marker(client: "ClusterClient", transaction: OpenTransaction) ->
         producer_epoch=transaction.producer_epoch,
         transaction_result=False,
         topics=[topic],
-        # -1 if no marker was written yet, which no coordinator has (TransactionsCommand.java).
+        # The epoch is -1 before the first marker. No coordinator has that epoch, so 0 is sent
+        # (TransactionsCommand.java).
         coordinator_epoch=max(0, transaction.coordinator_epoch),
     )
     answer = client.send_to(leader, WriteTxnMarkersRequest(markers=[marker]), 1)

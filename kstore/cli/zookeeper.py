@@ -21,7 +21,7 @@ def in_session(
     security: Security = NO_SECURITY,
     makes_chroot: bool = False,
 ) -> Result:
-    """Raises CommandError."""
+    """Runs a coroutine function in a new ZooKeeper session and returns its result. Raises CommandError."""
 
     async def run() -> Result:
         session = Session(

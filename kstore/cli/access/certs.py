@@ -64,7 +64,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def subjects_of(options: argparse.Namespace) -> dict[str, list[str]]:
-    """Name -> hosts. Raises UsageError before any file is written."""
+    """The certificates to issue, as name -> hosts. Raises UsageError before any file is written."""
     machines = [[host.strip() for host in text.split(",")] for text in options.machines]
     subjects: dict[str, list[str]] = {}
     for name, hosts in [*((hosts[0], hosts) for hosts in machines), *((name, []) for name in options.client)]:

@@ -18,7 +18,7 @@ from kstore.server.topics.metadata_dir import open_metadata
 
 
 def store_user(options: argparse.Namespace, changes: CredentialChanges) -> None:
-    """Raises CommandError."""
+    """Writes a user's credentials to ZooKeeper or to the metadata log. Raises CommandError."""
 
     async def write_znode(session: Session) -> None:
         await UserZnodes(session).change(options.name, changes)
@@ -40,7 +40,7 @@ def store_user(options: argparse.Namespace, changes: CredentialChanges) -> None:
 
 
 def write_record(config: ServerConfig, user: str, changes: CredentialChanges) -> None:
-    """Opens only the metadata log, and no partition."""
+    """Writes a user's credentials to the metadata log. Opens only the metadata log, and no partition."""
     now_ms = SystemClock().now_ms()
     with ExitStack() as opened:
         logs = open_logs(config)

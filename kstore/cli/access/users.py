@@ -113,7 +113,7 @@ def run_delete(options: argparse.Namespace) -> int:
 
 
 def read_password() -> str:
-    """From the terminal, or the first line of standard input."""
+    """Reads a password from the terminal, or from the first line of standard input."""
     from getpass import getpass
 
     from kstore.text_file import EncodingError, decode_text

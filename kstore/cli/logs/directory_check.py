@@ -75,7 +75,7 @@ class DirectoriesCheck:
         return self.images[0] if self.images else None
 
     def run(self, path: str) -> None:
-        """One log directory. Raises OSError."""
+        """Checks one log directory. Raises OSError."""
         self._findings.checked["directories"] += 1
         self._check_owner(path)
         is_live = process_using(path) is not None

@@ -182,7 +182,7 @@ class Dump:
 
 
 def small_line(row: JsonObject) -> str:
-    """A row of an index, checkpoint or snapshot for people."""
+    """Formats a row of an index, checkpoint or snapshot as a line of text."""
     if row["type"] == "properties":
         texts = {name: v if isinstance(v, str) else encode_json(v) for name, v in row["properties"].items()}
         return "".join(f"  {name}={text}\n" for name, text in texts.items())

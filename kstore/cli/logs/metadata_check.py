@@ -32,7 +32,7 @@ class MetadataCheck:
         self.image: ClusterImage | None = None
 
     def run(self) -> None:
-        """Raises OSError."""
+        """Reads and checks the newest snapshot and the segments after it. Raises OSError."""
         if not os.path.isdir(self._directory):
             return
         snapshots = find_snapshots(self._directory)

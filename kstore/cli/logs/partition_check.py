@@ -74,7 +74,7 @@ class PartitionCheck:
         return self.situation.is_live
 
     def run(self) -> None:
-        """Raises OSError if the disk cannot be read."""
+        """Checks all files of the partition. Raises OSError if the disk cannot be read."""
         self.findings.checked["partitions"] += 1
         for file in partition_files(self.path, self.label):
             self._classify(file)

@@ -115,7 +115,10 @@ def checkpoint_rows(file: LogFile) -> Iterator[JsonObject]:
 
 
 def properties_rows(file: LogFile) -> Iterator[JsonObject]:
-    """meta.properties and partition.metadata (`key: value`) are properties; quorum-state is JSON."""
+    """Reads a properties file as rows.
+
+    meta.properties and partition.metadata (`key: value`) are properties; quorum-state is JSON.
+    """
     try:
         text = read_small_file(file.path).decode()
         values = json.loads(text) if text.startswith("{") else parse_properties(text)

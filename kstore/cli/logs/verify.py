@@ -14,7 +14,10 @@ COUNTED = (("partitions", "partition"), ("segments", "segment"), ("batches", "ba
 
 
 def verify(paths: Sequence[str], *, as_json: bool, quiet: bool) -> Findings:
-    """Prints findings immediately. Raises UsageError for a path without log files, OSError."""
+    """Checks the files under the paths, and prints each finding immediately.
+
+    Raises UsageError for a path without log files, OSError.
+    """
     paths = [os.path.normpath(path) for path in paths]
     for path in paths:
         check_path(path)
