@@ -21,7 +21,10 @@ UNKNOWN_EPOCH = -1
 
 
 class IsrProposal(NamedTuple):
-    """`isr` maps each replica to the broker epoch with which it fetches, or UNKNOWN_EPOCH."""
+    """An ISR that a leader proposes.
+
+    `isr` maps each replica to the broker epoch with which it fetches, or UNKNOWN_EPOCH.
+    """
 
     broker_id: int
     leader_epoch: int
@@ -37,8 +40,8 @@ def decide_isr(
     brokers: Mapping[int, BrokerImage],
     shutting_down: Container[int],
 ) -> PartitionImage | None:
-    """The new state. None if the ISR is already as proposed, because the leader retries after a lost response (rule
-    compare-and-set).
+    """The partition state with the proposed ISR. None if the ISR is already as proposed, because the leader retries
+    after a lost response (rule compare-and-set).
 
     Raises a KafkaError to refuse the proposal.
     """

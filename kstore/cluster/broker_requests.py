@@ -42,7 +42,7 @@ class BrokerRequestBatch:
         self._image = image
         self._offline_directories = offline_directories
         self._fields = {"controller_id": controller_id, "controller_epoch": controller_epoch}
-        # Broker id -> partition -> is_new, none, or delete.
+        # Broker id -> partition -> flag: `is_new` for LeaderAndIsr, none for UpdateMetadata, `delete` for StopReplica.
         self._leader_and_isr: dict[int, dict[TopicPartition, bool]] = {}
         self._metadata: dict[int, dict[TopicPartition, None]] = {}
         self._stop: dict[int, dict[TopicPartition, bool]] = {}
@@ -52,7 +52,10 @@ class BrokerRequestBatch:
             self._leader_and_isr.setdefault(broker_id, {})[key] = is_new
 
     def update_metadata(self, broker_ids: Iterable[int], keys: Iterable[TopicPartition]) -> None:
-        """Without partitions, the request still has the list of live brokers."""
+        """Adds partitions to the UpdateMetadata of these brokers.
+
+        Without partitions, the request still has the list of live brokers.
+        """
         partitions = dict.fromkeys(keys)
         for broker_id in broker_ids:
             self._metadata.setdefault(broker_id, {}).update(partitions)

@@ -87,7 +87,7 @@ class ControllerDecisions:
     def on_elected(
         self, brokers: Mapping[int, BrokerImage], topics: Mapping[str, TopicImage], to_delete: Iterable[str]
     ) -> Plan:
-        """This broker became the controller and has read the state of the cluster."""
+        """Takes over the state of the cluster that a new controller has read, and returns its first plan."""
         self.image = self.image._replace(
             brokers=brokers, topics=dict(topics), topic_names={topic.id: name for name, topic in topics.items()}
         )
@@ -104,8 +104,10 @@ class ControllerDecisions:
         return self._plan(writes, plan.reason)._replace(newly_registered=frozenset(brokers))
 
     def on_brokers_changed(self, brokers: Mapping[int, BrokerImage]) -> Plan:
-        """Brokers registered, failed or changed. A new broker epoch means that a broker failed and registered again
-        (rule broker-epoch)."""
+        """Plans the elections and ISR changes after brokers registered, failed or changed.
+
+        A new broker epoch means that a broker failed and registered again (rule broker-epoch).
+        """
         before = self.image.brokers
         registered = {id for id, broker in brokers.items() if id not in before or before[id].epoch != broker.epoch}
         failed = {id for id, broker in before.items() if id not in brokers or brokers[id].epoch != broker.epoch}
@@ -134,7 +136,10 @@ class ControllerDecisions:
     def on_replica_states(
         self, broker_id: int, *, online: Iterable[TopicPartition], offline: Iterable[TopicPartition]
     ) -> Plan:
-        """A broker reported replicas. Those without a log directory cannot lead and leave the ISR."""
+        """Records which replicas a broker reported as online or offline.
+
+        Those without a log directory cannot lead and leave the ISR.
+        """
         before = frozenset(self.offline.get(broker_id, ()))
         after = (before - frozenset(online)) | frozenset(offline)
         if after:
@@ -158,7 +163,7 @@ class ControllerDecisions:
         return self._reconcile("the partition is new", only=frozenset(keys))
 
     def on_topics_removed(self, names: Iterable[str]) -> None:
-        """The znodes of these topics are gone."""
+        """Forgets topics whose znodes are gone."""
         removed = frozenset(names)
         for name in removed:
             self.deleting.pop(name, None)
@@ -189,7 +194,10 @@ class ControllerDecisions:
     # --- ISR ---
 
     def alter_partition(self, key: TopicPartition, proposal: IsrProposal, *, broker_epoch: int) -> Plan:
-        """A leader proposes an ISR. The plan is empty if the ISR is already so. Raises a KafkaError to refuse."""
+        """Decides on the ISR that a leader proposes.
+
+        The plan is empty if the ISR is already so. Raises a KafkaError to refuse.
+        """
         self._check_broker_epoch(proposal.broker_id, broker_epoch)
         current = self.state(key)
         if current is None or key.topic in self.deleting:
@@ -343,7 +351,7 @@ class ControllerDecisions:
         return self._plan(writes, f"{name} election of an administrator"), refusals
 
     def _elect_preferred(self, key: TopicPartition) -> PartitionImage:
-        """Raises KafkaError."""
+        """The state of a partition with its preferred replica as leader. Raises KafkaError."""
         partition = self._partition_to_elect(key)
         if partition.leader == partition.replicas[0]:
             raise ElectionNotNeededError(f"broker {partition.leader} already leads {key}")
@@ -376,7 +384,7 @@ class ControllerDecisions:
         return elected
 
     def _partition_to_elect(self, key: TopicPartition) -> PartitionImage:
-        """Raises KafkaError."""
+        """The state of a partition for an election. Raises KafkaError if it is unknown or being deleted."""
         partition = self._known(key)
         if key.topic in self.deleting:
             raise InvalidTopicError(f"topic {key.topic!r} is being deleted")
@@ -553,14 +561,14 @@ class ControllerDecisions:
     # --- helpers ---
 
     def _known(self, key: TopicPartition) -> PartitionImage:
-        """Raises UnknownTopicOrPartitionError."""
+        """The state of a partition. Raises UnknownTopicOrPartitionError."""
         partition = self.state(key)
         if partition is None:
             raise UnknownTopicOrPartitionError(f"there is no partition {key}")
         return partition
 
     def _check_broker_epoch(self, broker_id: int, broker_epoch: int) -> None:
-        """Raises StaleBrokerEpochError."""
+        """Raises StaleBrokerEpochError unless the broker is registered with this epoch."""
         broker = self.image.brokers.get(broker_id)
         if broker is None or broker.epoch != broker_epoch:
             raise StaleBrokerEpochError(f"broker {broker_id} is not registered with broker epoch {broker_epoch}")

@@ -27,7 +27,10 @@ PROTOCOLS = {number: name for name, number in PROTOCOL_IDS.items()}
 
 
 class PartitionImage(NamedTuple):
-    """`directories` holds the id of the log directory of each replica, in the order of `replicas`."""
+    """The replicas, leader and ISR of one partition.
+
+    `directories` holds the id of the log directory of each replica, in the order of `replicas`.
+    """
 
     replicas: tuple[int, ...]
     isr: tuple[int, ...]
@@ -90,7 +93,10 @@ class TopicImage(NamedTuple):
 
 
 class ClusterImage(NamedTuple):
-    """`offset` and `epoch` are those of the last metadata record; `features` maps feature names to levels."""
+    """The metadata of the cluster at one moment.
+
+    `offset` and `epoch` are those of the last metadata record; `features` maps feature names to levels.
+    """
 
     offset: int = -1
     epoch: int = -1

@@ -63,7 +63,7 @@ class LogEndTracker:
             self.forget(key)
 
     def forget_brokers(self, broker_ids: Collection[int]) -> None:
-        """Their logs may have changed since they responded."""
+        """Drops the log ends of these brokers, because their logs may have changed since they responded."""
         self._ends = {
             key: {id: end for id, end in ends.items() if id not in broker_ids} for key, ends in self._ends.items()
         }

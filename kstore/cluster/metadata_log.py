@@ -130,7 +130,7 @@ class MetadataLog:
         self._unsnapshotted = unsnapshotted
         self._next_snapshot_ms = 0
         self.image = replay.image()
-        # Above every epoch in the log and in quorum-state.
+        # This node's leader epoch, which is above every epoch in the log and in quorum-state.
         self.epoch = max(replay.epoch, log.latest_epoch, quorum.leader_epoch if quorum else 0) + 1
 
     @classmethod
@@ -307,7 +307,7 @@ class MetadataLog:
         return self._snapshotting is not None
 
     def begin_snapshot(self, *, now_ms: int) -> SnapshotWrite | None:
-        """A snapshot of `image`; None when there is nothing new for one, or one is on its way."""
+        """Prepares a snapshot of `image`. Returns None if nothing has changed, or if a snapshot is being written."""
         if self._snapshotting is not None or not self._unsnapshotted:
             return None
         self._snapshotting = SnapshotWrite(
@@ -321,7 +321,8 @@ class MetadataLog:
         return self._snapshotting
 
     def complete_snapshot(self, write: SnapshotWrite, *, now_ms: int) -> None:
-        """Lets go of what lies before the snapshot before this one: the newest could be damaged.
+        """Finishes a snapshot, and deletes the data before the previous one. That one stays in case the new one is
+        damaged.
 
         Raises KafkaStorageError when the snapshot could not be written; the log has lost nothing then.
         """

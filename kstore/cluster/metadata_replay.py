@@ -41,7 +41,7 @@ class MetadataReplay:
         return self._builder.build(offset=self.offset, epoch=self.epoch)
 
     def batch(self, batch: RecordBatch) -> None:
-        """Raises CorruptRecordError, UnsupportedVersionError, ConfigError."""
+        """Applies the records of one batch. Raises CorruptRecordError, UnsupportedVersionError, ConfigError."""
         if batch.is_control:
             for record in batch.records(MAX_BATCH_BYTES):
                 self._control(record)

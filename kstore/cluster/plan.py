@@ -17,8 +17,11 @@ class StopReplica(NamedTuple):
 
 
 class Plan(NamedTuple):
-    """`writes` are new partition states. The `partition_epoch` in each is the znode version that it replaces; -1 stands
-    for a partition that has no state yet."""
+    """A decision of the controller.
+
+    `writes` are new partition states. The `partition_epoch` in each is the znode version that it replaces; -1 stands
+    for a partition that has no state yet.
+    """
 
     writes: Mapping[TopicPartition, PartitionImage] = {}
     # New partitions: brokers may create their logs.
@@ -32,7 +35,7 @@ class Plan(NamedTuple):
     sends_leader_and_isr: bool = True
     # Send the list of live brokers even if no partition has changed.
     sends_live_brokers: bool = False
-    # For the log.
+    # The cause of the plan, for log lines.
     reason: str = ""
 
     @property

@@ -25,7 +25,10 @@ class QuorumState(NamedTuple):
 
 
 def read_quorum_state(directory: str) -> QuorumState | None:
-    """None if the file does not exist. Raises ConfigError for an invalid file, and OSError."""
+    """Reads the file quorum-state.
+
+    None if the file does not exist. Raises ConfigError for an invalid file, and OSError.
+    """
     path = f"{directory}/{QUORUM_STATE}"
     content = read_file(path)
     if content is None:

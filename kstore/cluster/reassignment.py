@@ -34,7 +34,7 @@ def original_replicas(partition: PartitionImage) -> tuple[int, ...]:
 
 
 def check_target(partition: PartitionImage, target: Iterable[int], *, live: Container[int]) -> None:
-    """Raises InvalidReplicaAssignmentError."""
+    """Validates the target replicas of a reassignment. Raises InvalidReplicaAssignmentError."""
     replicas = list(target)
     if not replicas:
         raise InvalidReplicaAssignmentError("a partition needs at least one replica")

@@ -32,7 +32,7 @@ BATCH_BYTES = 1024 * 1024
 
 
 class SnapshotId(NamedTuple):
-    """Snapshots are ordered by epoch, then by offset (OffsetAndEpoch.java)."""
+    """Identifies a snapshot. Snapshots are ordered by epoch, then by offset (OffsetAndEpoch.java)."""
 
     epoch: int
     offset: int

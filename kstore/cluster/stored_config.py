@@ -17,7 +17,7 @@ from kstore.errors import InvalidConfigError
 from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS
 from kstore.protocol.schema import MessageStruct
 
-# (resource type, name) -> the topic's key, also where the brokers' key stands for it in the same unit.
+# (resource type, key name) -> definition of the topic key. Includes broker keys that are synonyms in the same unit.
 KEYS = {(TOPIC_RESOURCE, name): key for name, key in TOPIC_KEYS.items()} | {
     (BROKER_RESOURCE, broker_name): TOPIC_KEYS[name]
     for name, synonyms in BROKER_SYNONYMS.items()
@@ -61,7 +61,10 @@ def exact_value(record: MessageStruct) -> str | None:
 
 @lru_cache(maxsize=1024)
 def portable(resource_type: int, name: str, value: str | None) -> Portable:
-    """`value` as the metadata log has it. An invalid value is kept, because a later Kafka may accept it."""
+    """Converts a configuration value to the form that the metadata log stores, which Kafka 3.9 and 4.3 accept.
+
+    An invalid value is kept, because a later Kafka may accept it.
+    """
     key = KEYS.get((resource_type, name))
     if key is None or value is None:
         return Portable(value)

@@ -53,7 +53,7 @@ class PartitionBudget:
         self._left = left
 
     def take(self, count: int) -> None:
-        """Raises PolicyViolationError."""
+        """Takes `count` partitions from the budget. Raises PolicyViolationError if fewer are left."""
         if self._left is None:
             return
         if count > self._left:
@@ -141,7 +141,7 @@ class TopicCreation:
         return CreatedTopic(topic_id, len(replicas), len(replicas[0]))
 
     def check_name(self, name: str) -> None:
-        """Raises InvalidTopicError, TopicAlreadyExistsError."""
+        """Checks that a new topic may have this name. Raises InvalidTopicError, TopicAlreadyExistsError."""
         if name in self._names:
             raise TopicAlreadyExistsError(f"topic {name!r} already exists")
         validate_topic_name(name)
@@ -228,7 +228,7 @@ def moved_partitions(
 
 
 def config_records(resource_type: int, resource_name: str, configs: Mapping[str, str | None]) -> list[ConfigRecord]:
-    """`configs` maps keys to values, or to None for a deleted key."""
+    """The records that change a configuration. `configs` maps keys to values, or to None for a deleted key."""
     return [
         ConfigRecord(resource_type=resource_type, resource_name=resource_name, name=key, value=value)
         for key, value in configs.items()
@@ -244,7 +244,7 @@ def rewritten_configs(image: ClusterImage) -> list[ConfigRecord]:
 
 
 def check_size(records: int) -> None:
-    """Raises TooManyRecordsError."""
+    """Raises TooManyRecordsError if a request needs more metadata records than the limit."""
     if records > MAX_RECORDS_PER_REQUEST:
         raise TooManyRecordsError(
             f"the request needs at least {records} metadata records; the limit is {MAX_RECORDS_PER_REQUEST}"

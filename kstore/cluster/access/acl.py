@@ -18,7 +18,7 @@ CLUSTER_NAME = "kafka-cluster"
 class Code(IntEnum):
     @classmethod
     def of(cls, number: int) -> Self:
-        """Raises InvalidRequestError."""
+        """The member with this number in the protocol. Raises InvalidRequestError."""
         try:
             return cls(number)
         except ValueError:
@@ -26,7 +26,10 @@ class Code(IntEnum):
 
     @classmethod
     def named(cls, text: str) -> Self:
-        """Accepts `DescribeConfigs`, `DESCRIBE_CONFIGS` and `describe-configs`. Raises ValueError."""
+        """The member with this name.
+
+        Accepts `DescribeConfigs`, `DESCRIBE_CONFIGS` and `describe-configs`. Raises ValueError.
+        """
         wanted = text.replace("_", "").replace("-", "").lower()
         for member in cls:
             if member.label.lower() == wanted:

@@ -27,7 +27,10 @@ def stored_acls(image: ClusterImage) -> Iterator[tuple[bytes, Acl]]:
 
 
 def acl_from_fields(fields: MessageStruct, pattern_type: int) -> Acl:
-    """Records and requests differ only in the name of the pattern type. Raises InvalidRequestError."""
+    """Builds an ACL from a record or request.
+
+    Records and requests differ only in the name of the pattern type. Raises InvalidRequestError.
+    """
     pattern = Pattern(ResourceType.of(fields.resource_type), fields.resource_name, PatternType.of(pattern_type))
     operation, permission = Operation.of(fields.operation), Permission.of(fields.permission_type)
     return Acl(pattern, fields.principal, fields.host, operation, permission)
@@ -66,7 +69,7 @@ def stored_credentials(image: ClusterImage, user: str) -> Credentials:
 
 
 def credential_records(image: ClusterImage, user: str, changes: CredentialChanges) -> list[Message]:
-    """Raises the KafkaError that refuses the changes."""
+    """The metadata records that change a user's credentials. Raises the KafkaError that refuses the changes."""
     if image.metadata_version < SCRAM_FROM:
         raise UnsupportedVersionError(f"users need metadata.version {SCRAM_FROM} (3.5), not {image.metadata_version}")
     check_changes(user, changes, stored_credentials(image, user))

@@ -78,7 +78,11 @@ class AccessRules:
         return self._decisions[action][key]
 
     def _remember(self, action: Action, key: Question, decision: bool) -> None:
-        """Drops the action with the most decisions first, so that long listings do not slow down produce and fetch."""
+        """Caches a decision.
+
+        A full cache drops the action with the most decisions first, so that long listings do not slow down produce and
+        fetch.
+        """
         if sum(map(len, self._decisions.values())) >= MAX_CACHED_DECISIONS:
             max(self._decisions.values(), key=len).clear()
         self._decisions[action][key] = decision

@@ -16,7 +16,7 @@ CredentialChanges = Mapping[str, ScramCredential | None]
 
 
 def check_changes(user: str, changes: CredentialChanges, stored_mechanisms: Collection[str]) -> None:
-    """Raises UnacceptableCredentialError, ResourceNotFoundError."""
+    """Validates changes of a user's credentials. Raises UnacceptableCredentialError, ResourceNotFoundError."""
     if not user:
         raise UnacceptableCredentialError("the user name is empty")
     for mechanism, credential in changes.items():

@@ -28,7 +28,7 @@ MALFORMED = (ValueError, KeyError, TypeError, AttributeError, RecursionError)
 
 
 class AclZnodes:
-    """All methods raise SessionLostError."""
+    """Reads and writes the ACLs in ZooKeeper. All methods raise SessionLostError."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
@@ -48,12 +48,15 @@ class AclZnodes:
         ]
 
     async def read(self, pattern: Pattern) -> frozenset[Acl]:
-        """Raises CorruptMetadataError."""
+        """Reads the ACLs of a pattern. Raises CorruptMetadataError."""
         znode = await self._session.get(path_of(pattern))
         return parse_acls(pattern, znode.data if znode else b"")
 
     async def update(self, pattern: Pattern, change: Callable[[frozenset[Acl]], frozenset[Acl]]) -> None:
-        """Raises KafkaError, CorruptMetadataError."""
+        """Applies `change` to the ACLs of a pattern, and notifies all brokers.
+
+        Raises KafkaError, CorruptMetadataError.
+        """
         if INVALID_NAME.search(pattern.name):
             raise InvalidRequestError(f"ZooKeeper cannot store ACLs of the resource name {pattern.name[:100]!r}")
 
@@ -83,7 +86,10 @@ def acls_json(acls: Iterable[Acl]) -> bytes:
 
 
 def parse_acls(pattern: Pattern, data: bytes) -> frozenset[Acl]:
-    """Raises CorruptMetadataError, because an ACL that is skipped may be one that denies."""
+    """Parses the ACLs in a znode.
+
+    Raises CorruptMetadataError, because an ACL that is skipped may be one that denies.
+    """
     if not data:
         return frozenset()
     try:
@@ -113,7 +119,7 @@ def encode_change(pattern: Pattern) -> bytes:
 
 
 def parse_change(path: str, data: bytes) -> Pattern:
-    """Raises CorruptMetadataError."""
+    """The pattern that a change notification names. Raises CorruptMetadataError."""
     try:
         if path.startswith(CHANGES[PatternType.LITERAL]):
             resource_type, name = data.decode().split(":", 1)

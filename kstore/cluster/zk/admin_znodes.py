@@ -29,8 +29,10 @@ class AdminZnodes:
     # --- /admin/reassign_partitions ---
 
     async def reassignment(self, *, watcher: Watcher | None = None) -> dict[TopicPartition, tuple[int, ...]]:
-        """The target replicas; empty if there is no request. A damaged znode is logged, counts as empty and is not
-        deleted."""
+        """The target replicas in /admin/reassign_partitions; empty if there is no request.
+
+        A damaged znode is logged, counts as empty and is not deleted.
+        """
         data = await self._get(znodes.REASSIGN_PARTITIONS, watcher)
         try:
             return {} if data is None else znodes.parse_reassignment(data)
@@ -60,7 +62,7 @@ class AdminZnodes:
     # --- /admin/preferred_replica_election ---
 
     async def preferred_election(self, *, watcher: Watcher | None = None) -> list[TopicPartition] | None:
-        """The partitions; None if there is no request."""
+        """The partitions in /admin/preferred_replica_election; None if there is no request."""
         data = await self._get(znodes.PREFERRED_ELECTION, watcher)
         try:
             return None if data is None else znodes.parse_partitions(znodes.PREFERRED_ELECTION, data)
@@ -88,7 +90,7 @@ class AdminZnodes:
     # --- helpers ---
 
     async def _get(self, path: str, watcher: Watcher | None) -> bytes | None:
-        """The data, or None. `watcher` is also called when the znode is created."""
+        """The data of a znode, or None if it does not exist. `watcher` is also called when the znode is created."""
         if watcher is not None and not await self._session.exists(path, watcher=watcher):
             return None
         znode = await self._session.get(path)

@@ -55,7 +55,10 @@ class ConfigStore:
         return [*((TOPIC_RESOURCE, name) for name in names), (BROKER_RESOURCE, "")]
 
     async def read(self, resources: Iterable[Resource]) -> dict[Resource, StoredConfig]:
-        """Raises CorruptMetadataError, SessionLostError."""
+        """Reads the configurations of these resources, with their znode versions.
+
+        Raises CorruptMetadataError, SessionLostError.
+        """
         asked = dict.fromkeys(resources)
         wanted = [resource for resource in asked if _may_exist(resource)]
         found_znodes = await self._session.get_all([_path(resource) for resource in wanted])

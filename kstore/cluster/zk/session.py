@@ -91,7 +91,10 @@ _REASONS = {
 
 
 class Session:
-    """`changed(state)` and the watchers are called on the loop, never while a coroutine of this class runs."""
+    """A ZooKeeper session.
+
+    `changed(state)` and the watchers are called on the loop, never while a coroutine of this class runs.
+    """
 
     def __init__(
         self,
@@ -103,7 +106,10 @@ class Session:
         changed: Callable[[str], None],
         security: Security = NO_SECURITY,
     ) -> None:
-        """Raises ConfigError if a login is configured and its library is not installed."""
+        """Prepares the session without connecting.
+
+        Raises ConfigError if a login is configured and its library is not installed.
+        """
         self._connect = connect
         self._security = security
         self._loop = loop
@@ -126,7 +132,7 @@ class Session:
         self._pending: set[asyncio.Future[Result]] = set()
 
     async def start(self, *, makes_chroot: bool = True) -> None:
-        """Raises ConfigError if no server responds in time."""
+        """Connects to ZooKeeper. Raises ConfigError if no server responds in time."""
         logging.getLogger("kazoo").setLevel(logging.WARNING)
         self._client.add_listener(self._state_changed)
         try:
@@ -231,7 +237,7 @@ class Session:
     # --- calls ---
 
     async def get(self, path: str, *, watcher: Callable[[], None] | None = None) -> Znode | None:
-        """None if the znode does not exist. `watcher` is called once, when the znode is changed or deleted.
+        """Reads a znode; None if it does not exist. `watcher` is called once, when the znode is changed or deleted.
 
         Raises CorruptMetadataError if its ACL forbids reading.
         """
@@ -244,7 +250,7 @@ class Session:
         return Znode(data, stat.version, stat.czxid, stat.ephemeralOwner, stat.ctime, stat.mzxid)
 
     async def exists(self, path: str, *, watcher: Callable[[], None] | None = None) -> bool:
-        """`watcher` is called once, when the znode is created, changed or deleted."""
+        """True if the znode exists. `watcher` is called once, when the znode is created, changed or deleted."""
         return await self._result(self._client.exists_async, path, self._on_loop(watcher)) is not None
 
     async def children(self, path: str, *, watcher: Callable[[], None] | None = None) -> list[str]:
@@ -277,7 +283,7 @@ class Session:
         return True
 
     async def set(self, path: str, data: bytes, version: int) -> int | None:
-        """Returns the new version, or None if the znode has another version or does not exist."""
+        """Writes a znode. Returns the new version, or None if the znode has another version or does not exist."""
         try:
             stat = await self._result(self._client.set_async, path, data, version)
         except (exceptions.BadVersionError, exceptions.NoNodeError):

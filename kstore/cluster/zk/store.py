@@ -337,7 +337,7 @@ def _skip_if_damaged(name: str) -> Iterator[None]:
 
 
 def _partition(name: str, index: int, assignment: TopicAssignment, state: Znode | None) -> PartitionImage:
-    """Raises CorruptMetadataError."""
+    """Builds a partition from its assignment and its state znode. Raises CorruptMetadataError."""
     replicas = assignment.partitions[index]
     found = new_partition(replicas)
     if state is not None:

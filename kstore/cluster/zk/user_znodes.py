@@ -21,7 +21,7 @@ INVALID_NAMES = ("", ".", "..")
 
 
 class UserZnodes:
-    """All methods raise SessionLostError."""
+    """Reads and writes the SCRAM credentials in ZooKeeper. All methods raise SessionLostError."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
@@ -30,14 +30,14 @@ class UserZnodes:
         return [unquote(name) for name in await self._session.children(USERS)]
 
     async def read(self, user: str) -> Credentials:
-        """Raises CorruptMetadataError."""
+        """Reads the credentials of a user. Raises CorruptMetadataError."""
         path = f"/config/{_entity(user)}"
         znode = None if user in INVALID_NAMES else await self._session.get(path)
         config = _parse_config(path, znode.data if znode else b"")
         return {name: parse_credential(path, config[name]) for name in MECHANISM_IDS if name in config}
 
     async def change(self, user: str, changes: CredentialChanges) -> None:
-        """Raises KafkaError, CorruptMetadataError."""
+        """Changes the credentials of a user, and notifies all brokers. Raises KafkaError, CorruptMetadataError."""
         if user in INVALID_NAMES:
             raise UnacceptableCredentialError(f"{user!r} is no valid user name")
         path = f"/config/{_entity(user)}"
@@ -64,7 +64,7 @@ def format_credential(credential: ScramCredential) -> str:
 
 
 def parse_credential(path: str, text: str) -> ScramCredential:
-    """Raises CorruptMetadataError."""
+    """Parses a SCRAM credential as a znode stores it. Raises CorruptMetadataError."""
     try:
         fields = dict(field.split("=", 1) for field in text.split(","))
         salt, stored_key, server_key = (b64decode(fields[name], validate=True) for name in BINARY_FIELDS)
