@@ -208,7 +208,7 @@ def _expire(group: Group, context: DecisionContext) -> None:
 def delete_groups(
     group_ids: Sequence[str], errors: Sequence[KafkaError | None], context: DecisionContext, ticket: Ticket
 ) -> None:
-    """`errors` has an error for each group id that is refused, and None for the others."""
+    """Handles DeleteGroups. `errors` has an error for each group id that is refused, and None for the others."""
     codes = [NONE if error is None else error.code for error in errors]
     deletion = Deletion(ticket, codes)
     for index, group_id in enumerate(group_ids):
@@ -227,7 +227,7 @@ def delete_groups(
 
 
 def delete_offsets(group: Group, partitions: Sequence[PartitionKey], context: DecisionContext, ticket: Ticket) -> None:
-    """Raises KafkaError if the whole request fails."""
+    """Handles OffsetDelete. Raises KafkaError if the whole request fails."""
     if group.state is DEAD:
         raise GroupIdNotFoundError(f"{group.group_id!r} is being deleted")
     if group.state is not EMPTY and not group.is_consumer_group:

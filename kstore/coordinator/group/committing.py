@@ -43,7 +43,7 @@ LAST_TIMESTAMP_MS = (1 << 63) - 1
 
 
 def commit(group: Group, request: CommitRequest, context: DecisionContext, ticket: Ticket) -> None:
-    """Raises KafkaError if the whole request fails."""
+    """Validates an offset commit and writes its records. Raises KafkaError if the whole request fails."""
     _validate_commit(group, request, context)
     expire_timestamp_ms = NO_EXPIRY
     if request.retention_time_ms != NO_RETENTION_MS:

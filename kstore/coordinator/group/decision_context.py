@@ -72,7 +72,7 @@ class DecisionContext:
         self.writes: list[Write] = []
 
     def respond(self, ticket: Ticket | None, result: Result | KafkaError) -> None:
-        """Does nothing if `ticket` is None."""
+        """Adds a response to the decision. Does nothing if `ticket` is None."""
         if ticket is not None:
             self.responses.append((ticket, result))
 
@@ -101,10 +101,10 @@ class ShardWrite(Write):
     __slots__ = ()
 
     def on_committed(self, context: DecisionContext, base_offset: int) -> None:
-        """The high watermark has passed the records. `base_offset` is the offset of the first one."""
+        """Called when the high watermark has passed the records. `base_offset` is the offset of the first one."""
 
     def on_failed(self, context: DecisionContext, error: KafkaError) -> None:
-        """The append failed, or the records were not committed in time."""
+        """Called when the append failed, or the records were not committed in time."""
 
     def waiting_tickets(self) -> Iterator[Ticket]:
         """Requests that wait only for this write."""
@@ -121,7 +121,7 @@ class GroupWrite(ShardWrite):
         self.group = group
 
 
-# (GroupMetadataManager.storeGroup and maybeConvertOffsetCommitError.)
+# Errors of a write that is too large (GroupMetadataManager.storeGroup and maybeConvertOffsetCommitError).
 _TOO_LARGE = (MessageTooLargeError, RecordListTooLargeError)
 
 

@@ -106,8 +106,10 @@ class Group:
         self.state_timestamp_ms = wall_ms
 
     def mark_dead(self) -> None:
-        """The group is Dead while its tombstones are written. The state timestamp stays, because offsets expire by it
-        if the write fails."""
+        """Sets the state to Dead while the group's tombstones are written.
+
+        The state timestamp stays, because offsets expire by it if the write fails.
+        """
         assert self.state in VALID_PREVIOUS_STATES[DEAD]
         self.state = DEAD
 
@@ -245,8 +247,11 @@ class Group:
         self._count_protocols(member, 1)
 
     def select_protocol(self) -> str:
-        """Each member votes for its first protocol that all members support. The protocol with the most votes wins, and
-        in a tie the first one."""
+        """Chooses the protocol of the group.
+
+        Each member votes for its first protocol that all members support. The protocol with the most votes wins, and in
+        a tie the first one.
+        """
         candidates = set(filter(self._all_support, self.supported_protocols))
         votes: dict[str, int] = {}
         for member in self.members.values():
@@ -280,7 +285,8 @@ class Group:
             return None  # the clients use another protocol with the type `consumer`
 
     def is_subscribed_to(self, topic: str) -> bool:
-        """True also if the topics are unknown, so that no offset in use is deleted."""
+        """True if the group subscribes to the topic, or if its topics are unknown, so that no offset in use is
+        deleted."""
         return self.subscribed_topics is None or topic in self.subscribed_topics
 
     # --- offsets ---
@@ -329,7 +335,7 @@ class Group:
         return group_record(self.group_id, stored, assignments)
 
     def describe(self) -> GroupDescription:
-        """Includes metadata and assignments only if the group is stable."""
+        """Describes the group. Includes metadata and assignments only if the group is stable."""
         protocol = self.protocol_name if self.state is STABLE else None
         members = [
             DescribedMember(

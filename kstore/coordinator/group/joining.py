@@ -50,7 +50,7 @@ logger = logging.getLogger(__name__)
 
 
 def join(group: Group, request: JoinRequest, context: DecisionContext, ticket: Ticket, new_id: str) -> None:
-    """`new_id` is the unique part of a new member id. Raises KafkaError."""
+    """Handles a JoinGroup request. `new_id` is the unique part of a new member id. Raises KafkaError."""
     if not has_room_for(group, request.member_id, context.config.max_size):
         # Above the limit, a known member is removed too, unless it has joined already (KIP-389).
         remove_excess_member(group, request.member_id, context)
@@ -71,8 +71,11 @@ def join(group: Group, request: JoinRequest, context: DecisionContext, ticket: T
 
 
 def has_room_for(group: Group, member_id: str, max_size: int) -> bool:
-    """During a rebalance only members that have joined count, so a group that is too large loses the members that join
-    last."""
+    """True if group.max.size lets this member join.
+
+    During a rebalance only members that have joined count, so a group that is too large loses the members that join
+    last.
+    """
     if group.state is EMPTY or group.state is DEAD:
         return True
     member = group.members.get(member_id)

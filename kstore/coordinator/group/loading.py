@@ -26,8 +26,11 @@ from kstore.errors import CorruptRecordError
 
 
 def replay(state: ShardState, key: bytes, value: bytes | None, *, offset: int, producer_id: int | None) -> None:
-    """`offset` is the base offset of the record's batch. `producer_id` is set if the batch is transactional. Raises
-    CorruptRecordError without changing the state."""
+    """Applies one record of the log.
+
+    `offset` is the base offset of the record's batch. `producer_id` is set if the batch is transactional. Raises
+    CorruptRecordError without changing the state.
+    """
     read = read_key(key)
     if isinstance(read, GroupKey):
         _replay_group(state, read.group_id, None if value is None else read_group_value(value))
@@ -54,7 +57,7 @@ def _replay_group(state: ShardState, group_id: str, stored: StoredGroup | None) 
 
 
 def _restore(group: Group, stored: StoredGroup) -> None:
-    """Raises CorruptRecordError if two members have the same id."""
+    """Restores a group from its record. Raises CorruptRecordError if two members have the same id."""
     ids = {member.member_id for member in stored.members}
     instances = [member.group_instance_id for member in stored.members if member.group_instance_id is not None]
     if len(ids) != len(stored.members) or len(set(instances)) != len(instances):

@@ -57,7 +57,7 @@ class Member:
 
     @property
     def protocol_names(self) -> set[str]:
-        """Each name once, even if the client sent it twice."""
+        """The names of the member's protocols, each once even if the client sent it twice."""
         return {name for name, _ in self.protocols}
 
     @property
@@ -71,7 +71,7 @@ class Member:
         raise AssertionError(f"member {self.member_id} has no protocol {protocol_name}")
 
     def has_protocols(self, protocols: Sequence[tuple[str, bytes]]) -> bool:
-        """True if names, metadata and order are the same."""
+        """True if the member has exactly these protocols: the same names, metadata and order."""
         return self.protocols == tuple(protocols)
 
     def vote(self, candidates: Container[str]) -> str:

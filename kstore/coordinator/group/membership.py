@@ -54,7 +54,7 @@ def check_not_dead(group: Group) -> None:
 
 
 def sync(group: Group, request: SyncRequest, context: DecisionContext, ticket: Ticket) -> None:
-    """Raises KafkaError."""
+    """Handles a SyncGroup request. Raises KafkaError."""
     check_not_dead(group)
     member = group.validate_member(request.member_id, request.group_instance_id)
     validate_generation(group, request.generation_id)
@@ -92,7 +92,7 @@ class Session(NamedTuple):
 
     @property
     def is_current(self) -> bool:
-        """False after the next rebalance, or when the member has another id."""
+        """True while the session is valid: until the next rebalance, or until the member gets another id."""
         group = self.group
         return (
             group.state is STABLE
@@ -117,7 +117,10 @@ def heartbeat(
 
 
 def leave(group: Group, leaving: Sequence[LeavingMember], context: DecisionContext, ticket: Ticket) -> None:
-    """The response has an error code for each member. Raises KafkaError if the whole request fails."""
+    """Handles LeaveGroup.
+
+    The response has an error code for each member. Raises KafkaError if the whole request fails.
+    """
     check_not_dead(group)
     count = len(group.members)
     left = [

@@ -61,7 +61,10 @@ class GroupOffsets:
         return True
 
     def finish_write(self, topic: str, partition: int, write: Write) -> None:
-        """`write` has ended. A later write of the same partition stays pending."""
+        """Clears the pending state that `write` has set, because it has ended.
+
+        A later write of the same partition stays pending.
+        """
         if self.pending.get((topic, partition)) is write:
             del self.pending[topic, partition]
 

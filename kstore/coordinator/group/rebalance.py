@@ -116,7 +116,10 @@ def take_sync_ticket(member: Member) -> Ticket | None:
 
 
 def prepare_rebalance(group: Group, context: DecisionContext, reason: str) -> None:
-    """All members must join again. If none is missing, the next generation begins at once."""
+    """Starts a rebalance, in which all members must join again.
+
+    If none is missing, the next generation begins at once.
+    """
     logger.info("%s: preparing to rebalance: %s", group, reason)
     if group.state is COMPLETING_REBALANCE:
         reset_assignments(group, context, RebalanceInProgressError(reason))

@@ -99,7 +99,7 @@ def group_key(group_id: str) -> bytes:
 
 
 def group_record(group_id: str, group: StoredGroup, assignments: Mapping[str, bytes]) -> Record:
-    """`assignments` has an entry for every member."""
+    """Encodes the record of a group. `assignments` has an entry for every member."""
     protocol_name = group.protocol_name
     value = GroupMetadataValue(
         protocol_type=group.protocol_type or "",
@@ -144,7 +144,7 @@ def _decode(kind: type[Message], data: bytes, version: int) -> Message:
 
 
 def read_key(key: bytes) -> OffsetKey | GroupKey | UnknownKey:
-    """Raises CorruptRecordError."""
+    """Decodes a key of `__consumer_offsets`. Raises CorruptRecordError."""
     version = _version_of(key, "a key of the offsets topic")
     if 0 <= version <= OFFSET_KEY_VERSION:
         offset = _decode(OffsetCommitKey, key, version)
@@ -155,7 +155,7 @@ def read_key(key: bytes) -> OffsetKey | GroupKey | UnknownKey:
 
 
 def read_offset_value(value: bytes, log_offset: int) -> OffsetAndMetadata:
-    """Raises CorruptRecordError."""
+    """Decodes the value of a committed offset. Raises CorruptRecordError."""
     stored = _decode(OffsetCommitValue, value, _version_of(value, "an offset's value"))
     return OffsetAndMetadata(
         offset=stored.offset,
@@ -168,7 +168,7 @@ def read_offset_value(value: bytes, log_offset: int) -> OffsetAndMetadata:
 
 
 def read_group_value(value: bytes) -> StoredGroup:
-    """Raises CorruptRecordError."""
+    """Decodes the value of a group's record. Raises CorruptRecordError."""
     version = _version_of(value, "a group's value")
     stored = _decode(GroupMetadataValue, value, version)
     if stored.members and stored.protocol is None:
@@ -180,7 +180,7 @@ def read_group_value(value: bytes) -> StoredGroup:
             client_id=member.client_id,
             client_host=member.client_host,
             session_timeout_ms=member.session_timeout,
-            # Version 0 has one timeout for both.
+            # Version 0 has no rebalance timeout and uses the session timeout.
             rebalance_timeout_ms=member.session_timeout if version == 0 else member.rebalance_timeout,
             protocols=[(stored.protocol, bytes(member.subscription))],
             assignment=bytes(member.assignment),

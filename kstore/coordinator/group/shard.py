@@ -144,7 +144,10 @@ class GroupShard:
         return self._decision(context)
 
     def unload(self, error: KafkaError | None = None) -> Decision:
-        """This broker is no longer the coordinator. Waiting requests get `error`, by default NOT_COORDINATOR."""
+        """Unloads the shard, because this broker is no longer the coordinator.
+
+        Waiting requests get `error`, by default NOT_COORDINATOR.
+        """
         error = error or NotCoordinatorError(f"partition {self.partition} of the offsets topic has another leader")
         context = DecisionContext(self._state, 0)
         for group in self._state.groups.values():
@@ -164,11 +167,11 @@ class GroupShard:
     # --- writes ---
 
     def on_committed(self, write: Write, *, base_offset: int, monotonic_ms: int) -> Decision:
-        """The high watermark has passed the records of `write`. `base_offset` is that of their batch."""
+        """Completes `write` after the high watermark has passed its records. `base_offset` is that of their batch."""
         return self._finish_write(write, monotonic_ms, lambda ended, context: ended.on_committed(context, base_offset))
 
     def on_append_failed(self, write: Write, error: KafkaError, monotonic_ms: int) -> Decision:
-        """`error` is an error of the log. Clients get the matching error of a coordinator."""
+        """Fails `write` with `error`, an error of the log. Clients get the matching error of a coordinator."""
         return self._finish_write(write, monotonic_ms, lambda ended, context: ended.on_failed(context, error))
 
     def _finish_write(
@@ -240,7 +243,10 @@ class GroupShard:
     def heartbeat(
         self, group_id: str, member_id: str, generation_id: int, group_instance_id: str | None, monotonic_ms: int
     ) -> membership.Session | None:
-        """The session, with which `renew` does the same for the next heartbeats. Raises KafkaError."""
+        """Handles a heartbeat.
+
+        Returns the member's session, which `renew` takes for later heartbeats. Raises KafkaError.
+        """
         try:
             self._check_group_id(group_id)
         except CoordinatorLoadInProgressError:
@@ -250,7 +256,7 @@ class GroupShard:
         return membership.heartbeat(group, member_id, generation_id, group_instance_id, context)
 
     def renew(self, session: membership.Session, monotonic_ms: int) -> bool:
-        """False if the session may have ended, and the heartbeat has to be checked."""
+        """Renews a session. False if the session may have ended, and the heartbeat has to be checked."""
         group = session.group
         if not session.is_current or self._state.groups.get(group.group_id) is not group:
             return False
@@ -340,7 +346,10 @@ class GroupShard:
     # --- groups ---
 
     def describe_group(self, group_id: str) -> GroupDescription:
-        """An unknown group is described as Dead, which is no error before version 6 of DescribeGroups."""
+        """Describes a group.
+
+        An unknown group is described as Dead, which is no error before version 6 of DescribeGroups.
+        """
         self._check_group_id(group_id, may_be_empty=True)
         group = self._state.groups.get(group_id)
         return GroupDescription(group_id, DEAD.value, "", "", ()) if group is None else group.describe()

@@ -50,14 +50,14 @@ class TransactionMetadata(NamedTuple):
     producer_epoch: int
     timeout_ms: int
     state: TransactionState
-    partitions: frozenset[TopicPartition]  # that have no marker yet
+    partitions: frozenset[TopicPartition]  # the partitions that have no marker yet
     start_ms: int  # start of the transaction
     update_ms: int
     previous_producer_id: int = NO_PRODUCER_ID
     previous_producer_epoch: int = NO_PRODUCER_EPOCH
     # Since version 2 the producer gets a new epoch with the end of each transaction, or a new id if the epochs are
     # exhausted (KIP-890). `next_producer_id` counts when all markers are written.
-    version: int = 0  # of the last transaction
+    version: int = 0  # transaction version of the last transaction
     next_producer_id: int = NO_PRODUCER_ID
 
     @property
@@ -85,7 +85,10 @@ class TransactionMetadata(NamedTuple):
         return self.producer_epoch > LAST_EPOCH_OF_PRODUCERS and expected.epoch == self.previous_producer_epoch
 
     def with_next_epoch(self, expected: ProducerEpoch | None, timeout_ms: int, now_ms: int) -> "TransactionMetadata":
-        """Raises ProducerFencedError if `expected` is older than the last two epochs."""
+        """The state after InitProducerId, with the next producer epoch.
+
+        Raises ProducerFencedError if `expected` is older than the last two epochs.
+        """
         epoch, previous_epoch = self.producer_epoch + 1, NO_PRODUCER_EPOCH
         if expected is not None:
             if self.producer_epoch in (NO_PRODUCER_EPOCH, expected.epoch):
@@ -132,7 +135,10 @@ class TransactionMetadata(NamedTuple):
         return self._replace(state=PREPARE_COMMIT if commit else PREPARE_ABORT, update_ms=now_ms, version=0)
 
     def ended_with_next_epoch(self, *, commit: bool, next_producer_id: int, now_ms: int) -> "TransactionMetadata":
-        """Version 2: the markers have the next epoch, which fences late batches of this transaction."""
+        """The state after EndTxn in transaction version 2.
+
+        The markers have the next epoch, which fences late batches of this transaction.
+        """
         return self._replace(
             state=PREPARE_COMMIT if commit else PREPARE_ABORT,
             producer_epoch=self.producer_epoch + 1,
@@ -160,7 +166,7 @@ class TransactionMetadata(NamedTuple):
         return self._replace(producer_epoch=self.producer_epoch + 1, previous_producer_epoch=NO_PRODUCER_EPOCH)
 
     def with_continuing_producer(self) -> "TransactionMetadata":
-        """After an abort in version 2 the producer may go on with the new epoch."""
+        """The state after an abort in transaction version 2, in which the producer may go on with the new epoch."""
         return self._replace(previous_producer_epoch=self.producer_epoch - 1, version=EPOCH_PER_TRANSACTION)
 
     def completed(self, now_ms: int) -> "TransactionMetadata":

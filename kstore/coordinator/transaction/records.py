@@ -61,7 +61,7 @@ def read_key(key: bytes) -> str | None:
 
 
 def read_value(value: bytes) -> TransactionMetadata:
-    """Raises CorruptRecordError."""
+    """Decodes the stored state of a transactional id. Raises CorruptRecordError."""
     try:
         stored = TransactionLogValue.decode(value, _VERSION.size, len(value), _version_of(value))
     except (InvalidRequestError, UnsupportedVersionError) as error:

@@ -67,7 +67,7 @@ TOMBSTONE_BYTES = 256 * 1024
 
 class TransactionShard:
     def __init__(self, partition: int, config: TransactionConfig, version: Callable[[], int] = lambda: 0) -> None:
-        """`version` returns the current level of the feature `transaction.version`."""
+        """Creates an empty shard. `version` returns the current level of the feature `transaction.version`."""
         self.partition = partition
         self.config = config
         self.version = version
@@ -110,10 +110,13 @@ class TransactionShard:
             self._transactions[transactional_id] = Transaction(transactional_id, read_value(value))
 
     def replay_marker(self, producer_id: int, *, commit: bool) -> None:
-        """The records of this topic are not transactional."""
+        """Does nothing, because the records of `__transaction_state` are not transactional."""
 
     def finish_loading(self, monotonic_ms: int) -> Decision:
-        """Transactions whose decision is committed get their markers now."""
+        """Ends the loading, and starts the timeouts of open transactions.
+
+        Transactions whose decision is committed get their markers now.
+        """
         self.is_loaded = True
         call = Call(self, monotonic_ms)
         for transaction in self._transactions.values():
@@ -124,7 +127,10 @@ class TransactionShard:
         return call.decision()
 
     def unload(self, error: KafkaError | None = None) -> Decision:
-        """This broker is no longer the coordinator. Waiting requests get `error`, by default NOT_COORDINATOR."""
+        """Unloads the shard, because this broker is no longer the coordinator.
+
+        Waiting requests get `error`, by default NOT_COORDINATOR.
+        """
         error = error or NotCoordinatorError(f"partition {self.partition} of the transactions topic has another leader")
         tickets = [write.ticket for write in self._in_flight if isinstance(write, Transition) and write.ticket]
         self.is_loaded = False
@@ -281,7 +287,7 @@ class TransactionShard:
     def on_marked(
         self, transactional_id: str, producer: ProducerEpoch, partitions: Collection[TopicPartition], monotonic_ms: int
     ) -> Decision:
-        """The markers in `partitions` are committed, or the partitions are deleted."""
+        """Records that the markers in `partitions` are committed, or the partitions are deleted."""
         call = Call(self, monotonic_ms)
         transaction = self._transactions.get(transactional_id)
         if transaction is not None and transaction.write is None:
@@ -294,7 +300,7 @@ class TransactionShard:
     # --- tools ---
 
     def describe(self, transactional_id: str) -> TransactionMetadata:
-        """Raises KafkaError."""
+        """The state of a transactional id. Raises KafkaError."""
         self._check(transactional_id)
         transaction = self._transactions.get(transactional_id)
         if transaction is None or isinstance(transaction.write, Expiry):
@@ -337,7 +343,7 @@ class TransactionShard:
             call.write_markers(transaction)
 
     def on_append_failed(self, write: Write, error: KafkaError, monotonic_ms: int) -> Decision:
-        """`error` is an error of the log. Clients get the matching error of a coordinator."""
+        """Fails `write` with `error`, an error of the log. Clients get the matching error of a coordinator."""
         call = Call(self, monotonic_ms)
         if not self._ends(write):
             return call.decision()
@@ -358,7 +364,7 @@ class TransactionShard:
         return call.decision()
 
     def _ends(self, write: Write) -> bool:
-        """False for a write from before the shard was unloaded."""
+        """Removes `write` from those in flight. False for a write from before the shard was unloaded."""
         if write not in self._in_flight:
             return False
         del self._in_flight[write]
@@ -378,8 +384,11 @@ class TransactionShard:
         return call.decision()
 
     def _start_timeout(self, transaction: Transaction, call: "Call") -> None:
-        """The deadline uses the monotonic clock, because a wall clock that is set back would delay the abort. Wall time
-        is used only for the time before this call."""
+        """Sets the deadline of an open transaction.
+
+        The deadline uses the monotonic clock, because a wall clock that is set back would delay the abort. Wall time is
+        used only for the time before this call.
+        """
         elapsed_ms = max(0, call.now_ms - transaction.metadata.start_ms)
         transaction.deadline_ms = call.monotonic_ms + transaction.metadata.timeout_ms - elapsed_ms
         self._ongoing[transaction.transactional_id] = transaction
@@ -427,7 +436,8 @@ class TransactionShard:
         return is_idle and metadata.update_ms <= now_ms - self.config.id_expiration_ms
 
     def schedule_checks(self, monotonic_ms: int) -> None:
-        """Both checks run only while there is something to check."""
+        """Schedules the checks for timed-out transactions and for expired ids, each only if it has something to
+        check."""
         if self._ongoing and TIMEOUTS not in self._timers:
             self._timers.set(TIMEOUTS, monotonic_ms + self.config.timeout_check_interval_ms)
         if self._transactions and EXPIRY not in self._timers:
@@ -478,7 +488,7 @@ class Call:
         return Decision(self._responses, self._writes, self._markers)
 
     def respond(self, ticket: Ticket | None, result: Result | KafkaError) -> None:
-        """Does nothing if `ticket` is None."""
+        """Adds a response to the decision. Does nothing if `ticket` is None."""
         if ticket is not None:
             self._responses.append((ticket, result))
 

@@ -1,4 +1,4 @@
-"""Writes of a transaction shard, the markers that it asks for, and the context of one call."""
+"""Types of a transaction shard: a transactional id, its writes, its markers, and the decision of one call."""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -69,7 +69,7 @@ class Markers(NamedTuple):
     producer: ProducerEpoch
     is_commit: bool
     partitions: frozenset[TopicPartition]
-    version: int  # of the transaction
+    version: int  # transaction version (KIP-890)
 
 
 class Decision(NamedTuple):
