@@ -74,16 +74,17 @@ class AsyncReadonlyLog:
     def read(
         self, offset: int | None = None, until: int | None = None, *, isolation: Isolation = READ_UNCOMMITTED
     ) -> AsyncIterator[Record]:
-        """As `Log.read`, with `async for`."""
+        """Reads records like `Log.read`, with `async for`."""
         find_committed = self._readable._isolate(isolation)
         return self._read(*self._readable._range(offset, until), find_committed)
 
     def read_batches(self, offset: int | None = None, until: int | None = None) -> AsyncIterator[RecordBatch]:
-        """As `Log.read_batches`, with `async for`."""
+        """Reads batches like `Log.read_batches`, with `async for`."""
         return self._batches(*self._readable._range(offset, until))
 
     def follow(self, offset: int | None = None, *, isolation: Isolation = READ_UNCOMMITTED) -> AsyncIterator[Record]:
-        """As `Log.follow`, with `async for`; it ends when its task is cancelled."""
+        """Reads records and waits for new ones like `Log.follow`, with `async for`; it ends when its task is
+        cancelled."""
         find_committed = self._readable._isolate(isolation)
         return self._follow(self._readable._from(offset), find_committed)
 
@@ -143,7 +144,10 @@ class AsyncReadonlyLog:
         return await in_thread(self._readable.offset_for_timestamp, timestamp_ms)
 
     async def send_slice(self, sock: "socket.socket", offset: int, max_bytes: int) -> Sent:
-        """As `Log.send_slice`, for a non-blocking socket. Raises ValueError for a blocking one, or one with TLS."""
+        """Sends batches like `Log.send_slice`, for a non-blocking socket.
+
+        Raises ValueError for a blocking one, or one with TLS.
+        """
         if sock.gettimeout() != 0 or not is_plain(sock):
             raise ValueError("the socket must not block, and have no TLS of its own")
         piece = Slice(await self._fetch(offset, max_bytes), offset)
@@ -211,7 +215,7 @@ class AsyncLog(AsyncReadonlyLog):
         background: bool = True,
         **options: "Unpack[LogOptions]",
     ) -> Self:
-        """As `Log.open`."""
+        """Opens or creates a log, like `Log.open`."""
 
         def open_log() -> Log:
             return Log.open(
@@ -227,7 +231,7 @@ class AsyncLog(AsyncReadonlyLog):
 
     @property
     def flushed_offset(self) -> int:
-        """Records below it survive a crash of the machine."""
+        """The offset below which records are durable and survive a crash of the machine."""
         return self._log.flushed_offset
 
     async def append(
@@ -239,7 +243,7 @@ class AsyncLog(AsyncReadonlyLog):
         timestamp_ms: int | None = None,
         expected_offset: int | None = None,
     ) -> int:
-        """As `Log.append`."""
+        """Appends a record and returns its offset, like `Log.append`."""
 
         def append() -> int:
             return self._log.append(
@@ -251,7 +255,7 @@ class AsyncLog(AsyncReadonlyLog):
     async def extend(
         self, messages: "Iterable[Buffer | Message | Record]", *, expected_offset: int | None = None
     ) -> range:
-        """As `Log.extend`."""
+        """Appends several records as one batch, like `Log.extend`."""
 
         def extend() -> range:
             return self._log.extend(messages, expected_offset=expected_offset)
@@ -261,11 +265,14 @@ class AsyncLog(AsyncReadonlyLog):
     def batch(
         self, *, linger_ms: float = 5, batch_bytes: int = BATCH_BYTES, buffer_bytes: int = BUFFER_BYTES
     ) -> "AsyncBatch":
-        """As `Log.batch`, with `async with`. The result of its `append` can be awaited."""
+        """Collects appends into batches like `Log.batch`, with `async with`.
+
+        The result of its `append` can be awaited.
+        """
         return AsyncBatch(self._log.batch(linger_ms=linger_ms, batch_bytes=batch_bytes, buffer_bytes=buffer_bytes))
 
     async def flush(self) -> None:
-        """As `Log.flush`."""
+        """Makes all earlier appends durable, like `Log.flush`."""
         log, end_offset = self._log, self._log.end_offset
         while log.flushed_offset < end_offset <= log.end_offset:
             running = self._flushing
@@ -285,18 +292,18 @@ class AsyncLog(AsyncReadonlyLog):
 
 
 class AsyncBatch:
-    """Created by `AsyncLog.batch`."""
+    """Collects small appends into large batches, for asyncio. Created by `AsyncLog.batch`."""
 
     def __init__(self, batch: Batch) -> None:
         self._batch = batch
         self.append = batch.append
 
     async def flush(self) -> None:
-        """As `Batch.flush`."""
+        """Waits until all earlier appends are in the log, like `Batch.flush`."""
         await in_thread(self._batch.flush)
 
     async def close(self) -> None:
-        """As `Batch.close`."""
+        """Writes all records and ends the writer, like `Batch.close`."""
         await in_thread(self._batch.close)
 
     async def __aenter__(self) -> Self:
@@ -310,7 +317,10 @@ class AsyncBatch:
 
 
 async def _visible(find_committed: FindCommitted | None, offset: int, until: int) -> VisibleRange:
-    """As `find_visible`. Transactions are found in a thread, because that may read from the disk."""
+    """The range that a reader may see, like `find_visible`.
+
+    Transactions are found in a thread, because that may read from the disk.
+    """
     if find_committed is None:
         return find_visible(None, offset, until)
     return await in_thread(find_committed, offset, until)

@@ -96,7 +96,7 @@ class Pending:
 
 
 class Batch:
-    """Created by `Log.batch`."""
+    """Collects small appends into large batches. Created by `Log.batch`."""
 
     def __init__(
         self,
@@ -110,7 +110,7 @@ class Batch:
         buffer_bytes: int,
         largest_batch: int,
     ) -> None:
-        """`write` appends the batch of a builder and returns its first offset.
+        """Creates an empty batch. `write` appends the batch of a builder and returns its first offset.
 
         `largest_batch` is the maximum size of a batch in the log, after compression.
         """

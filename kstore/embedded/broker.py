@@ -78,7 +78,10 @@ class BrokerHost(Guard):
     """The broker, its event loop and its thread."""
 
     def __init__(self, name: str, config: ServerConfig, clock: Clock) -> None:
-        """Returns when the broker accepts connections. Raises the error if it cannot start."""
+        """Starts the broker's thread, and returns when the broker accepts connections.
+
+        Raises the error if it cannot start.
+        """
         super().__init__(name)
         self.clock = clock
         self.app: App
@@ -309,7 +312,10 @@ def _gone(partition: Partition) -> UnknownTopicOrPartitionError:
 
 
 class Broker:
-    """It accepts connections when the constructor returns. `close` or the end of the process stops it."""
+    """A broker in this process.
+
+    It accepts connections when the constructor returns. `close` or the end of the process stops it.
+    """
 
     def __init__(
         self,

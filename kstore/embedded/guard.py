@@ -15,7 +15,10 @@ _guards: "WeakSet[Guard]" = WeakSet()
 
 
 class Guard:
-    """`refusal` is the reason why the object cannot be used, or None. `lock` is for its threads."""
+    """Refuses the use of an object after its close or after a fork.
+
+    `refusal` is the reason why the object cannot be used, or None. `lock` is for its threads.
+    """
 
     refusal: str | None = "it was never opened"
 

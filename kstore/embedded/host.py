@@ -44,7 +44,7 @@ class Host(Protocol):
         self, partition: Partition, data: bytearray, now_ms: int, expected_offset: int | None
     ) -> LogAppendInfo: ...
     def read(self, partition: Partition, offset: int, max_bytes: int, *, wait: bool) -> FetchData:
-        """Without `wait`, raises NotCachedError if the records are not in the page cache."""
+        """Reads from a partition. Without `wait`, raises NotCachedError if the records are not in the page cache."""
 
     def do(self, function: Callable[[], Result]) -> Result:
         """Calls `function` while no other thread uses the partitions, and returns its result."""

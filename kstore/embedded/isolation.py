@@ -28,7 +28,10 @@ class VisibleRange:
         self._last_offsets: dict[int, int] = {}
 
     def has(self, batch: RecordBatch) -> bool:
-        """False for a batch of an aborted transaction. Must be called in the order of the log."""
+        """True if the batch is visible, False if its transaction was aborted.
+
+        Must be called in the order of the log.
+        """
         while self._aborted and self._aborted[-1].first_offset <= batch.last_offset:
             txn = self._aborted.pop()
             self._last_offsets[txn.producer_id] = txn.last_offset
@@ -41,5 +44,5 @@ FindCommitted = Callable[[int, int], VisibleRange]
 
 
 def find_visible(find_committed: FindCommitted | None, offset: int, until: int) -> VisibleRange:
-    """Without `find_committed`, all records are visible."""
+    """The range that a reader may see. Without `find_committed`, all records are visible."""
     return VisibleRange(until) if find_committed is None else find_committed(offset, until)

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
 
 class Log(ReadableLog):
-    """Created by `Log.open`, `LogStore.log` and `Broker.log`."""
+    """A log that any thread can append to and read. Created by `Log.open`, `LogStore.log` and `Broker.log`."""
 
     def __init__(
         self,
@@ -121,7 +121,7 @@ class Log(ReadableLog):
 
     @property
     def flushed_offset(self) -> int:
-        """Records below it survive a crash of the machine."""
+        """The offset below which records are durable and survive a crash of the machine."""
         self._host.check()
         return self._partition.log.recovery_point
 
@@ -228,7 +228,10 @@ class Log(ReadableLog):
         return lambda offset, until: self._host.do(lambda: find_committed(offset, until))
 
     def _is_visible(self, offset: int, find_committed: FindCommitted | None) -> Callable[[], bool]:
-        """For the host, which calls it whenever the log has changed."""
+        """Returns a function that tells whether `offset` is readable.
+
+        The host calls it whenever the log has changed.
+        """
         partition = self._partition  # its log is replaced when it moves to another disk
         if find_committed is None:
             return lambda: partition.log.high_watermark > offset

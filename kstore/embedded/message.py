@@ -32,7 +32,7 @@ def pairs(headers: "Headers") -> "Pairs":
 
 
 def parts(message: "Buffer | Message | Record", now_ms: int) -> Parts:
-    """A message, the record of another log, or a bare value."""
+    """Timestamp, key, value and headers of a message, of the record of another log, or of a bare value."""
     if isinstance(message, Message):
         timestamp = now_ms if message.timestamp_ms is None else message.timestamp_ms
         return timestamp, message.key, message.value, pairs(message.headers)

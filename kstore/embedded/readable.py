@@ -59,7 +59,8 @@ class ReadableLog(ABC):
 
     @abstractmethod
     def _committed_finder(self) -> FindCommitted:
-        """For one reader with `read_committed`, whose offsets only increase."""
+        """Returns a function that finds committed records for one `read_committed` reader, whose offsets only
+        increase."""
 
     @abstractmethod
     def _wait(self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None) -> bool:
@@ -87,7 +88,7 @@ class ReadableLog(ABC):
         return reader.records(found, offset, until)
 
     def _isolate(self, isolation: Isolation) -> FindCommitted | None:
-        """None for `read_uncommitted`."""
+        """The function that finds committed records for `read_committed`; None for `read_uncommitted`."""
         if isolation == READ_UNCOMMITTED:
             return None
         if isolation == READ_COMMITTED:

@@ -64,7 +64,7 @@ Names = dict[int, str]
 
 
 class ReadonlyLog(ReadableLog):
-    """Created by `ReadonlyStore.log` and `Log.open(..., readonly=True)`."""
+    """A log that another process may be writing. Created by `ReadonlyStore.log` and `Log.open(..., readonly=True)`."""
 
     def __init__(self, root: str, topic_partition: TopicPartition) -> None:
         super().__init__(topic_partition)
@@ -379,7 +379,7 @@ class ReadonlyStore:
     """The topics in a directory. Created by `LogStore.open(..., readonly=True)`."""
 
     def __init__(self, path: str) -> None:
-        """Raises FileNotFoundError, NotADirectoryError, PermissionError."""
+        """Checks that the directory can be listed. Raises FileNotFoundError, NotADirectoryError, PermissionError."""
         self.path = path
         self._logs: list[ReadonlyLog] = []
         self._is_closed = False

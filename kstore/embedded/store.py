@@ -135,7 +135,7 @@ class _SnapshotWork:
 
 
 class LogStore:
-    """Created by `LogStore.open`. Threads may share it."""
+    """Topics and their logs in one directory. Created by `LogStore.open`. Threads may share it."""
 
     def __init__(self, host: StoreHost, path: str) -> None:
         self._host = host

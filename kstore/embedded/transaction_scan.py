@@ -15,7 +15,7 @@ from kstore.log.producers.producer_state import ProducerState
 from kstore.log.segment.transaction_index import AbortedTxn
 from kstore.log.storage.directory import DiskDirectory
 
-# The reader gets its first records after the scan of so many.
+# Records per step of the scan. The reader gets its first records after one step.
 RECORDS_PER_SCAN = 100_000
 
 
@@ -29,7 +29,7 @@ class ReadonlyDirectory(DiskDirectory):
 
 
 class TransactionScan:
-    """For one reader, whose offsets only increase."""
+    """Finds open and aborted transactions for one reader, whose offsets only increase."""
 
     def __init__(self, log: ReadableLog) -> None:
         self._log = log
@@ -76,7 +76,7 @@ class TransactionScan:
                 if completed.is_aborted:
                     self._aborted.append(state.aborted_txn(completed))
                 state.complete(completed)
-                state.on_high_watermark(batch.next_offset)  # the files do not show it
+                state.on_high_watermark(batch.next_offset)  # the files do not show the high watermark
         state.map_end_offset = batch.next_offset
 
 
