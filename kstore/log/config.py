@@ -76,7 +76,10 @@ class LogConfig(NamedTuple):
 
     @property
     def max_segment_ms(self) -> int:
-        """A segment that is appended to is not compacted, so it ends when its records have to be (KIP-354)."""
+        """The age at which a segment rolls.
+
+        In a compacted log `max.compaction.lag.ms` limits it too, because the active segment is not compacted (KIP-354).
+        """
         if self.compact and self.max_compaction_lag_ms > 0:
             return min(self.max_compaction_lag_ms, self.segment_ms)
         return self.segment_ms

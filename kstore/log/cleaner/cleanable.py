@@ -8,7 +8,8 @@ from kstore.log.config import LONG_MAX
 
 
 class SegmentFacts(NamedTuple):
-    """`largest_timestamp` is that of all records, `first_timestamp` that of the first batch.
+    """The data of a segment that decides whether it is cleaned. `largest_timestamp` is that of all records,
+    `first_timestamp` that of the first batch.
 
     They are used only if the log has a compaction lag, and are 0 or less if unknown.
     """
@@ -20,8 +21,11 @@ class SegmentFacts(NamedTuple):
 
 
 class LogFacts(NamedTuple):
-    """`segments` has all segments, the active one last. `first_dirty_offset` is -1 if the log was never cleaned.
-    Records below `durable_offset` are fsynced."""
+    """The data of a log that decides whether it is cleaned.
+
+    `segments` has all segments, the active one last. `first_dirty_offset` is -1 if the log was never cleaned. Records
+    below `durable_offset` are fsynced.
+    """
 
     segments: Sequence[SegmentFacts]
     log_start_offset: int

@@ -46,7 +46,10 @@ class CleaningStats(NamedTuple):
 
 
 class CleaningWork:
-    """`pause_ms` is the delay before the next `run`, for log.cleaner.io.max.bytes.per.second."""
+    """One cleaning as background work.
+
+    `pause_ms` is the delay before the next `run`, for log.cleaner.io.max.bytes.per.second.
+    """
 
     def __init__(self, cleaner: "LogCleaner", log: PartitionLog, cleaning: "Cleaning") -> None:
         self._cleaner = cleaner
@@ -93,7 +96,10 @@ class CleaningWork:
 
 
 class LogCleaner:
-    """`stats` are those of the last cleaning. `uncleanable` has the logs that failed, with the reason."""
+    """Chooses the logs to compact.
+
+    `stats` are those of the last cleaning. `uncleanable` has the logs that failed, with the reason.
+    """
 
     def __init__(
         self,
@@ -116,7 +122,7 @@ class LogCleaner:
         self._resting_until_ms = -1
 
     def reconfigure(self, config: CleanerConfig) -> None:
-        """The new rate applies at once, the rest to the next cleaning."""
+        """Changes the cleaner's configuration. The new rate applies at once, the rest to the next cleaning."""
         self.config = config
         self.throttle.bytes_per_second = config.io_max_bytes_per_second
         self._resting_until_ms = -1

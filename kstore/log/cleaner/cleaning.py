@@ -57,7 +57,7 @@ class Cleaning:
     """
 
     def __init__(self, log: PartitionLog, part: Cleanable, config: CleanerConfig, *, slice_size: int, now_ms: int):
-        """To be called in the thread that owns the log."""
+        """Takes a snapshot of the log's state. To be called in the thread that owns the log."""
         self._log = log
         self.truncations = log.truncations
         self.directory = log.directory

@@ -1,6 +1,6 @@
-"""Which segments become one: neighbours that together are no larger than one may be (Cleaner.groupSegmentsBySize).
+"""Groups adjacent segments for merging, within the size limits of one segment (Cleaner.groupSegmentsBySize).
 
-Otherwise segments would become smaller with each cleaning, and ever more.
+Otherwise segments would become smaller and more numerous with each cleaning.
 """
 
 from collections.abc import Sequence
@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from kstore.log.segment.segment import MAX_RELATIVE_OFFSET
 
-# The files of a group are renamed on the thread that owns the log: about a millisecond for so many.
+# Maximum number of segments in a group. The thread that owns the log renames their files in about a millisecond.
 MAX_GROUP = 32
 
 
@@ -22,7 +22,7 @@ class SegmentSizes(NamedTuple):
 def group_segments(
     segments: Sequence[SegmentSizes], *, segment_bytes: int, max_index_bytes: int, end_offset: int
 ) -> list[list[int]]:
-    """Groups of base offsets. `end_offset` is where the last segment's offsets end at the latest."""
+    """The base offsets of the segments to merge, by group. All offsets of the last segment are below `end_offset`."""
     groups: list[list[int]] = []
     limits = (segment_bytes, max_index_bytes, max_index_bytes)
     sums = (0, 0, 0)

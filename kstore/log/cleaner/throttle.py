@@ -1,6 +1,6 @@
 """Keeps reading and writing below a rate, by telling how long to pause (Throttler.java).
 
-All cleanings share one throttle, so that the rate is theirs together.
+All cleanings share one throttle, so the rate limits their sum.
 """
 
 CHECK_MS = 300

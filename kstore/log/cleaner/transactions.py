@@ -15,7 +15,7 @@ from kstore.log.segment.transaction_index import AbortedTxn
 
 
 class WalkedTransactions:
-    """`open` has the same information for the loops in C."""
+    """Tracks the transactions at the position of a cleaning. `open` has the same information for the loops in C."""
 
     __slots__ = ("_aborted", "_committed", "_has_data", "_next", "kept_aborted", "open")
 

@@ -18,7 +18,7 @@ RETRY_MS = 10_000
 
 
 class DeletedDirectory(NamedTuple):
-    """To be removed at `due_ms`."""
+    """The directory of a deleted partition, to be removed at `due_ms`."""
 
     due_ms: int
     log_dir: LogDir

@@ -22,7 +22,8 @@ _registry = threading.Lock()
 
 
 def _clear_registry() -> None:
-    """In a forked child: the parent has the locks, and one of its threads may have held `_registry`."""
+    """Empties the registry in a forked child, because the parent has the locks, and one of its threads may have held
+    `_registry`."""
     global _registry
     _registry = threading.Lock()
     _held.clear()
@@ -78,7 +79,7 @@ def in_use(path: str, pid: int | None) -> DirectoryInUseError:
 
 
 def _name_of(pid: int) -> str:
-    """` (command)`, as in ps, or an empty string if it cannot be read."""
+    """The name of a process as ` (command)`, as in ps, or an empty string if it cannot be read."""
     try:
         with open(f"/proc/{pid}/comm", encoding="utf-8", errors="replace") as file:
             return f" ({file.read().strip()})"
@@ -90,7 +91,7 @@ class DirLock:
     __slots__ = ("_descriptor", "path")
 
     def __init__(self, directory: str) -> None:
-        """Raises DirectoryInUseError if the directory is locked, OSError."""
+        """Takes the lock. Raises DirectoryInUseError if the directory is locked, OSError."""
         self.path = os.path.join(os.path.realpath(directory), LOCK_FILE)
         self._descriptor = -1
         with _registry:

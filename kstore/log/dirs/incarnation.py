@@ -139,6 +139,6 @@ def _write(log_dir: LogDir, content: bytes) -> None:
 
 
 def _remove(log_dir: LogDir) -> None:
-    """Raises OSError."""
+    """Deletes the incarnation file of a directory, if it exists. Raises OSError."""
     with suppress(FileNotFoundError):
         os.unlink(os.path.join(log_dir.path, INCARNATION_FILE))

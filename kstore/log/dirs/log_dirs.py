@@ -20,7 +20,10 @@ logger = logging.getLogger(__name__)
 
 
 class LogDirs:
-    """`cluster_id` is None and `node_id` is -1 until they are read from a directory or set by `write_owner`."""
+    """The locked log directories of a broker.
+
+    `cluster_id` is None and `node_id` is -1 until they are read from a directory or set by `write_owner`.
+    """
 
     def __init__(self, paths: Sequence[str], *, cluster_id: str | None = None, node_id: int = -1) -> None:
         """Creates and locks the directories.
@@ -106,7 +109,7 @@ class LogDirs:
                 log_dir.fail("writing meta.properties", error)
 
     def unlock(self) -> None:
-        """Other processes may use the directories from now on."""
+        """Releases the locks, so that other processes may use the directories."""
         for lock in self._locks:
             lock.release()
         self._locks.clear()

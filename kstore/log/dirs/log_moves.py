@@ -60,7 +60,10 @@ def is_durable(source: PartitionLog, future: PartitionLog) -> bool:
 
 
 class LogMoves:
-    """`futures` are the unfinished copies. `preferred` has the directories of replicas that do not exist yet."""
+    """The moves of replicas between log directories.
+
+    `futures` are the unfinished copies. `preferred` has the directories of replicas that do not exist yet.
+    """
 
     def __init__(self, table: Table) -> None:
         self._table = table
@@ -68,7 +71,7 @@ class LogMoves:
         self.preferred: dict[TopicPartition, str] = {}
 
     def dir_at(self, path: str) -> LogDir:
-        """Raises LogDirNotFoundError, KafkaStorageError."""
+        """The online log directory at `path`. Raises LogDirNotFoundError, KafkaStorageError."""
         wanted = os.path.abspath(path)
         found = next((log_dir for log_dir in self._table.dirs if log_dir.path == wanted), None)
         if found is None:
@@ -92,7 +95,8 @@ class LogMoves:
                 del self.preferred[next(iter(self.preferred))]
 
     def begin(self, topic_partition: TopicPartition, path: str, now_ms: int) -> PartitionLog | None:
-        """The copy to fill. None if the replica already lies in that directory. A copy in another one is cancelled.
+        """Starts a move, and returns the copy to fill. None if the replica already lies in that directory. A copy in
+        another one is cancelled.
 
         Raises KafkaStorageError, also while a directory is offline, because it may have a copy.
         """

@@ -26,7 +26,10 @@ logger = logging.getLogger(__name__)
 
 
 class LogTable:
-    """`logs` are the partitions that can be served. `offline` has the reason for each one that cannot."""
+    """The logs of a broker by partition.
+
+    `logs` are the partitions that can be served. `offline` has the reason for each one that cannot.
+    """
 
     def __init__(
         self,
@@ -287,11 +290,11 @@ class LogTable:
         self._deleted.add(log, now_ms)
 
     def remove_checkpoint_entries(self, log_dir: LogDir, topic_partition: TopicPartition) -> None:
-        """Raises OSError."""
+        """Removes a partition from the checkpoint files of a directory. Raises OSError."""
         self._checkpoints.remove_entries(log_dir, topic_partition)
 
     def write_checkpoint(self, log_dir: LogDir, name: str) -> None:
-        """Raises OSError."""
+        """Writes one checkpoint file of a directory. Raises OSError."""
         self._checkpoints.write(log_dir, name)
 
     def logs_in(self, log_dir: LogDir) -> list[PartitionLog]:

@@ -131,7 +131,8 @@ class LogManager(LogTable):
             self._changed(LOG_START_OFFSET_CHECKPOINT) if self._is_due("start_offsets", monotonic_ms) else []
         )
         if self._is_due("high_watermarks", monotonic_ms) or start_offsets:
-            # Before the start offsets, because a start uses these only up to the high watermark.
+            # High watermarks are written before log start offsets, because a start uses the latter only up to the
+            # former.
             work += self._changed(HIGH_WATERMARK_CHECKPOINT)
             work += self._changed(CLEANER_OFFSET_CHECKPOINT)
         work += start_offsets
@@ -158,7 +159,10 @@ class LogManager(LogTable):
         return work
 
     def _may_delete(self, log: PartitionLog) -> bool:
-        """False during a compaction, which deletes old segments when it ends."""
+        """True if retention may delete segments of the log now.
+
+        False during a compaction, which deletes old segments when it ends.
+        """
         return self.logs.get(log.topic_partition) is log and log not in self.cleaner.in_progress
 
     def _release_descriptors(self) -> None:

@@ -25,7 +25,7 @@ class MetaProperties(NamedTuple):
 
 
 def read_meta_properties(directory: str) -> MetaProperties | None:
-    """None if the file does not exist. Raises ConfigError for an invalid one, OSError."""
+    """Reads meta.properties. None if the file does not exist. Raises ConfigError for an invalid one, OSError."""
     path = f"{directory}/{META_PROPERTIES}"
     content = read_file(path)
     if content is None:
@@ -50,7 +50,7 @@ def read_meta_properties(directory: str) -> MetaProperties | None:
 
 
 def write_meta_properties(directory: str, properties: MetaProperties) -> None:
-    """Raises OSError."""
+    """Replaces meta.properties atomically. Raises OSError."""
     node_key = "node.id" if properties.version == 1 else "broker.id"
     lines = [f"cluster.id={properties.cluster_id}"]
     if properties.directory_id is not None:

@@ -82,7 +82,7 @@ def _below(entries: list[EpochEntry], end_offset: int) -> list[EpochEntry]:
 
 
 class LeaderEpochCache(LeaderEpochFields):
-    """`latest_epoch` is -1 if no epoch is known.
+    """The start offset of each leader epoch. `latest_epoch` is -1 if no epoch is known.
 
     Changes stay in memory until `flush`. A new epoch must be flushed before its first record is written, so that the
     file never lacks an epoch that has records (rule epoch-before-append). A truncation may be flushed later, because

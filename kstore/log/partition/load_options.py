@@ -9,7 +9,10 @@ from kstore.model import TopicPartition
 
 
 class LoadOptions(NamedTuple):
-    """The offsets are those of the checkpoints. `high_watermark` is None if its checkpoint was not read."""
+    """Options for loading a log.
+
+    The offsets are those of the checkpoints. `high_watermark` is None if its checkpoint was not read.
+    """
 
     directory: Directory
     log_dir: LogDir

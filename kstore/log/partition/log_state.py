@@ -141,7 +141,7 @@ class LogState(LogFields):
             self.log_dir.has_flush_interval = True
 
     def assign_topic_id(self, topic_id: bytes) -> None:
-        """Raises InconsistentTopicIdError if the log belongs to another topic of the same name."""
+        """Sets the topic id. Raises InconsistentTopicIdError if the log belongs to another topic of the same name."""
         if self.topic_id == topic_id:
             return
         if self.topic_id is not None:
@@ -194,7 +194,10 @@ class LogState(LogFields):
     # --- offsets ---
 
     def maybe_increment_high_watermark(self, offset: int) -> bool:
-        """For a leader: moves forward only, up to the log end (rule watermark-moves-forward). True if it moved."""
+        """Moves a leader's high watermark forward only, up to the log end (rule watermark-moves-forward).
+
+        True if it moved.
+        """
         if offset > self.log_end_offset:
             raise AssertionError(f"high watermark {offset} is above the log end offset {self.log_end_offset}")
         if offset <= self.high_watermark:
@@ -203,7 +206,10 @@ class LogState(LogFields):
         return True
 
     def update_high_watermark(self, offset: int) -> int:
-        """For a follower, and at start: moves in either direction, within [log start, log end]. Returns the result."""
+        """Sets the high watermark of a follower, or at start: in either direction, within [log start, log end].
+
+        Returns the result.
+        """
         bounded = max(self.log_start_offset, min(offset, self.log_end_offset))
         if bounded != self.high_watermark:
             self._set_high_watermark(bounded)
@@ -224,7 +230,7 @@ class LogState(LogFields):
     def begin_transaction(
         self, entry: ProducerEntry, first_offset: int, segment_base_offset: int, position: int
     ) -> None:
-        """The producer's first transactional batch after the last marker is at `first_offset`."""
+        """Records that the producer has opened a transaction with the batch at `first_offset`."""
         self.producer_state.begin_transaction(entry, first_offset, segment_base_offset, position)
         if self.first_unstable_offset < 0:
             self._update_first_unstable_offset()

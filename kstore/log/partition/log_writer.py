@@ -256,7 +256,7 @@ def _roll_for(log: LogState, size: int, first_offset: int, now_ms: int) -> Segme
 
 
 def on_refusal(log: LogState, records: "Buffer", position: int, size: int) -> None:
-    """To be called if the leader refuses a batch before `append_as_leader`. The producer's later batches then wait."""
+    """Records a batch that the leader refused before `append_as_leader`. The producer's later batches then wait."""
     with suppress(KafkaError):  # a damaged batch
         _record_refused(log, single_batch(records, position, size), CLIENT)
 

@@ -9,8 +9,11 @@ from typing import NamedTuple
 
 
 class SegmentFacts(NamedTuple):
-    """`end_offset` is the base offset of the next segment, or the log end offset. `largest_timestamp` is the file's
-    modification time if no record has a timestamp."""
+    """The data of a segment that retention needs.
+
+    `end_offset` is the base offset of the next segment, or the log end offset. `largest_timestamp` is the file's
+    modification time if no record has a timestamp.
+    """
 
     base_offset: int
     end_offset: int

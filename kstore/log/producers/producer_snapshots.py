@@ -58,7 +58,7 @@ class ProducerSnapshots:
     __slots__ = ("_distrusted", "_store", "offsets", "unsynced")
 
     def __init__(self, store: SnapshotStore, names: list[str] | None) -> None:
-        """`names` are the files of the directory, if the caller has listed them already."""
+        """Finds the snapshot files. `names` are the files of the directory, if the caller has listed them already."""
         self._store = store
         found = store.names() if names is None else names
         stems = [name.removesuffix(SNAPSHOT_SUFFIX) for name in found if name.endswith(SNAPSHOT_SUFFIX)]
@@ -79,7 +79,7 @@ class ProducerSnapshots:
             self.delete(offset)
 
     def read(self, offset: int) -> list[ProducerEntry]:
-        """Raises CorruptSnapshotError."""
+        """Reads the producers in the snapshot at `offset`. Raises CorruptSnapshotError."""
         content = self._store.read_file(_snapshot_name(offset))
         if content is None:
             raise CorruptSnapshotError("the file does not exist")
@@ -151,7 +151,7 @@ def encode_snapshot(entries: list[ProducerEntry]) -> bytes:
 
 
 def decode_snapshot(content: bytes) -> list[ProducerEntry]:
-    """Raises CorruptSnapshotError."""
+    """Decodes the producers in a snapshot file. Raises CorruptSnapshotError."""
     try:
         version, crc = SNAPSHOT_HEAD.unpack_from(content)
         (count,) = SNAPSHOT_COUNT.unpack_from(content, SNAPSHOT_HEAD.size)

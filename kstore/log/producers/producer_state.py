@@ -44,8 +44,8 @@ def follows(entry: ProducerEntry, first_sequence: int) -> bool:
 
 
 class ProducerState(ProducerStateFields):
-    """`map_end_offset` is the end of the records that the state includes. `snapshot_offset` is that offset at the last
-    snapshot.
+    """The producers of one partition. `map_end_offset` is the end of the records that the state includes.
+    `snapshot_offset` is that offset at the last snapshot.
 
     Two kinds of transactions hold back the last stable offset: `ongoing` ones, and `unreplicated` ones, which have
     ended but whose marker is not below the high watermark yet (rule last-stable-offset).

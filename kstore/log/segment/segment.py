@@ -92,10 +92,11 @@ class Segment(SegmentFiles):
         self._set_roll_times(self.first_batch_timestamp())
 
     def _set_roll_times(self, first_timestamp: int) -> None:
-        """`segment.ms` counts from the timestamp of the first batch, or from the creation of the segment if that batch
-        has none. An empty segment has no time limit.
+        """Computes when the segment must roll. `segment.ms` counts from the timestamp of the first batch, or from the
+        creation of the segment if that batch has none. An empty segment has no time limit.
 
-        A client may send any timestamp, and `segment.ms` may have any value, so their sum may exceed 64 bits."""
+        A client may send any timestamp, and `segment.ms` may have any value, so their sum may exceed 64 bits.
+        """
         self._rolling_timestamp = first_timestamp
         self._roll_timestamp = self._roll_clock_ms = LONG_MAX
         max_age_ms = self._segment_ms - self.roll_jitter_ms

@@ -30,7 +30,7 @@ class BatchPosition(NamedTuple):
 
 
 class TimestampAndOffset(NamedTuple):
-    """`leader_epoch` is -1 if it is unknown."""
+    """Result of a search by timestamp. `leader_epoch` is -1 if it is unknown."""
 
     timestamp: int
     offset: int

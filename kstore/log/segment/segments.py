@@ -7,7 +7,10 @@ from kstore.log.segment.segment import Segment
 
 
 class Segments:
-    """Never empty once the log is loaded. `active` is the last segment, and the only one that grows."""
+    """The segments of a log.
+
+    Never empty once the log is loaded. `active` is the last segment, and the only one that grows.
+    """
 
     __slots__ = ("_bases", "_segments")
 

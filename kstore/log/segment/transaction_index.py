@@ -35,7 +35,7 @@ class TxnIndexStore(Protocol):
 
 
 class TransactionIndex:
-    """The file is read at the first use.
+    """The aborted transactions of one segment. The file is read at the first use.
 
     If the disk is full, an entry stays in memory until the next append or flush writes it, because the log already has
     its marker and readers need it.
@@ -115,7 +115,7 @@ class TransactionIndex:
         self._written = self._torn_bytes = 0
 
     def sanity_check(self) -> None:
-        """Raises CorruptIndexError."""
+        """Raises CorruptIndexError if the entries are out of order or have impossible offsets."""
         previous = self.base_offset - 1
         for txn in self.entries():
             # An entry of zeros, left by a power loss, fails this check, because its marker is not after its first

@@ -59,7 +59,7 @@ def offset_of(name: str) -> int:
 
 
 class DiskDirectory:
-    """Methods raise OSError, and the caller decides what it means for the log."""
+    """The files of one partition on disk. Methods raise OSError, and the caller decides what it means for the log."""
 
     __slots__ = ("path",)
 

@@ -30,7 +30,8 @@ logger = logging.getLogger(__name__)
 # See `dirs.incarnation`.
 INCARNATION_FILE = ".kstore_incarnation"
 
-# In the order in which they are written, because a start uses log start offsets only up to the high watermark.
+# The checkpoint files in the order in which they are written, because a start uses log start offsets only up to the
+# high watermark.
 CHECKPOINTS = (
     RECOVERY_POINT_CHECKPOINT,
     HIGH_WATERMARK_CHECKPOINT,
@@ -66,14 +67,15 @@ class DeletedFiles(NamedTuple):
     due_ms: int
 
     def unlink(self) -> None:
-        """May run in any thread. Raises OSError."""
+        """Deletes the files. May run in any thread. Raises OSError."""
         for name in self.names:
             self.directory.delete(name)
 
 
 class LogDir(LogDirFields):
-    """Partitions leave work for the background tasks here: `unsynced_partitions` have files whose names are not durable
-    yet, `unflushed_partitions` have a sealed segment to flush, and `files_to_unlink` are deleted after a delay.
+    """One log directory. Partitions leave work for the background tasks here: `unsynced_partitions` have files whose
+    names are not durable yet, `unflushed_partitions` have a sealed segment to flush, and `files_to_unlink` are deleted
+    after a delay.
 
     `partition_dirs_synced` is the number of partition directories that existed at the last fsync of this directory.
     `checkpoints` are its checkpoint files by name. `has_flush_interval` is true once a log in it had `flush.ms`.

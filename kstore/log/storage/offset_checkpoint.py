@@ -17,7 +17,8 @@ from kstore.model import TopicPartition
 
 
 class OffsetCheckpoint:
-    """`offsets` is the content of the file. Only one thread uses the object, but any thread may call `Replacement.run`.
+    """A checkpoint file with one offset per partition. `offsets` is the content of the file. Only one thread uses the
+    object, but any thread may call `Replacement.run`.
 
     Each replacement has a version. Only the latest one is written.
     """
@@ -36,7 +37,7 @@ class OffsetCheckpoint:
         self._lock = Lock()
 
     def read(self) -> Mapping[TopicPartition, int]:
-        """Raises CorruptCheckpointError, OSError."""
+        """Reads the file and returns its offsets. Raises CorruptCheckpointError, OSError."""
         self.offsets = read_offsets(self.path)
         self._is_known = True
         return self.offsets
