@@ -1,4 +1,4 @@
-"""Our own declarations of Kafka's messages, one table an API; its module is imported when it is asked for."""
+"""Declarations of Kafka's messages, with one module per API. Each module is imported at its first use."""
 
 from importlib import import_module
 

@@ -1,4 +1,4 @@
-"""AddOffsetsToTxn (25): a group's offsets take part in a transaction (KIP-98)."""
+"""AddOffsetsToTxn (25): adds a group's offsets to a transaction (KIP-98)."""
 
 from kstore.protocol.schema import Message
 

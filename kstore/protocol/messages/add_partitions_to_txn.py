@@ -1,6 +1,6 @@
-"""AddPartitionsToTxn (24): partitions take part in a transaction (KIP-98).
+"""AddPartitionsToTxn (24): adds partitions to a transaction (KIP-98).
 
-From version 4 on brokers ask whether they do, for many transactions at once (KIP-890).
+From version 4 on brokers ask whether partitions belong to a transaction, for many transactions at once (KIP-890).
 """
 
 from kstore.protocol.schema import Message

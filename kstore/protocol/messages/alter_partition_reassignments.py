@@ -1,6 +1,6 @@
-"""AlterPartitionReassignments (45): partitions get other replicas, or, with null, keep those they had (KIP-455).
+"""AlterPartitionReassignments (45): moves partitions to other replicas; null cancels a reassignment (KIP-455).
 
-From version 1 on the request may insist on as many replicas as there are (KIP-860).
+From version 1 on the request may forbid a change of the replication factor (KIP-860).
 """
 
 from kstore.protocol.schema import Message

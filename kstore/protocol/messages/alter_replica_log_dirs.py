@@ -1,4 +1,4 @@
-"""AlterReplicaLogDirs (34): replicas to other log directories of the same broker (KIP-113)."""
+"""AlterReplicaLogDirs (34): moves replicas to other log directories of the same broker (KIP-113)."""
 
 from kstore.protocol.schema import Message
 

@@ -1,4 +1,5 @@
-"""ApiVersions (18): what a broker serves; the first request of every client (KIP-35, KIP-511, KIP-584).
+"""ApiVersions (18): the API versions that a broker supports; the first request of every client (KIP-35, KIP-511,
+KIP-584).
 
 The answer's header never has tagged fields, so that a client can read it before it knows anything. A version
 that the broker does not know is answered with UNSUPPORTED_VERSION in version 0. Up to version 3 a feature

@@ -1,4 +1,4 @@
-"""ControlledShutdown (7): a broker asks the controller to move what it leads elsewhere before it stops.
+"""ControlledShutdown (7): a broker asks the controller to move its leaderships to other brokers before it stops.
 
 The header of version 0 has no client id; version 2 adds the broker epoch (KIP-380).
 """

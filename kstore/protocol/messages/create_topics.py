@@ -1,4 +1,4 @@
-"""CreateTopics (19): topics by counts or by assignment, or only the check of them (KIP-4).
+"""CreateTopics (19): creates topics from counts or from an assignment, or only validates them (KIP-4).
 
 From version 4 on -1 asks for the broker's default counts (KIP-464); from 5 on the answer holds the
 configuration (KIP-525), from 7 on the topic id (KIP-516).

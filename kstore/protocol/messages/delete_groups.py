@@ -1,4 +1,4 @@
-"""DeleteGroups (42): empty groups and their offsets are forgotten (KIP-229)."""
+"""DeleteGroups (42): deletes empty groups and their offsets (KIP-229)."""
 
 from kstore.protocol.schema import Message
 

@@ -1,4 +1,4 @@
-"""DeleteRecords (21): forget what lies before an offset (KIP-107); -1 is the high watermark."""
+"""DeleteRecords (21): deletes the records before an offset (KIP-107); -1 is the high watermark."""
 
 from kstore.protocol.schema import Message
 

@@ -1,4 +1,4 @@
-"""DeleteTopics (20): by name, and from version 6 on by name or id (KIP-516)."""
+"""DeleteTopics (20): deletes topics by name, and from version 6 on by name or id (KIP-516)."""
 
 from kstore.protocol.schema import Message
 

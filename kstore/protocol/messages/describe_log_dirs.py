@@ -1,4 +1,4 @@
-"""DescribeLogDirs (35): what lies in each log directory (KIP-113; volume sizes KIP-827).
+"""DescribeLogDirs (35): the replicas in each log directory (KIP-113; volume sizes KIP-827).
 
 A cordoned directory takes no new partitions (KIP-1066). Null topics ask for all of them.
 """

@@ -1,5 +1,4 @@
-"""DescribeQuorum (55): the voters and observers of the metadata log, and how far they are (KIP-595, KIP-836,
-KIP-853)."""
+"""DescribeQuorum (55): the voters and observers of the metadata log, and their offsets (KIP-595, KIP-836, KIP-853)."""
 
 from kstore.protocol.schema import Message
 

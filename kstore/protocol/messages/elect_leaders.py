@@ -1,4 +1,4 @@
-"""ElectLeaders (43): partitions are to be led by their first replica, or by any that is there.
+"""ElectLeaders (43): elects the preferred replica of partitions, or any live replica in an unclean election.
 
 The kind of election and an error for the whole request come with version 1 (KIP-460).
 """

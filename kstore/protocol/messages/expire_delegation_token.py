@@ -1,4 +1,4 @@
-"""ExpireDelegationToken (40): a delegation token ends at another time (KIP-48)."""
+"""ExpireDelegationToken (40): changes the expiry time of a delegation token (KIP-48)."""
 
 from kstore.protocol.schema import Message
 

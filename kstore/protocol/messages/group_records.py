@@ -1,4 +1,4 @@
-"""Records of `__consumer_offsets`: what groups and their committed offsets are kept in.
+"""Records of `__consumer_offsets`, which store groups and their committed offsets.
 
     key:   +-------------------+---------+        value: +---------------+---------+   null: what the key
            | record type int16 | message |               | version int16 | message |   names is forgotten

@@ -1,4 +1,4 @@
-"""ListPartitionReassignments (46): which partitions are on their way to other replicas; null asks for all (KIP-455)."""
+"""ListPartitionReassignments (46): the reassignments in progress; null asks for all (KIP-455)."""
 
 from kstore.protocol.schema import Message
 

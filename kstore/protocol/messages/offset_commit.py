@@ -1,4 +1,4 @@
-"""OffsetCommit (8): how far a group has read.
+"""OffsetCommit (8): stores the offsets up to which a group has read.
 
 Version 0 kept offsets in ZooKeeper; version 1 gives a timestamp to each partition, 2 to 4 one retention time to
 all, later ones leave both to the broker (KIP-211). The member's epoch of the consumer protocol came with

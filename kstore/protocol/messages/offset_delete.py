@@ -1,4 +1,4 @@
-"""OffsetDelete (47): the offsets of single partitions are forgotten (KIP-496)."""
+"""OffsetDelete (47): deletes a group's offsets of single partitions (KIP-496)."""
 
 from kstore.protocol.schema import Message
 

@@ -1,4 +1,4 @@
-"""OffsetFetch (9): how far a group had read.
+"""OffsetFetch (9): returns the committed offsets of a group.
 
 From version 2 on null asks for every partition, from 7 on a client may wait for open transactions (KIP-447),
 from 8 on one request asks for many groups (KIP-709), from 10 on it names topics by their ids (KIP-848).

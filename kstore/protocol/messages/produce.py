@@ -1,4 +1,4 @@
-"""Produce (0): records for partitions, and where they landed.
+"""Produce (0): appends records to partitions, and returns their offsets.
 
 Versions 0 to 2 carried older record formats and are refused, yet the broker's list of versions begins at 0:
 librdkafka would otherwise not compress (KAFKA-18659). Record errors: KIP-467; leader hints: KIP-951. Version

@@ -1,4 +1,4 @@
-"""Records of `__transaction_state`: what transactional ids are doing.
+"""Records of `__transaction_state`, which store the state of each transactional id.
 
     key:   | version int16 = 0 | message |        value: | version int16 | message |   null: the id is forgotten
 
@@ -7,7 +7,7 @@
 
 from kstore.protocol.schema import Message
 
-# TransactionState.scala, by the number that is written.
+# Names of the transaction states, by their number in a record (TransactionState.scala).
 STATES = (
     "Empty",
     "Ongoing",

@@ -1,4 +1,4 @@
-"""TxnOffsetCommit (28): how far a group has read, as part of a transaction (KIP-98; members, KIP-447)."""
+"""TxnOffsetCommit (28): commits a group's offsets as part of a transaction (KIP-98; members, KIP-447)."""
 
 from kstore.protocol.schema import Message
 

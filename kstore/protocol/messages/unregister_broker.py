@@ -1,4 +1,4 @@
-"""UnregisterBroker (64): a broker that will not come back is forgotten (KIP-500)."""
+"""UnregisterBroker (64): removes the registration of a broker that will not come back (KIP-500)."""
 
 from kstore.protocol.schema import Message
 
