@@ -27,7 +27,10 @@ class RequestedPartition(NamedTuple):
 
 
 class FetchSession:
-    """`partitions` is what the leader has in its session once the request in flight has arrived."""
+    """A follower's fetch session.
+
+    `partitions` is what the leader has in its session once the request in flight has arrived.
+    """
 
     def __init__(self) -> None:
         self.id = NO_SESSION
@@ -58,7 +61,7 @@ class FetchSession:
         return self.partitions.pop(key, None)
 
     def on_response(self, session_id: int) -> None:
-        """`session_id` is the one of a successful response."""
+        """Advances the session after a successful response, which had `session_id`."""
         if session_id == NO_SESSION:
             self.id, self.epoch = NO_SESSION, FULL
         elif self.is_full:

@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 
 class DivergingEpoch(NamedTuple):
-    """Where the leader's log diverges from the follower's. Both are -1 if it does not."""
+    """The epoch and end offset at which the leader's log diverges from the follower's. Both are -1 if it does not."""
 
     epoch: int
     end_offset: int

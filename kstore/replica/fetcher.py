@@ -49,7 +49,7 @@ LOG_START_CHECK_MS = 1000
 
 
 class FetchLimits(NamedTuple):
-    """`replica.fetch.*`."""
+    """The size and time limits of a follower's fetches (`replica.fetch.*`)."""
 
     max_bytes: int = 1 << 20
     response_max_bytes: int = 10 << 20
@@ -80,7 +80,10 @@ class LogBounds(NamedTuple):
 
 
 class Fetcher:
-    """`partitions` returns the replica of a partition, or None if it is gone."""
+    """Builds the fetches to one leader and applies their responses.
+
+    `partitions` returns the replica of a partition, or None if it is gone.
+    """
 
     def __init__(
         self,
@@ -114,8 +117,11 @@ class Fetcher:
         self._session_errors = 0
 
     def add(self, partition: Partition) -> None:
-        """Fetches from the log end, not from the high watermark: the leader's response says whether the log has to be
-        truncated (rule truncate-on-fetch)."""
+        """Adds a partition.
+
+        It is fetched from the log end, not from the high watermark: the leader's response says whether the log has to
+        be truncated (rule truncate-on-fetch).
+        """
         key = partition.topic_partition
         self.fetch_states[key] = PartitionFetchState(partition.leader_epoch, partition.log.log_end_offset)
         self.failed_partitions.discard(key)
@@ -348,7 +354,7 @@ class Fetcher:
             self._quotas.follower.record(size, monotonic_ms)
 
     def on_request_failed(self, monotonic_ms: int) -> None:
-        """No response arrived."""
+        """Resets the session and delays the requested partitions, because no response arrived."""
         self._session.on_error()
         self._delay_requested(monotonic_ms)
         for state in self.fetch_states.values():
@@ -358,7 +364,7 @@ class Fetcher:
                 state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
 
     def on_request_cancelled(self) -> None:
-        """The request in flight was closed, so that the next one can fetch added partitions too."""
+        """Called after the request in flight was closed, so that the next one can fetch added partitions too."""
         self._session.on_error()
 
     def _delay_requested(self, monotonic_ms: int) -> None:

@@ -20,7 +20,10 @@ class Committed(NamedTuple):
 
 
 class PendingExpand(NamedTuple):
-    """`joining` counts from the proposal on, because it may be elected as soon as the controller accepts."""
+    """An ISR expansion in flight.
+
+    `joining` counts from the proposal on, because it may be elected as soon as the controller accepts.
+    """
 
     isr: frozenset[int]
     joining: int
@@ -35,7 +38,10 @@ class PendingExpand(NamedTuple):
 
 
 class PendingShrink(NamedTuple):
-    """The `lagging` replicas count until the controller accepts, because they may be elected until then."""
+    """An ISR shrink in flight.
+
+    The `lagging` replicas count until the controller accepts, because they may be elected until then.
+    """
 
     isr: frozenset[int]
     lagging: frozenset[int]

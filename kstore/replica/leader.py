@@ -91,8 +91,11 @@ class Leader(LeaderFields):
         lag_time_max_ms: int = LAG_TIME_MAX_MS,
         monotonic_ms: int = 0,
     ) -> None:
-        """`last_term` is the Leader of the epoch before, if that was this broker too. `alive` are the live brokers, or
-        None for a broker that runs without a cluster."""
+        """Begins a leader epoch.
+
+        `last_term` is the Leader of the epoch before, if that was this broker too. `alive` are the live brokers, or
+        None for a broker that runs without a cluster.
+        """
         self.log = log
         self.broker_id = broker_id
         self.epoch = epoch
@@ -292,8 +295,8 @@ class Leader(LeaderFields):
         topic_id: bytes,
         monotonic_ms: int,
     ) -> tuple[Effect, ...]:
-        """A follower fetched from `offset` when our log ended at `leader_end`, so it has everything below `offset`
-        (rule fetch-counts-once)."""
+        """Records that a follower fetched from `offset` when our log ended at `leader_end`, so it has everything below
+        `offset` (rule fetch-counts-once)."""
         self.last_activity_ms = monotonic_ms
         state = self.followers[replica_id]
         effects = NO_EFFECTS
@@ -399,8 +402,10 @@ class Leader(LeaderFields):
         return (IsrProposed(self.log.topic_partition, topic_id, self.epoch, self.partition_epoch, members),)
 
     def on_isr_confirmed(self, isr: frozenset[int], *, leader_epoch: int, partition_epoch: int) -> tuple[Effect, ...]:
-        """The controller has written `isr`. A response for an earlier leader epoch, or with an older partition epoch
-        than ours, is ignored."""
+        """Takes over the `isr` that the controller has written.
+
+        A response for an earlier leader epoch, or with an older partition epoch than ours, is ignored.
+        """
         if leader_epoch != self.epoch or partition_epoch < self.partition_epoch:
             return NO_EFFECTS
         self.isr_state = Committed(isr)
@@ -408,8 +413,11 @@ class Leader(LeaderFields):
         return self.advance_high_watermark()
 
     def on_isr_refused(self, error_code: int, proposal: IsrProposed) -> tuple[Effect, ...]:
-        """Takes the proposal back only if the ISR is known to be unchanged. Otherwise it stays pending, and is sent
-        again unless new metadata is certain to arrive (rule isr-proposal)."""
+        """Handles a refused ISR proposal.
+
+        Takes the proposal back only if the ISR is known to be unchanged. Otherwise it stays pending, and is sent again
+        unless new metadata is certain to arrive (rule isr-proposal).
+        """
         is_current = (proposal.leader_epoch, proposal.partition_epoch) == (self.epoch, self.partition_epoch)
         if not is_current or isinstance(self.isr_state, Committed):
             return NO_EFFECTS

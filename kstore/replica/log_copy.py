@@ -22,7 +22,7 @@ LENGTH_AT, LENGTH_END = 8, 12
 def append_as_follower(
     log: PartitionLog, records: "Buffer", *, leader_epoch: int, leader_start_offset: int = -1, now_ms: int
 ) -> LogAppendInfo:
-    """Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError."""
+    """Appends fetched batches to a log. Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError."""
     try:
         return log.append_as_follower(records, leader_epoch=leader_epoch, now_ms=now_ms)
     except UnexpectedAppendOffsetError as error:

@@ -62,8 +62,11 @@ READ_COMMITTED = 1
 
 
 class Partition(PartitionFields):
-    """`leader` is None while this broker is not the leader. It then follows `leader_id`, or waits for a leader
-    (NO_LEADER). `leader_epoch` is the latest one from the controller."""
+    """One partition on this broker.
+
+    `leader` is None while this broker is not the leader. It then follows `leader_id`, or waits for a leader
+    (NO_LEADER). `leader_epoch` is the latest one from the controller.
+    """
 
     __slots__ = ("leader_id",)
 
@@ -217,7 +220,7 @@ class Partition(PartitionFields):
         )
 
     def on_flush(self) -> tuple[Effect, ...]:
-        """To be called after a flush, because the high watermark may wait for it."""
+        """Advances the high watermark after a flush, because it may have waited for the flush."""
         return NO_EFFECTS if self.leader is None else self.leader.advance_high_watermark()
 
     def check_epoch(self, current_leader_epoch: int) -> None:
@@ -389,7 +392,7 @@ class Partition(PartitionFields):
 
     @property
     def low_watermark(self) -> int:
-        """Raises NotLeaderOrFollowerError."""
+        """The smallest log start offset of the live replicas. Raises NotLeaderOrFollowerError."""
         if self.leader is None:
             raise self._not_leader()
         return self.leader.low_watermark

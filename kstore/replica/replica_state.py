@@ -1,4 +1,4 @@
-"""What a leader knows of one follower, above all when the follower was last caught up.
+"""The leader's view of one follower, above all the time when the follower was last caught up.
 
 A follower is caught up at the time of a fetch from the leader's log end. A fetch from the log end of the previous fetch
 means that it was caught up then, so small appends at a high rate throw no follower out (rule lag-by-time;

@@ -24,7 +24,7 @@ def is_listed(throttled: tuple[str, ...], partition: int, broker_id: int) -> boo
 
 
 class ReplicationQuota:
-    """`rate` is in bytes per second and may be changed at any time."""
+    """A limit on replication traffic. `rate` is in bytes per second and may be changed at any time."""
 
     def __init__(self, *, rate: int = UNLIMITED, windows: int = WINDOWS, window_ms: int = WINDOW_MS) -> None:
         self.rate = rate

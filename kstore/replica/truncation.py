@@ -1,4 +1,5 @@
-"""Where a follower truncates its log when it has diverged from the leader (rule truncation-point; KIP-101, KIP-279).
+"""The offset to which a follower truncates its log when it has diverged from the leader (rule truncation-point;
+KIP-101, KIP-279).
 
 AbstractFetcherThread.scala, getOffsetTruncationState.
 """
@@ -7,7 +8,8 @@ from kstore.log.partition.leader_epoch import EpochEndOffset
 
 
 def truncation_offset(leader_end: EpochEndOffset, own_end: EpochEndOffset, log_end_offset: int) -> int:
-    """`leader_end` is the end of an epoch at the leader, `own_end` the end of that epoch in our log.
+    """The offset to truncate the follower's log to. `leader_end` is the end of an epoch at the leader, `own_end` the
+    end of that epoch in our log.
 
     If our log does not have that epoch, `own_end` is the end of our largest epoch below it. The follower truncates
     there and fetches again, because that epoch may have diverged too.
