@@ -31,7 +31,7 @@ RUN_MS = 20
 
 class Tasks:
     def __init__(self, context: Context, listeners: Listeners, stop: Callable[[str], None]) -> None:
-        """`stop(reason)` is called when there is nothing left to serve."""
+        """Prepares the tasks without starting them. `stop(reason)` is called when there is nothing left to serve."""
         self._context = context
         self._listeners = listeners
         self._stop = stop
@@ -52,15 +52,15 @@ class Tasks:
         wanted = [(SWEEP_MS, self.sweep_connections), (LOG_TICK_MS, self.tend_logs)]
         if context.metadata is not None:
             wanted.append((METADATA_CHECK_MS, self.tend_metadata))
-        if context.config.log_cleaner_enable:  # which is read-only
+        if context.config.log_cleaner_enable:  # this key cannot change at run time
             wanted.append((CLEANER_CHECK_MS, self.clean_logs))
         if context.cluster is not None:
-            # Twice in the time that a replica may lag (ReplicaManager.startup).
+            # The ISR is checked twice within replica.lag.time.max.ms (ReplicaManager.startup).
             wanted.append((max(context.config.replica_lag_time_max_ms // 2, 1), self.shrink_isrs))
         self._running = [context.loop.create_task(self._repeat(*each)) for each in wanted]
 
     async def stop(self) -> None:
-        """Returns when no task runs any more, including its work in threads."""
+        """Stops all tasks and waits for them, including their work in threads."""
         self._stopping = True
         self._stopped.set()
         self._context.replicas.logs.cleaner.stop()
@@ -136,13 +136,13 @@ class Tasks:
             self._retaining = None
 
     def _tell_of_flush(self, work: FlushWork) -> None:
-        """A flush that `flush.messages` asked for may have failed in passing: then this one lets records be seen."""
+        """Advances the high watermark after a background flush, in case a flush for `flush.messages` had failed."""
         partition = self._context.replicas.partitions.get(work.log.topic_partition)
         if partition is not None:
             self._context.deliver(partition.on_flush())
 
     async def do_all_that_is_due(self) -> None:
-        """To its end, for a clock that was moved."""
+        """Runs all due work on logs and waits for its end. For callers that have moved the clock."""
         await self.tend_logs()
         while self._retaining is not None:
             await asyncio.gather(self._retaining, return_exceptions=True)
@@ -159,7 +159,7 @@ class Tasks:
             task.add_done_callback(self._cleanings.discard)
 
     async def _clean(self, work: CleaningWork) -> None:
-        """One log, slice by slice; the pauses keep to the rate that the disk is to be used at."""
+        """Compacts one log slice by slice, with pauses that keep to the configured I/O rate."""
         try:
             while not work.done:
                 await self._context.loop.run_in_executor(self._cleaners, work.run)
@@ -172,7 +172,7 @@ class Tasks:
         await self.clean_logs()
 
     async def tend_metadata(self) -> None:
-        """A snapshot of the metadata when enough has been written since the last one."""
+        """Reports a failed metadata log, and writes a snapshot if enough has been written since the last one."""
         metadata, clock = self._context.metadata, self._context.clock
         if metadata is None:
             return

@@ -15,7 +15,7 @@ KEPT_MOST = 1024
 
 
 def limits() -> tuple[int, int]:
-    """(limit, how many of them are reserved)"""
+    """Returns the limit on file descriptors, and how many of them are reserved."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
         soft = PLENTY

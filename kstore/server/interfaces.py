@@ -1,4 +1,4 @@
-"""What the parts of a cluster member need from each other."""
+"""The interfaces through which the parts of a cluster member call each other."""
 
 from collections.abc import Mapping
 from typing import Protocol
@@ -26,10 +26,10 @@ class ClusterBroker(Protocol):
         """The address of a broker. Raises BrokerUnreachableError if it is not known to be alive."""
 
     async def ask_controller(self, request: Message, version: int, *, timeout_ms: int) -> Response:
-        """The controller's response. Raises BrokerUnreachableError."""
+        """Sends a request to the controller and returns its response. Raises BrokerUnreachableError."""
 
     def on_controller_changed(self, controller_id: int) -> None:
-        """Requests to earlier controllers fail at once."""
+        """Fails the pending requests to earlier controllers at once."""
 
 
 class TopicChanges(Protocol):
@@ -43,4 +43,4 @@ class TopicChanges(Protocol):
         """The live brokers. Raises NotControllerError."""
 
     async def change_topics(self, decide: Decision) -> None:
-        """Raises KafkaError."""
+        """Executes the records that `decide` returns. Raises KafkaError."""

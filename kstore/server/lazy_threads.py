@@ -1,4 +1,4 @@
-"""Threads that are started when there is first something for them to do: most brokers never need them."""
+"""A thread pool that starts at its first use, because most brokers never need it."""
 
 from collections.abc import Callable
 from concurrent.futures import Executor, Future
@@ -24,7 +24,7 @@ class LazyThreads(Executor):
         return self._threads.submit(do, *arguments, **options)
 
     def close(self) -> None:
-        """Cancels work that has not begun, and all that comes. Does not wait for the rest, whose clients are gone."""
+        """Cancels queued work and all later work. Does not wait for running work, because its clients are gone."""
         self._is_closed = True
         if self._threads is not None:
             self._threads.shutdown(wait=False, cancel_futures=True)

@@ -1,4 +1,5 @@
-"""Tells systemd how the broker is: READY=1 when requests are answered, STOPPING=1 when it stops (sd_notify(3))."""
+"""Tells systemd the state of the broker: READY=1 when requests are answered, STOPPING=1 when it stops
+(sd_notify(3))."""
 
 import os
 import socket

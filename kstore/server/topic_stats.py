@@ -6,7 +6,7 @@ COUNTERS = ("messages_in", "bytes_in", "bytes_out", "produces", "failed_produces
 
 
 class TopicTraffic(TopicTrafficFields):
-    """Plain counters: they are raised on the hot path."""
+    """The traffic of one topic. The counters are plain numbers, because each produce and fetch updates them."""
 
     __slots__ = ()
 
@@ -27,7 +27,7 @@ class TopicTraffic(TopicTrafficFields):
 
 
 class Traffic(dict[str, TopicTraffic]):
-    """By topic. Only topics that exist are asked for, so that clients cannot grow it."""
+    """Traffic counters by topic. Only topics that exist are asked for, so that clients cannot grow it."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -49,13 +49,16 @@ class Authorizer:
         self._log = RateLimitedLogger(logging.getLogger(LOGGER_NAME))
 
     def acl_store(self) -> AclStore:
-        """Raises SecurityDisabledError."""
+        """The store of the ACLs. Raises SecurityDisabledError if no authorizer is configured."""
         if self._store is None:
             raise SecurityDisabledError("no authorizer is configured on the broker")
         return self._store
 
     def allows(self, request: Request, action: Action, name: str = CLUSTER_NAME) -> bool:
-        """Logs nothing. For filtering lists, and for rights that have an alternative."""
+        """True if the client may perform the action.
+
+        Logs nothing. For filtering lists, and for rights that have an alternative.
+        """
         if self._store is None:
             return True
         connection = request.connection
@@ -84,7 +87,10 @@ class Authorizer:
         return {name: error for name in dict.fromkeys(names) if (error := self.denial(request, action, name))}
 
     def creation_denial(self, request: Request, topic: str) -> KafkaError | None:
-        """A new topic needs Create on the cluster or on its name (KIP-277)."""
+        """The error if the client may not create the topic, else None.
+
+        A new topic needs Create on the cluster or on its name (KIP-277).
+        """
         return None if self.allows(request, CREATE_ANY_TOPIC) else self.denial(request, CREATE_TOPIC, topic)
 
     def require(self, request: Request, action: Action, name: str = CLUSTER_NAME) -> None:
@@ -116,6 +122,6 @@ class Authorizer:
 
 
 def _printable(text: str) -> str:
-    """A client must not be able to start a line of the log."""
+    """Shortens and escapes a client's text, so that it cannot start a line of the log."""
     shown = text[:LOGGED_CHARACTERS]
     return shown if shown.isprintable() else repr(shown)

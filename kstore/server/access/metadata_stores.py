@@ -15,7 +15,7 @@ from kstore.server.topics.catalog import Catalog
 
 
 class MetadataAcls:
-    """Each change is one batch, so it succeeds or fails as a whole."""
+    """The ACLs in the metadata log. Each change is one batch, so it succeeds or fails as a whole."""
 
     def __init__(self, catalog: Catalog, rules: AccessRules) -> None:
         self.rules = rules
@@ -29,7 +29,7 @@ class MetadataAcls:
             rules.replace(pattern, acls)
 
     async def refresh(self) -> None:
-        """There are no other brokers."""
+        """Does nothing, because no other broker can make changes."""
 
     async def add(self, acls: Collection[Acl]) -> Failures:
         async with self._changing:

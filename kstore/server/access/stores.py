@@ -29,7 +29,7 @@ class AclStore(Protocol):
 
 class UserStore(Protocol):
     def credential(self, user: str, mechanism: str) -> ScramCredential | None:
-        """For logins. Never waits."""
+        """The stored credential of a user for a login, or None. Never waits."""
 
     async def read_all(self) -> Mapping[str, Credentials]: ...
 

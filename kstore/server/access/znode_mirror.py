@@ -28,7 +28,7 @@ StartTask = Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
 
 class ZnodeMirror(ABC, Generic[Key, Value]):
     def __init__(self, session: Session, directories: Collection[str], clock: Clock, start_task: StartTask) -> None:
-        """`directories` contain the notifications."""
+        """Creates the mirror without reading anything. `directories` contain the notifications."""
         self._session = session
         self._directories = directories
         self._clock = clock
@@ -53,7 +53,7 @@ class ZnodeMirror(ABC, Generic[Key, Value]):
 
     @abstractmethod
     async def _read(self, key: Key) -> Value:
-        """Raises CorruptMetadataError."""
+        """Reads the value of a key from ZooKeeper. Raises CorruptMetadataError."""
 
     @abstractmethod
     def _apply(self, key: Key, value: Value) -> None: ...
@@ -76,7 +76,7 @@ class ZnodeMirror(ABC, Generic[Key, Value]):
         await asyncio.gather(*(self._session.multi([Delete(path)]) for path, ms in seen_ms.items() if ms < oldest_ms))
 
     def update_soon(self) -> None:
-        """To be called after a notification and after a new connection."""
+        """Schedules an update. To be called after a notification and after a new connection."""
         self._is_due = True
         if self._task is None:
             self._task = self._start_task(self._update_while_due())

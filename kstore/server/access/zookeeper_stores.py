@@ -30,7 +30,7 @@ class ZooKeeperAcls(ZnodeMirror[Pattern, frozenset[Acl]]):
         self._znodes = acl_znodes.AclZnodes(session)
 
     async def start(self) -> None:
-        """Raises SessionLostError, CorruptMetadataError."""
+        """Creates the parent znodes and reads all ACLs. Raises SessionLostError, CorruptMetadataError."""
         await self._znodes.prepare()
         await self.update()
 
@@ -42,7 +42,7 @@ class ZooKeeperAcls(ZnodeMirror[Pattern, frozenset[Acl]]):
         return await self._change(sorted(acls, key=lambda acl: acl.permission is not Permission.DENY), operator.or_)
 
     async def remove(self, acls: Collection[Acl]) -> Failures:
-        """Denials are added first and removed last, so that an interrupted change opens nothing."""
+        """Deletes ACLs. Denials are added first and removed last, so that an interrupted change opens nothing."""
         allowing = {acl for acl in acls if acl.permission is Permission.ALLOW}
         return {**await self._change(allowing, operator.sub), **await self._change(set(acls) - allowing, operator.sub)}
 

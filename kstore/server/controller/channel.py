@@ -27,7 +27,7 @@ ResponseHandler = Callable[[int, BrokerRequest, Response], None]
 
 
 class Channel:
-    """Belongs to one registration of a broker. A broker that registers again gets a new channel."""
+    """The queue of requests to one registration of a broker. A broker that registers again gets a new channel."""
 
     def __init__(
         self, context: "CoreContext", broker: BrokerImage, endpoint: BrokerEndpoint, on_response: ResponseHandler
@@ -71,7 +71,7 @@ class Channel:
             self._on_response(self._broker_id, request, body)
 
     async def _send_until_answered(self, request: BrokerRequest) -> Response | None:
-        """The response, or None if this channel is stopped."""
+        """Repeats a request until the broker responds. Returns the response, or None if this channel is stopped."""
         logged = ""
         while not self._stopped:
             try:

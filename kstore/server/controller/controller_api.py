@@ -38,7 +38,7 @@ log = logging.getLogger(__name__)
 # How long a request waits until the brokers have confirmed its changes.
 BROKERS_TIMEOUT_S = 5
 
-# None for each partition whose change succeeded.
+# Partition -> the error of its change, or None if it succeeded.
 Results = dict[TopicPartition, KafkaError | None]
 
 
@@ -190,7 +190,7 @@ class ControllerApi:
             return decisions.led_by(broker_id)
 
     async def claim_producer_ids(self, broker_id: int) -> int:
-        """The first id of a block of PRODUCER_ID_BLOCK."""
+        """Reserves a block of PRODUCER_ID_BLOCK producer ids, and returns the first."""
         self._term.decisions()
         try:
             return await self._broker.store.claim_producer_ids(broker_id)
@@ -202,7 +202,10 @@ class ControllerApi:
     # --- elections and reassignments ---
 
     async def elect_leaders(self, kind: int, keys: Collection[TopicPartition] | None) -> Results:
-        """An unclean election first asks the replicas for their log ends, so that the longest log leads."""
+        """Handles ElectLeaders.
+
+        An unclean election first asks the replicas for their log ends, so that the longest log leads.
+        """
         replies = None
         if kind == UNCLEAN and (queries := self._term.decisions().unclean_candidates(keys)):
             replies = await self._executor.query_log_ends(queries)

@@ -138,7 +138,10 @@ class ControllerElection:
         self._responses.handle(broker_id, request, response)
 
     def _on_controller_changed(self) -> None:
-        """Each check sets a watch, so several may fire at once. They need one check together."""
+        """Schedules a single `check` of the controller.
+
+        Several watches may fire at once, because each check sets one.
+        """
         if not self.term.is_stopping and not self._check_is_scheduled:
             self._check_is_scheduled = True
             self._context.start_task(self.check())

@@ -57,7 +57,7 @@ class PlanExecutor:
     # --- plans ---
 
     async def execute(self, plan: Plan) -> Responses:
-        """Raises NotControllerError, SessionLostError."""
+        """Writes a plan to ZooKeeper and sends its requests. Raises NotControllerError, SessionLostError."""
         decisions, controller_epoch = self._term.decisions(), self._term.controller_epoch
         await self._write_assignments(plan, plan.starting)
         versions = await self._broker.store.write_states(plan.writes, controller_epoch) if plan.writes else {}
@@ -75,8 +75,10 @@ class PlanExecutor:
         return responses
 
     async def execute_and_follow_up(self, plan: Plan) -> Responses:
-        """After brokers or directories have failed or returned: also elects unclean leaders, ends reassignments, and
-        compares logs."""
+        """Executes a plan after brokers or directories have failed or returned.
+
+        Then elects unclean leaders, ends reassignments, and compares logs.
+        """
         responses = await self._execute_and_follow_up(plan)
         self.start_log_comparison(responses)
         return responses
@@ -146,7 +148,7 @@ class PlanExecutor:
             pause_s = min(2 * pause_s, MAX_PAUSE_S)
 
     async def query_log_ends(self, queries: Mapping[TopicPartition, LogEndQuery]) -> LogEndReplies:
-        """Raises NotControllerError."""
+        """Asks the replicas for their log ends. Raises NotControllerError."""
         brokers = dict(self._term.decisions().image.brokers)
         endpoints = {id: channel.endpoint for id, channel in self._channels.items()}
         ends = await query_log_ends(

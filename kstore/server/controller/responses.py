@@ -55,7 +55,7 @@ class BrokerResponses:
                     self._remove_topic(key.topic)
 
     def _remove_topic(self, name: str) -> None:
-        """All its replicas are deleted, so its znodes can go."""
+        """Deletes the znodes of a topic after all its replicas are deleted."""
 
         async def remove(decisions: ControllerDecisions) -> None:
             if name in decisions.deleting:
@@ -66,7 +66,10 @@ class BrokerResponses:
         self._context.start_task(self._term.run(remove))
 
     def _on_leader_and_isr(self, broker_id: int, response: Message) -> None:
-        """Replicas with KAFKA_STORAGE_ERROR are offline. Earlier ones that report no error are online again."""
+        """Handles a LeaderAndIsr response.
+
+        Replicas with KAFKA_STORAGE_ERROR are offline. Earlier ones that report no error are online again.
+        """
         decisions = self._term.decisions()
         names = decisions.image.topic_names
         online: list[TopicPartition] = []

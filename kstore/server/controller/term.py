@@ -23,8 +23,8 @@ PAUSE_S = 5
 
 
 class ControllerTerm:
-    """The events get a `ControllerDecisions`. A new term has a new one, so an event that belongs to an earlier
-    term is recognized by it.
+    """Runs the events of the active controller, one at a time. The events get a `ControllerDecisions`. A new term has a
+    new one, so an event that belongs to an earlier term is recognized by it.
 
     `on_ended` is called when the term ends, `check_later` when a new controller may be needed.
     """
@@ -52,7 +52,7 @@ class ControllerTerm:
         return self._decisions is decisions
 
     def decisions(self) -> ControllerDecisions:
-        """Raises NotControllerError."""
+        """The `ControllerDecisions` of the current term. Raises NotControllerError."""
         if self._decisions is None:
             raise NotControllerError("this broker is not the controller")
         return self._decisions

@@ -26,14 +26,17 @@ MIN_ISR = "min.insync.replicas"
 
 
 class TopicDurability:
-    """`config` returns the current configuration of this broker, which has the defaults. It may change at run time."""
+    """Reads the topic settings that elections depend on.
+
+    `config` returns the current configuration of this broker, which has the defaults. It may change at run time.
+    """
 
     def __init__(self, config: Callable[[], ServerConfig], configs: ConfigStore) -> None:
         self._config = config
         self._configs = configs
 
     async def topics_allowing_unclean(self, names: Iterable[str]) -> frozenset[str]:
-        """Raises SessionLostError."""
+        """The topics among `names` that allow unclean elections. Raises SessionLostError."""
         topics = list(names)
         allowed = await asyncio.gather(*(self._read(name, self._allows_unclean, damaged=False) for name in topics))
         return frozenset(name for name, is_allowed in zip(topics, allowed, strict=True) if is_allowed)
@@ -55,11 +58,11 @@ class TopicDurability:
             return damaged
 
     def _allows_unclean(self, overrides: Mapping[str, str]) -> bool:
-        """Raises InvalidConfigError."""
+        """True if a topic with these overrides allows unclean elections. Raises InvalidConfigError."""
         return bool(self._value(overrides, UNCLEAN))
 
     def _guaranteed(self, overrides: Mapping[str, str]) -> int:
-        """Raises InvalidConfigError."""
+        """The topic's min.insync.replicas, or 0 if it allows unclean elections. Raises InvalidConfigError."""
         return 0 if self._allows_unclean(overrides) else int(self._value(overrides, MIN_ISR))
 
     def _value(self, overrides: Mapping[str, str], name: str) -> KeyValue:

@@ -83,7 +83,7 @@ class ControllerWatches:
         await self._broker.store.refuse_deletion(name, controller_epoch)
 
     async def check_all(self) -> None:
-        """After a lost connection, because watches may have been lost with it."""
+        """Reads all watched znodes again after a lost connection, because watches may have been lost with it."""
         decisions = self._term.decisions()
         for event in (
             self.on_brokers,
@@ -106,7 +106,7 @@ class ControllerWatches:
         await self._executor.execute_and_follow_up(plan)
 
     async def on_topics(self, decisions: ControllerDecisions) -> None:
-        """Topics that were created or removed in ZooKeeper without this controller, for example by a script."""
+        """Handles topics that were created or removed in ZooKeeper without this controller, for example by a script."""
         names = await self._broker.store.topic_names(watcher=self._watcher(decisions, self.on_topics))
         known = decisions.image.topics
         new = await self._read_topics(decisions, [name for name in names if name not in known])
@@ -120,7 +120,7 @@ class ControllerWatches:
             decisions.on_topics_removed(removed)
 
     async def _on_changed_topics(self, decisions: ControllerDecisions) -> None:
-        """Topics whose assignment was written, perhaps with more partitions."""
+        """Reads the topics whose assignment was written, and adds their new partitions."""
         changed, self._changed_topics = self._changed_topics, set()
         known = [name for name in changed if name in decisions.image.topics]
         await self._add_partitions(decisions, known)
@@ -159,7 +159,10 @@ class ControllerWatches:
                 )
 
     async def on_log_dir_events(self, decisions: ControllerDecisions) -> None:
-        """Brokers report that a log directory failed. Their responses will name the offline replicas."""
+        """Sends LeaderAndIsr to brokers that report a failed log directory.
+
+        Their responses name the offline replicas.
+        """
         znodes = self._broker.admin_znodes
         events = await znodes.log_dir_events(watcher=self._watcher(decisions, self.on_log_dir_events))
         brokers = {broker_id for broker_id in events.values() if broker_id is not None}
@@ -169,7 +172,7 @@ class ControllerWatches:
         await znodes.delete_notifications(events, self._term.controller_epoch)
 
     async def on_isr_changes(self, decisions: ControllerDecisions) -> None:
-        """ISRs that brokers wrote to ZooKeeper themselves, as Kafka did before AlterPartition."""
+        """Takes over ISRs that brokers wrote to ZooKeeper themselves, as Kafka did before AlterPartition."""
         znodes = self._broker.admin_znodes
         changes = await znodes.isr_changes(watcher=self._watcher(decisions, self.on_isr_changes))
         keys = list(dict.fromkeys(key for changed in changes.values() for key in changed or ()))
@@ -185,7 +188,8 @@ class ControllerWatches:
         await znodes.delete_notifications(changes, self._term.controller_epoch)
 
     async def on_reassignment(self, decisions: ControllerDecisions) -> None:
-        """Starts what a script wrote to /admin/reassign_partitions, and removes refused entries from it."""
+        """Starts the reassignments that a script wrote to /admin/reassign_partitions, and removes refused entries from
+        it."""
         znodes = self._broker.admin_znodes
         targets = await znodes.reassignment(watcher=self._watcher(decisions, self.on_reassignment))
         running = decisions.reassignments()
@@ -205,7 +209,7 @@ class ControllerWatches:
         await znodes.remove_reassignment([*refusals, *done], self._term.controller_epoch)
 
     async def on_preferred_election(self, decisions: ControllerDecisions) -> None:
-        """Elects what a script wrote to /admin/preferred_replica_election."""
+        """Elects the preferred leaders of the partitions that a script wrote to /admin/preferred_replica_election."""
         znodes = self._broker.admin_znodes
         keys = await znodes.preferred_election(watcher=self._watcher(decisions, self.on_preferred_election))
         if keys is None:
@@ -217,7 +221,7 @@ class ControllerWatches:
         await znodes.delete_preferred_election(self._term.controller_epoch)
 
     def on_configs_changed(self) -> None:
-        """unclean.leader.election.enable may be true now, or min.insync.replicas lower."""
+        """Retries elections, because unclean.leader.election.enable may be true now, or min.insync.replicas lower."""
 
         async def elect(_decisions: ControllerDecisions) -> None:
             await self._executor.elect_unclean_leaders()

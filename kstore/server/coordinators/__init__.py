@@ -1,4 +1,4 @@
-"""What the coordinators of groups and transactions have in common: the I/O of kstore/coordinator.
+"""The I/O of kstore/coordinator, which the coordinators of groups and transactions share.
 
 Files in dependency order: log_replay, coordinator_append, shard_runner, internal_topic, coordinator.
 """

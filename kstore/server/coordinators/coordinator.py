@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 Runner = TypeVar("Runner", bound="ShardRunner[Any]")
 
-# When a partition could not be read.
+# Delay before a partition that could not be read is loaded again.
 RELOAD_S = 10.0
 
 
@@ -32,7 +32,10 @@ class Completable(Protocol):
 
 
 class Coordinator(Generic[Runner]):
-    """`new_runner` gets the partition and the leader epoch."""
+    """Runs a shard for each partition of an internal topic that this broker leads.
+
+    `new_runner` gets the partition and the leader epoch.
+    """
 
     def __init__(
         self, context: "CoreContext", topic: InternalTopic, new_runner: Callable[[TopicPartition, int], Runner]
@@ -58,7 +61,7 @@ class Coordinator(Generic[Runner]):
             self._begin_loading(self._add_runner(index))
 
     def on_new_epoch(self, index: int, leader_epoch: int) -> None:
-        """The shard stays as it is, in the new leader epoch."""
+        """Records a new leader epoch of a partition that this broker still leads. The shard is not reloaded."""
         self._led[index] = leader_epoch
         runner = self._runners.get(index)
         if runner is not None:
@@ -76,7 +79,7 @@ class Coordinator(Generic[Runner]):
         return runner
 
     async def _load(self) -> None:
-        """Loads one partition after the other, and ends when all are."""
+        """Loads the waiting partitions one after the other, until none is left."""
         try:
             while self._unloaded and not self._stopping:
                 runner = self._unloaded.popleft()
@@ -103,7 +106,7 @@ class Coordinator(Generic[Runner]):
             self._context.start_task(self._load())
 
     def stop(self) -> None:
-        """After this, no shard changes and nothing is appended."""
+        """Stops all shards. After this, no shard changes and nothing is appended."""
         self._stopping = True
         for runner in self._runners.values():
             runner.stop()
@@ -121,11 +124,11 @@ class Coordinator(Generic[Runner]):
         return partition_for(key, len(topic.partitions))
 
     def runner_for(self, key: str) -> Runner:
-        """Raises NotCoordinatorError."""
+        """The runner of the shard that has this group or transactional id. Raises NotCoordinatorError."""
         return self.runner_at(self.partition_for(key))
 
     def runner_at(self, index: int) -> Runner:
-        """Raises NotCoordinatorError."""
+        """The runner of partition `index`; an empty one is opened on demand. Raises NotCoordinatorError."""
         runner = self._runners.get(index)
         if runner is not None:
             return runner
@@ -136,7 +139,7 @@ class Coordinator(Generic[Runner]):
         return runner
 
     def loaded_runners(self) -> Iterator[Runner]:
-        """For metrics."""
+        """The runners whose shards are loaded, for metrics."""
         return (runner for runner in self._runners.values() if runner.shard.is_loaded)
 
     def decide(self, key: str, pending: Completable, call: Callable[[Any, int], Any]) -> None:

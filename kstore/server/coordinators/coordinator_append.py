@@ -57,7 +57,7 @@ class CoordinatorAppend:
         self.is_done = False
 
     def start(self, key: TopicPartition, batch: bytearray, *, leader_epoch: int | None = None) -> None:
-        """With a `leader_epoch`, the append fails in any other epoch."""
+        """Appends the batch. With a `leader_epoch`, the append fails in any other epoch."""
         context = self._context
         try:
             partition = context.replicas.get(*key)

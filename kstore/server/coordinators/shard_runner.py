@@ -37,7 +37,7 @@ class Decision(Protocol):
 
 
 class Shard(Protocol):
-    """GroupShard and TransactionShard."""
+    """The interface that GroupShard and TransactionShard share."""
 
     is_loaded: bool
     failure: KafkaError | None
@@ -102,7 +102,7 @@ class ShardRunner(Generic[ShardType]):
     # --- its life ---
 
     def begin_empty(self) -> None:
-        """Starts over a partition without records."""
+        """Starts the shard of an empty partition, which needs no loading."""
         self._set_clock()
         self._apply(self.shard.finish_loading(self._monotonic_ms()))
 
@@ -140,7 +140,7 @@ class ShardRunner(Generic[ShardType]):
         """Takes over from a runner whose load has failed."""
 
     def unload(self) -> None:
-        """This broker is no longer the leader. All waiting requests get NOT_COORDINATOR."""
+        """Unloads the shard, because this broker is no longer the leader. All waiting requests get NOT_COORDINATOR."""
         self._end(NotCoordinatorError(f"this broker does not lead {self.topic_partition} any more"))
 
     def _end(self, error: KafkaError) -> None:
@@ -157,12 +157,12 @@ class ShardRunner(Generic[ShardType]):
     # --- deciding ---
 
     def decide(self, call: Callable[[ShardType, int], Decision]) -> None:
-        # Each time: the machine may have slept, or its clock been set, since the last.
+        # Set the clock for each call, because the machine may have slept, or its wall clock may have been changed.
         self._set_clock()
         self._apply(call(self.shard, self._monotonic_ms()))
 
     def ask(self, call: Callable[[ShardType, int], Value]) -> Value:
-        """Returns what `call` returns. Raises KafkaError."""
+        """Runs `call` on the shard and returns its result. Raises KafkaError."""
         try:
             return call(self.shard, self._monotonic_ms())
         finally:
@@ -259,7 +259,7 @@ class ShardRunner(Generic[ShardType]):
         self._context.deliver.end_turn()
 
     def tick(self) -> None:
-        """Does what is due by the clock."""
+        """Lets the shard handle the deadlines that have passed."""
         if self.is_gone:
             return
         deadline_ms, monotonic_ms = self.shard.next_deadline_ms, self._monotonic_ms()

@@ -31,7 +31,7 @@ class GroupRunner(ShardRunner[GroupShard]):
     def __init__(self, context: "CoreContext", topic_partition: TopicPartition, leader_epoch: int) -> None:
         shard = GroupShard(topic_partition.partition, group_config(context.config))
         super().__init__(context, topic_partition, shard, self._log_settings, leader_epoch=leader_epoch)
-        self.deleted_topics: list[str] = []  # while the log is being read
+        self.deleted_topics: list[str] = []  # topics that were deleted while the log was being loaded
 
     def _log_settings(self) -> LogSettings:
         config = self._context.config

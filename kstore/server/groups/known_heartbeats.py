@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 # These limit the memory to a few megabytes. Heartbeats that are not known only cost more time.
 MAX_KNOWN = 10_000
 MAX_BYTES = 1000
-# Ended sessions keep their groups in memory until then.
+# Interval in which ended sessions are removed. Until then they keep their groups in memory.
 CLEANING_INTERVAL_MS = 60_000
 
 

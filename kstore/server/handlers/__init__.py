@@ -1,1 +1,1 @@
-"""One API a file."""
+"""Request handlers, with one module for each API."""

@@ -20,7 +20,7 @@ FENCED_FROM = 2
 
 
 def handle(context: Context, request: Request) -> object:
-    """The partition that stores the group's offsets takes part in the transaction."""
+    """Adds the partition that stores the group's offsets to the transaction."""
     asked = AddOffsetsToTxnRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     denial = context.authorizer.denial(request, WRITE_TRANSACTIONAL_ID, asked.transactional_id)
     if denial := denial or context.authorizer.denial(request, READ_GROUP, asked.group_id):

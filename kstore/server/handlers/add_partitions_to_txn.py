@@ -78,7 +78,7 @@ class Addition:
         self.codes: Mapping[TopicPartition, int] = {}
 
     def complete(self, result: object) -> None:
-        """`result` is None, or the KafkaError of all partitions."""
+        """Takes the coordinator's result. `result` is None, or the KafkaError of all partitions."""
         code = transaction_error_code(result, self._additions.request.api_version, fenced_from=FENCED_FROM)
         self.finish(dict.fromkeys(self.asked.partitions, code))
 
@@ -107,7 +107,7 @@ class Additions:
         return PENDING if self._outstanding else self._response()
 
     async def _start_in_turns(self) -> None:
-        """Gives other clients a turn after every 100 transactions."""
+        """Starts the additions, and gives other clients a turn after every 100 transactions."""
         for number, part in enumerate(self._parts, 1):
             self._start(part)
             if number % TRANSACTIONS_PER_TURN == 0:
@@ -149,7 +149,10 @@ class Additions:
             )
 
     def _is_denied(self, topic: str) -> bool:
-        """A client adds the partition of a group with AddOffsetsToTxn, and never names an internal topic."""
+        """True if the client may not add partitions of this topic.
+
+        A client adds the partition of a group with AddOffsetsToTxn, and never names an internal topic.
+        """
         return topic in INTERNAL_TOPICS or self._context.authorizer.denial(self.request, WRITE_TOPIC, topic) is not None
 
     def on_finished(self) -> None:

@@ -4,7 +4,7 @@ API 56, versions 2-3
 KIP-497, KIP-841 topic ids (2), KIP-903 broker epochs of the replicas (3)
 Kafka: KafkaController.processAlterPartition, AlterPartitionRequest.json
 
-Every topic that this controller makes has an id, so the versions by name are not spoken.
+Every topic that this controller makes has an id, so the versions with topic names are not supported.
 """
 
 from kstore._native.connection import Request

@@ -1,7 +1,7 @@
 """AlterPartitionReassignments
 
 API 45, versions 0-1
-KIP-455, KIP-860 as many replicas as before (1); of one broker, Kafka's tool asks before it moves a replica to another
+KIP-455, KIP-860 same replication factor (1); Kafka's tool asks a single broker before it moves a replica to another
 log directory (KIP-113)
 Kafka: KafkaController.processApiPartitionReassignment, AlterPartitionReassignmentsRequest.json
 """
@@ -34,7 +34,7 @@ def handle(context: Context, request: Request) -> object:
 async def reassign(
     context: Context, targets: Mapping[TopicPartition, tuple[int, ...] | None]
 ) -> dict[TopicPartition, KafkaError | None]:
-    """Raises NotControllerError."""
+    """Starts or cancels reassignments, and returns each partition's error or None. Raises NotControllerError."""
     if context.cluster is not None:
         results: dict[TopicPartition, KafkaError | None] = await context.cluster.controller.api.reassign(targets)
         return results
@@ -48,7 +48,7 @@ async def reassign(
 def refuse_other_counts(
     context: Context, targets: Mapping[TopicPartition, tuple[int, ...] | None]
 ) -> dict[TopicPartition, KafkaError]:
-    """The partitions that would have another number of replicas; while they are moved, than they are to have."""
+    """Errors for partitions whose replication factor would change. During a reassignment, that of its target counts."""
     refusals: dict[TopicPartition, KafkaError] = {}
     brokers = {context.node_id} if context.cluster is None else context.topics.image.brokers.keys()
     for key, target in targets.items():
@@ -56,7 +56,7 @@ def refuse_other_counts(
         partition = topic.partitions.get(key.partition) if topic is not None else None
         is_sound = target and len({*target}) == len(target) and brokers >= {*target}
         if target is None or partition is None or not is_sound:
-            # There is another refusal, which counts more.
+            # This is a cancellation, or another error takes precedence.
             continue
         count = len({*partition.replicas, *partition.adding_replicas} - {*partition.removing_replicas})
         if len(target) != count:

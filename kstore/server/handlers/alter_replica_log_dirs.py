@@ -1,7 +1,7 @@
 """AlterReplicaLogDirs
 
 API 34, versions 0-2
-KIP-113: a replica is copied to another log directory of this broker, and answered before it is there
+KIP-113: a replica is copied to another log directory of this broker, and the response does not wait for it
 Kafka: KafkaApis.handleAlterReplicaLogDirsRequest, ReplicaManager.alterReplicaLogDirs, AlterReplicaLogDirsRequest.json
 """
 

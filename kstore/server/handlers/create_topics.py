@@ -79,7 +79,7 @@ async def create(context: Context, request: Request, asked: CreateTopicsRequest)
 
 
 class Told:
-    """The configurations in the answer. Topics of one request often have the same one, which is made once."""
+    """Builds the configuration entries of the response, once for all topics with the same configuration."""
 
     def __init__(self, context: Context) -> None:
         self._config = context.config

@@ -1,7 +1,7 @@
 """DeleteGroups
 
 API 42, versions 0-2
-KIP-229: a group without members is forgotten, and its offsets with it
+KIP-229: a group without members is deleted with its offsets
 Kafka: KafkaApis.handleDeleteGroupsRequest, GroupCoordinator.handleDeleteGroups, DeleteGroupsRequest.json
 """
 
@@ -16,7 +16,7 @@ from kstore.server.responses.respond import respond
 
 
 class Part:
-    """The groups of one shard; the last part that is answered answers the request."""
+    """The requested groups of one shard. The last part to complete sends the response."""
 
     __slots__ = ("_codes", "_group_ids", "_waiting", "_whole")
 

@@ -5,7 +5,7 @@ KIP-107: the log start moves up to the offset; the files follow when retention l
 Kafka: KafkaApis.handleDeleteRecordsRequest, Partition.deleteRecordsOnLeader, DelayedDeleteRecords.scala,
 DeleteRecordsRequest.json
 
-The answer waits until all replicas that are alive have let go too: the low watermark is where the last of them begins.
+The response waits until all live replicas have deleted the records too. The low watermark is their smallest log start.
 """
 
 from typing import NamedTuple

@@ -69,7 +69,7 @@ async def delete(context: Context, request: Request, mentions: list[Mention]) ->
             if mentioned[topic.id] == 1:
                 doomed[topic.id] = topic
             elif mention.name is not None:
-                # Said once for the two: by its name and by its id.
+                # A topic that is requested both by name and by id gets a single error.
                 message = f"{topic.name!r} is asked for by name and by id"
                 results.append(refused(Mention(topic.name, topic.id), InvalidRequestError(message)))
         return delete_topics(list(doomed.values()))
@@ -101,7 +101,10 @@ def denied(context: Context, request: Request, image: ClusterImage, mention: Men
 
 
 def needed_actions(image: ClusterImage, mention: Mention, *, is_in_cluster: bool) -> list[Action]:
-    """Kafka differs with ZooKeeper (KafkaApis.handleDeleteTopicsRequest) and without (ControllerApis.deleteTopics)."""
+    """The rights that a client needs to delete a topic.
+
+    Kafka differs with ZooKeeper (KafkaApis.handleDeleteTopicsRequest) and without (ControllerApis.deleteTopics).
+    """
     if mention.name is None:
         return [DESCRIBE_TOPIC, DELETE_TOPIC] if is_in_cluster else [DELETE_TOPIC]
     if is_in_cluster:

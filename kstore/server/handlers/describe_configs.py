@@ -39,7 +39,7 @@ def handle(context: Context, request: Request) -> object:
 
 
 async def as_stored(context: Context, request: Request, asked: DescribeConfigsRequest) -> DescribeConfigsResponse:
-    """In a cluster: as the configurations are now, whatever this broker holds of the topics."""
+    """Describes the configurations as ZooKeeper has them now, because this broker's copy may be out of date."""
     try:
         resources = [
             (resource.resource_type, resource.resource_name)
@@ -100,7 +100,8 @@ def action_for(resource: MessageStruct) -> tuple[Action, str]:
 
 
 def what_is_described(image: ClusterImage, resource: MessageStruct) -> object:
-    """Equal for resources that have the same entries: most topics of a cluster have the brokers' configuration."""
+    """A cache key that is equal for resources that have the same entries: most topics of a cluster have the brokers'
+    configuration."""
     name, keys = resource.resource_name, resource.configuration_keys
     if resource.resource_type == TOPIC_RESOURCE and name in image.topics:
         return frozenset(image.topic_config(name).items()), tuple(keys or ())

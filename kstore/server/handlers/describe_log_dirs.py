@@ -1,7 +1,7 @@
 """DescribeLogDirs
 
 API 35, versions 0-5
-KIP-113 what lies where, KIP-827 the size of the volume and what is free (4), KIP-1066 cordoned directories (5)
+KIP-113 replica sizes, KIP-827 the size of the volume and what is free (4), KIP-1066 cordoned directories (5)
 Kafka: KafkaApis.handleDescribeLogDirsRequest, ReplicaManager.describeLogDirs, DescribeLogDirsRequest.json
 """
 

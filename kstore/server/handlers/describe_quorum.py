@@ -69,7 +69,7 @@ def unknown(index: int) -> MessageStruct:
 
 
 def this_node(context: Context, request: Request) -> MessageStruct:
-    """The node, at the endpoint that the client has reached: it has no other one for its controller."""
+    """Describes this node with the endpoint that the client uses, because it has no controller endpoint."""
     listener = request.connection.listener_name
     endpoint = context.advertised[listener]
     return DescribeQuorumResponse.Node(

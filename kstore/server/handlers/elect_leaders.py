@@ -49,7 +49,7 @@ async def elect(context: Context, request: Request, asked: ElectLeadersRequest) 
         else:
             results = await context.cluster.controller.api.elect_leaders(asked.election_type, keys)
     except KafkaError as error:
-        # Kafka's clients look at the partitions, those of version 0 at nothing else.
+        # Kafka's clients read the errors of the partitions. Version 0 has no other error field.
         results = dict.fromkeys(keys or (), error)
         error_code = error.code if request.api_version >= 1 else NONE
     if keys is None:
@@ -76,7 +76,7 @@ async def elect(context: Context, request: Request, asked: ElectLeadersRequest) 
 def elect_alone(
     context: Context, election_type: int, keys: Collection[TopicPartition] | None
 ) -> dict[TopicPartition, KafkaError]:
-    """Why no election changes the leader of these partitions, or of all, where there is one broker."""
+    """The errors with which a single broker refuses elections of these partitions, or of all if `keys` is None."""
     topics = context.topics.image.topics
     if keys is None:
         keys = [TopicPartition(topic.name, index) for topic in topics.values() for index in topic.partitions]

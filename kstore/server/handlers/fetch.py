@@ -56,7 +56,7 @@ ANY_REPLICA_FROM = 11
 
 
 def create_handler(context: Context) -> ConsumerFetches:
-    """The short path, which leaves to `handle` and FetchOperation what is not ordinary."""
+    """Creates the fast handler for ordinary consumer fetches. It leaves all others to `handle` and FetchOperation."""
 
     def respond_otherwise(request: Request, payload: Any, fetch_context: FetchContext, *, has_waited: bool) -> object:
         operation = FetchOperation(context, request, payload, fetch_context)
@@ -135,7 +135,7 @@ class FetchOperation(DelayedFetch):
         self.timer = None
 
     def start(self) -> object:
-        """Returns the response, or PENDING."""
+        """Starts the fetch. Returns the response, or PENDING."""
         max_wait_ms = self._payload.max_wait_ms
         self.read()
         if self.uncached:
@@ -206,7 +206,7 @@ class FetchOperation(DelayedFetch):
         self._is_first_read = False
 
     def _read_partition(self, wanted: FetchPartition, *, wait: bool) -> FetchResult:
-        """Raises the KafkaError for the response, and NotCachedError."""
+        """Reads one partition. Raises the KafkaError for the response, and NotCachedError."""
         partition = self._find(wanted)
         log = partition.log
         if self._replica_id >= 0:
@@ -257,7 +257,10 @@ class FetchOperation(DelayedFetch):
         )
 
     def _authorize(self, wanted: FetchPartition) -> None:
-        """The controller needs no Read to find the last epoch of a log, because it gets no records."""
+        """Requires Read on the topic.
+
+        The controller needs no Read to find the last epoch of a log, because it gets no records.
+        """
         if wanted.fetch_offset != BEYOND_LOG_END or not may_be_from_broker(self._context, self._request):
             self._context.authorizer.require(self._request, READ_TOPIC, self._topic_of(wanted))
 
@@ -469,7 +472,7 @@ class ReplicaSelector:
 
     @classmethod
     def of(cls, context: Context, request: Request, payload: Any) -> "ReplicaSelector | None":
-        """None if this consumer always reads here."""
+        """The selector for this fetch; None if the consumer always reads from this broker."""
         name = context.config.replica_selector_class
         select = None if name is None else SELECTORS[name]
         if select is None or request.api_version < ANY_REPLICA_FROM or not payload.rack_id:

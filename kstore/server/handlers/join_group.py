@@ -2,7 +2,7 @@
 
 API 11, versions 0-9
 KIP-62 rebalance time-out (1), KIP-394 member ids are asked for before they count (4), KIP-345 static members (5),
-KIP-559 protocol type (7), KIP-800 reasons (8), KIP-814 the leader of old need not assign again (9)
+KIP-559 protocol type (7), KIP-800 reasons (8), KIP-814 a returning leader skips the assignment (9)
 Kafka: KafkaApis.handleJoinGroupRequest, GroupCoordinatorAdapter.joinGroup, JoinGroupRequest.json
 """
 

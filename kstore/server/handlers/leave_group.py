@@ -40,7 +40,7 @@ def answer(result: LeaveResult | KafkaError, version: int) -> LeaveGroupResponse
     if isinstance(result, KafkaError):
         return LeaveGroupResponse(error_code=result.code)
     if version < SEVERAL_FROM:
-        # The one member's refusal is the answer's.
+        # These versions have a single member, so its error is the error of the response.
         return LeaveGroupResponse(error_code=result.members[0].error_code)
     return LeaveGroupResponse(
         members=[

@@ -5,7 +5,7 @@ KIP-79 by timestamp, KIP-320 leader epochs (4), KIP-734 max timestamp (7), KIP-4
 KIP-1075 a time limit for tiers (10), KIP-1023 what is to be tiered next (11)
 Kafka: KafkaApis.handleListOffsetRequest, ReplicaManager.fetchOffset, ListOffsetsRequest.json
 
-A follower is told where the log ends, a consumer what of it is committed.
+The latest offset is the log end for a follower, and the end of the committed records for a consumer.
 """
 
 from collections import Counter
@@ -88,7 +88,7 @@ def handle(context: Context, request: Request) -> object:
 async def found_cold(
     context: Context, request: Request, search: "Search", missing: list[Warmup | None], response: Message
 ) -> Message:
-    """The response, when the page cache has had what was missing."""
+    """Completes the response after a thread has read the missing data into the page cache."""
     await context.cold_reads.until_found(missing, search, is_wanted=lambda: not request.connection.closed)
     return response
 
@@ -110,7 +110,10 @@ class Search:
         self.left: list[tuple[str, MessageStruct, MessageStruct]] = []
 
     def __call__(self, wait: bool) -> list[Warmup | None]:
-        """Without `wait`, returns the searches that need the disk instead of waiting for it."""
+        """Looks up the remaining partitions.
+
+        Without `wait`, returns the searches that need the disk instead of waiting for it.
+        """
         cold = []
         missing = []
         for topic, part, answer in self.left:
@@ -129,7 +132,8 @@ class Search:
         return missing
 
     def look_up(self, topic: str, part: MessageStruct, *, wait: bool) -> tuple[int, int, int]:
-        """(timestamp, offset, leader epoch); all -1 if no record is that late, or nothing is tiered. NotCachedError."""
+        """Finds (timestamp, offset, leader epoch) in one partition; all -1 if no record is that late, or nothing is
+        tiered. Raises NotCachedError."""
         timestamp: int = part.timestamp
         if timestamp < 0 and self.version < SPECIAL_FROM.get(timestamp, 2**15):
             raise UnsupportedVersionError(f"timestamp {timestamp} has no meaning in version {self.version}")

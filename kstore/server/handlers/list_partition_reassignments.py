@@ -29,7 +29,7 @@ def handle(context: Context, request: Request) -> object:
 
 async def answer(context: Context, asked: ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse:
     try:
-        # One broker has nowhere to move replicas to.
+        # A single broker has no reassignments.
         found = {} if context.cluster is None else await context.cluster.controller.api.reassignments()
     except KafkaError as error:
         return ListPartitionReassignmentsResponse(error_code=error.code, error_message=str(error))

@@ -40,7 +40,7 @@ def handle(context: Context, request: Request) -> object:
 
 
 def transaction_filter(asked: ListTransactionsRequest, now_ms: int) -> Callable[[str, TransactionMetadata], bool]:
-    """Raises InvalidRegularExpressionError."""
+    """Returns a predicate for the filters of the request. Raises InvalidRegularExpressionError."""
     matches = compiled(asked.transactional_id_pattern) if asked.transactional_id_pattern else None
     states, producer_ids = set(asked.state_filters), set(asked.producer_id_filters)
     duration_ms = asked.duration_filter
@@ -57,7 +57,10 @@ def transaction_filter(asked: ListTransactionsRequest, now_ms: int) -> Callable[
 
 
 def compiled(pattern: str) -> Callable[[str], object]:
-    """Kafka uses RE2 too. With Python's `re` a pattern could take for ever. Raises InvalidRegularExpressionError."""
+    """Compiles a pattern with RE2, as Kafka does.
+
+    With Python's `re` a pattern could take for ever. Raises InvalidRegularExpressionError.
+    """
     import re2
 
     options = re2.Options()
@@ -67,5 +70,5 @@ def compiled(pattern: str) -> Callable[[str], object]:
     except re2.error as error:
         raise InvalidRegularExpressionError(f"{pattern[:100]!r}: {error}") from error
     finally:
-        re2.purge()  # its cache of patterns
+        re2.purge()  # clears RE2's cache of patterns
     return matches

@@ -1,7 +1,7 @@
 """Metadata
 
 API 3, versions 0-13
-KIP-4 auto-creation by the client's leave (4), KIP-430 authorized operations (8-10), KIP-516 topic ids (10, 12)
+KIP-4 auto-creation if the client allows (4), KIP-430 authorized operations (8-10), KIP-516 topic ids (10, 12)
 Kafka: KafkaApis.handleTopicMetadataRequest, AutoTopicCreationManager.scala, MetadataRequest.json
 
 A topic that is created because a client asks for it is created after the response, which says that the topic is not
@@ -44,7 +44,7 @@ def handle(context: Context, request: Request) -> object:
     if request.api_version < IDS_FROM and names_ids(asked):
         return respond(request, refuse_ids(asked))
     missing = missing_topics(context, asked)
-    # The topics are begun after the answer: a new task has its first turn later.
+    # The topics are created after the response is built, because a new task starts in a later turn.
     begin_creation(context, [name for name in missing if not denial_of(context, request, name, is_new=True)])
     return respond(request, answer(context, request, asked, frozenset(missing)))
 
@@ -59,7 +59,8 @@ def names_ids(asked: Any) -> bool:
 
 
 def refuse_ids(asked: Any) -> Any:
-    """Versions 10 and 11 have a topic id in the request that a broker must not be asked by (KIP-516)."""
+    """Refuses topics that are requested by id in versions 10 and 11, which have the field but forbid its use
+    (KIP-516)."""
     return MetadataResponse(
         topics=[
             MetadataResponse.MetadataResponseTopic(
@@ -91,7 +92,7 @@ async def create(context: Context, names: Sequence[str]) -> None:
 
 
 def wanted_topics(asked: Any) -> Sequence[Any]:
-    """If some topics of the request have an id, only those count. Names are ignored then."""
+    """The topics to describe. If some topics of the request have an id, only those count. Names are ignored then."""
     return [topic for topic in asked.topics if topic.topic_id != ZERO_UUID] or asked.topics
 
 
@@ -108,7 +109,7 @@ def missing_topics(context: Context, asked: Any) -> list[str]:
 
 
 def answer(context: Context, request: Request, asked: Any, missing: frozenset[str]) -> Any:
-    """`missing` are the topics that the request wants to be created."""
+    """Builds the response. `missing` are the topics that the request wants to be created."""
     everything = asked.topics is None or (request.api_version == 0 and not asked.topics)
     image = context.topics.image
     if everything:
@@ -140,7 +141,7 @@ def answer(context: Context, request: Request, asked: Any, missing: frozenset[st
 
 
 def find(context: Context, request: Request, wanted: Any, missing: frozenset[str]) -> Any:
-    """The topic that is asked for by name, or by id where there is none, or why it cannot be described."""
+    """Describes one topic that is requested by id or by name, or returns an entry with its error."""
     image = context.topics.image
     by_id = wanted.name is None or wanted.topic_id != ZERO_UUID
     name = image.topic_names.get(wanted.topic_id) if by_id else wanted.name

@@ -46,7 +46,7 @@ def handle(context: Context, request: Request) -> object:
                 if partition.partition_index in known.partitions
             ]
     if not offsets:
-        # Nothing is left that the group could be asked.
+        # No valid offset is left, so the coordinator is not asked.
         return respond(request, answer([], asked, offsets, denials))
     pending = PendingResponse(request, lambda result: answer(result, asked, offsets, denials))
     commit = CommitRequest(
@@ -69,7 +69,8 @@ def answer(
     offsets: list[OffsetToCommit],
     denials: dict[str, KafkaError],
 ) -> OffsetCommitResponse:
-    """`result` holds the error codes of `offsets`, or is the refusal of them all. The others are denied or unknown.
+    """Builds the response. `result` holds the error codes of `offsets`, or is the refusal of them all. The others are
+    denied or unknown.
 
     A topic without a name was asked for by an id that no topic has.
     """

@@ -32,7 +32,7 @@ def handle(context: Context, request: Request) -> object:
         if partition.partition_index in topics[topic.name].partitions
     ]
     pending = PendingResponse(request, lambda result: answer(result, asked, partitions, denials))
-    # Without a partition too: it may be the group that is wrong.
+    # The coordinator is asked even without a valid partition, because the group itself may have an error.
     context.groups.decide(
         asked.group_id,
         pending,

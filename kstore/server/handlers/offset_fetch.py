@@ -33,7 +33,8 @@ def handle(context: Context, request: Request) -> object:
     version = request.api_version
     asked = OffsetFetchRequest.decode(request.buffer, request.position, request.limit, version)
     if version >= MANY_GROUPS_FROM:
-        # Named twice a group is answered once, to what was asked last: an answer may be far longer than its question.
+        # A group that is named twice gets one result, for its last entry, because a response may be far larger than its
+        # request.
         wanted = {group.group_id: group for group in asked.groups}
         answer = answer_group_by_ids if version >= IDS_FROM else answer_group
         groups = [answer(context, request, group, asked.require_stable) for group in wanted.values()]
@@ -44,7 +45,7 @@ def handle(context: Context, request: Request) -> object:
 def fetch(
     context: Context, request: Request, group_id: str, topics: list[MessageStruct] | None, require_stable: bool
 ) -> Sequence[tuple[str, Sequence[FetchedOffset]]]:
-    """Raises KafkaError."""
+    """The committed offsets of a group, after checking the client's rights. Raises KafkaError."""
     authorizer = context.authorizer
     authorizer.require(request, DESCRIBE_GROUP, group_id)
     denials = authorizer.denials(request, DESCRIBE_TOPIC, (topic.name for topic in topics or ()))
@@ -68,7 +69,7 @@ def fetch(
 
 
 def answer_group(context: Context, request: Request, group: MessageStruct, require_stable: bool) -> MessageStruct:
-    """One group of a request for many."""
+    """The result of one group, in a request for several groups."""
     try:
         found = fetch(context, request, group.group_id, group.topics, require_stable)
     except KafkaError as error:
@@ -106,7 +107,7 @@ def answer_group_by_ids(
         group.topics = [topic for topic in group.topics if topic.name is not None]
     answer = answer_group(context, request, group, require_stable)
     topics = context.topics.image.topics
-    # A topic that is gone has no id; its offsets follow it.
+    # A deleted topic has no id and is left out. Its offsets are deleted soon.
     answer.topics = [topic for topic in answer.topics if topic.name in topics]
     for topic in answer.topics:
         topic.topic_id = topics[topic.name].id
@@ -134,7 +135,7 @@ def answer_one(context: Context, request: Request, asked: OffsetFetchRequest) ->
     except KafkaError as error:
         if request.api_version >= ERROR_OF_GROUP_FROM:
             return OffsetFetchResponse(error_code=error.code)
-        # There is no other place for it than the partitions.
+        # This version has no error field for the group, so each partition gets the error.
         return OffsetFetchResponse(topics=[refused(topic, error) for topic in asked.topics])
     return OffsetFetchResponse(
         error_code=NONE,

@@ -146,7 +146,7 @@ class SlowAppend(NamedTuple):
 
 
 def create_handler(context: Context) -> OrdinaryProduces:
-    """The short path, which leaves to `respond_otherwise` what is not ordinary."""
+    """Creates the fast handler for ordinary Produce requests. It leaves all others to `respond_otherwise`."""
     return OrdinaryProduces(
         partitions=context.replicas.partitions,
         traffic=context.traffic,
@@ -169,7 +169,10 @@ def is_allowed(authorizer: Authorizer, request: Request, payload: ProducePayload
 
 
 def denials_of(authorizer: Authorizer, request: Request, payload: ProducePayload) -> Denials:
-    """A denied transactional id refuses all topics, if the request has a transactional batch."""
+    """The errors of the topics that the client may not write to.
+
+    A denied transactional id refuses all topics, if the request has a transactional batch.
+    """
     topics = [topic for topic, _ in payload.topics]
     if (
         payload.transactional_id is not None
@@ -189,7 +192,10 @@ def is_transactional(buffer: bytearray, position: int, size: int) -> bool:
 
 
 def respond_otherwise(context: Context, request: Request, payload: ProducePayload, appended: Appended) -> object:
-    """`appended` are the results of batches that are in the log already."""
+    """Handles a Produce request on the general path.
+
+    `appended` are the results of batches that are in the log already.
+    """
     acks = payload.acks
     denials = denials_of(context.authorizer, request, payload) if context.authorizer.is_enabled else {}
     if not -1 <= acks <= 1 or has_lost_session(context, acks):
@@ -234,7 +240,7 @@ class ProduceOperation:
         self.unflushed: dict[Partition, int] = {}
 
     def start(self) -> object:
-        """Returns the response, PENDING, or None for acks=0."""
+        """Starts the appends. Returns the response, PENDING, or None for acks=0."""
         context, request = self._context, self._request
         if self._payload.transactional_id is not None and request.api_version >= ADDITION_FROM:
             addition = self._add_partitions(self._payload.transactional_id)
@@ -266,7 +272,7 @@ class ProduceOperation:
         return encode_produce_response(request.correlation_id, request.api_version, self.topics, 0)
 
     def _close_connection(self) -> None:
-        """Clients learn of errors with acks=0 only by losing the connection (KafkaApis.scala)."""
+        """Closes the connection, because that is the only way to report an error with acks=0 (KafkaApis.scala)."""
         self._request.connection.close("a produce with acks=0 was refused")
 
     # --- transactions ---
@@ -546,8 +552,11 @@ def check_attributes(attributes: int, version: int) -> None:
 
 
 def check_first_sequence(partition: Partition, producer: ProducerEpoch, sequence: int) -> None:
-    """Since transaction version 2 the first batch of a producer in a partition has sequence 0. So a later batch cannot
-    overtake one that was refused."""
+    """Refuses an unknown producer that does not start with sequence 0.
+
+    Since transaction version 2 the first batch of a producer in a partition has sequence 0. So a later batch cannot
+    overtake one that was refused.
+    """
     if sequence != 0 and producer.id not in partition.log.producer_state.producers:
         raise OutOfOrderSequenceError(f"the first batch of producer {producer.id} has sequence {sequence}, not 0")
 

@@ -137,7 +137,10 @@ class TransactionalCommit:
         return self._context.replicas.get(GROUPS_TOPIC, index)
 
     def _verify(self) -> "Verification | None":
-        """Raises KafkaError: see `TransactionCoordinator.verify`."""
+        """Checks that the group's partition belongs to the transaction.
+
+        Raises KafkaError: see `TransactionCoordinator.verify`.
+        """
         assert self._commit.producer is not None
         return self._context.transactions.verify(
             self._partition(),
@@ -147,7 +150,7 @@ class TransactionalCommit:
         )
 
     async def _add_partition(self) -> None:
-        """Raises KafkaError."""
+        """Adds the group's partition to the transaction. Raises KafkaError."""
         assert self._commit.producer is not None
         addition = self._context.transactions.add_partitions(
             self._transactional_id, self._commit.producer, [self._partition()]
@@ -171,7 +174,10 @@ def answer(
     denials: dict[str, KafkaError],
     version: int,
 ) -> TxnOffsetCommitResponse:
-    """`result` has the error codes of `offsets`, or is the error of all. The other partitions are denied or unknown."""
+    """Builds the response.
+
+    `result` has the error codes of `offsets`, or is the error of all. The other partitions are denied or unknown.
+    """
     if isinstance(result, CoordinatorLoadInProgressError) and version < LOADING_FROM:
         result = CoordinatorNotAvailableError(str(result))
     result_codes = [result.code] * len(offsets) if isinstance(result, KafkaError) else result

@@ -4,8 +4,8 @@ API 64, version 0
 KIP-500
 Kafka: ClusterControlManager.unregisterBroker, UnregisterBrokerRequest.json
 
-A broker on its own has no other one to forget. It refuses to forget itself: a Kafka that does so serves no client any
-more.
+A single broker has no other broker to unregister. It refuses to unregister itself, because a Kafka broker that does so
+stops serving clients.
 """
 
 from kstore._native.connection import Request

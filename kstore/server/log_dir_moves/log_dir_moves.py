@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-# Until a disk in trouble is tried again.
+# Delay before a move is retried after a disk error.
 TROUBLE_S = 1.0
 
 
@@ -29,7 +29,7 @@ class LogDirMoves:
         self.pace = CopyPace(context)
 
     def ask(self, wishes: Mapping[TopicPartition, str]) -> dict[TopicPartition, KafkaError | None]:
-        """Moves replicas to the directories; gives why one is not moved."""
+        """Starts moving replicas to the given directories. Returns the error of each partition, or None."""
         return {key: self._ask(key, path) for key, path in wishes.items()}
 
     def _ask(self, key: TopicPartition, path: str) -> KafkaError | None:
@@ -49,7 +49,7 @@ class LogDirMoves:
         return None
 
     def resume(self) -> None:
-        """Copies what is to be copied: also after a start, and after a disk was in trouble."""
+        """Starts a task for each unfinished copy that has none. Also called at the start and after a disk error."""
         replicas = self._context.replicas
         for key in replicas.logs.moves.futures:
             if key not in self._copying and key in replicas.partitions and not self.pace.stopping:

@@ -9,12 +9,12 @@ from kstore.replica.throttle import UNLIMITED, ReplicationQuota
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
 
-# Until the rate is looked at again.
+# Delay between two checks of an exceeded quota.
 RETRY_S = 0.05
 
 
 class CopyPace:
-    """A move holds `copiers` while it copies. `stopping` ends all waiting."""
+    """Limits the number and rate of copies. A move holds `copiers` while it copies. `stopping` ends all waiting."""
 
     def __init__(self, context: "CoreContext") -> None:
         config = context.config
@@ -33,10 +33,10 @@ class CopyPace:
             self.quota.record(size, self._context.clock.monotonic_ms())
 
     async def allowance(self) -> None:
-        """Returns when more may be copied."""
+        """Waits until the quota allows more bytes to be copied."""
         clock = self._context.clock
         while not self.stopping:
-            self.quota.rate = self._rate()  # which may be set meanwhile
+            self.quota.rate = self._rate()  # the rate may be reconfigured meanwhile
             if not self.quota.is_exceeded(clock.monotonic_ms()):
                 return
             await asyncio.sleep(RETRY_S)

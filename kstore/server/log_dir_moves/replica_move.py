@@ -36,7 +36,7 @@ TAIL = 1 << 18
 MOST_TAIL = 1 << 24
 # Bytes between flushes of the copy.
 FLUSH_BYTES = 1 << 26
-# Until one of the two is looked at again that is being flushed or cleaned.
+# Delay before the next check while the replica or its copy is being flushed or cleaned.
 RETRY_S = 0.05
 
 
@@ -57,7 +57,10 @@ class ReplicaMove:
         self._is_cold = False
 
     async def run(self) -> None:
-        """Returns when the copy is in its place or not wanted any more, or the broker stops. Raises KafkaError."""
+        """Copies until the copy has replaced the replica, the move is cancelled, or the broker stops.
+
+        Raises KafkaError.
+        """
         try:
             while not self._pace.stopping and (pair := self._pair()) is not None and await self._step(*pair):
                 await self._give_way(pair[0])
@@ -72,7 +75,7 @@ class ReplicaMove:
         return None if partition is None or copy is None else (partition.log, copy)
 
     async def _give_way(self, source: PartitionLog) -> None:
-        """Lets others have the loop when this turn has lasted long enough."""
+        """Yields to the event loop if this turn has lasted long enough."""
         if time.monotonic() < self._turn_end or self._turn_bytes < min(2 * self._grown, MOST_IN_TURN):
             return
         before = source.size_in_bytes
@@ -82,7 +85,7 @@ class ReplicaMove:
         self._turn_end = time.monotonic() + TURN_S
 
     async def _step(self, source: PartitionLog, copy: PartitionLog) -> bool:
-        """Copies a piece, or puts the copy in its place; False when that is done."""
+        """Copies one piece, or replaces the replica by the copy. Returns False when the move is complete."""
         truncate_copy(source, copy, now_ms=self._context.clock.now_ms())
         behind = self._bytes_behind(source, copy)
         if 0 <= behind <= self._tail and not self._is_cold:
@@ -93,7 +96,7 @@ class ReplicaMove:
         return True
 
     def _bytes_behind(self, source: PartitionLog, copy: PartitionLog) -> int:
-        """-1 if this needs the disk."""
+        """The number of bytes that the copy lacks; -1 if finding it needs the disk."""
         try:
             return bytes_behind(source, copy)
         except NotCachedError:
@@ -113,7 +116,7 @@ class ReplicaMove:
 
         self._is_cold = False
         if not is_next():
-            return  # it was cut meanwhile, or is not wanted any more
+            return  # the log was truncated meanwhile, or the move was cancelled
         found = await self._look_up(source, offset)
         if found is None:
             return
@@ -187,7 +190,7 @@ class ReplicaMove:
             return False
         job = copy.begin_initial_sync()
         if job is not None:
-            # Nothing was appended to it, and the replica's topic id and epochs may be on the disk.
+            # No append has synced the copy's topic id and epochs yet, but those of the replica may be durable.
             await self._context.loop.run_in_executor(None, job.run)
             copy.complete_initial_sync(job)
             return False
@@ -223,7 +226,7 @@ class ReplicaMove:
         return source in logs.flushing or source in logs.cleaner.in_progress
 
     def _take_tail(self, source: PartitionLog, copy: PartitionLog) -> bool:
-        """Takes over what has come, if it is little; whether the copy has all."""
+        """Copies the remaining records if they are few. Returns True if the copy then has all records."""
         if self._pair() != (source, copy):
             return False
         now_ms = self._context.clock.now_ms()

@@ -19,7 +19,7 @@ Attempt = Callable[[bool], Sequence[Warmup | None]]
 
 
 class ColdReads(LazyThreads):
-    """Also serves the connections, which send what was found."""
+    """Threads that read files into the page cache, for request handlers and for connections that send records."""
 
     def __init__(self, loop: AbstractEventLoop) -> None:
         super().__init__("cold-read", THREADS)

@@ -25,7 +25,7 @@ from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, Pr
 
 
 class PartitionCoordinator(Protocol):
-    """A coordinator runs where the partitions of its internal topic are led."""
+    """A coordinator that is notified of leader changes in the partitions of its internal topic."""
 
     def on_elected(self, index: int, leader_epoch: int) -> None: ...
     def on_new_epoch(self, index: int, leader_epoch: int) -> None: ...
@@ -41,7 +41,10 @@ class Replication(Protocol):
 
 
 class EffectDispatcher(TurnChanges):
-    """Call it with effects. `replication` is None for a broker that runs without a cluster."""
+    """Passes effects to waiting requests, coordinators and fetchers.
+
+    `replication` is None for a broker that runs without a cluster.
+    """
 
     def __init__(
         self,

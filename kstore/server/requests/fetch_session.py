@@ -51,8 +51,11 @@ Subscriptions = dict[TopicPartition, dict["FollowerSession", PartitionKey]]
 
 
 class FollowerSession(Session):
-    """`active` are the partitions to read, in the order of `partitions`; all others are idle. `delayed_fetch` is the
-    fetch that waits in purgatory, or None."""
+    """The fetch session of a follower.
+
+    `active` are the partitions to read, in the order of `partitions`; all others are idle. `delayed_fetch` is the fetch
+    that waits in purgatory, or None.
+    """
 
     __slots__ = ("_fully_checked_ms", "_subscriptions", "active", "delayed_fetch", "replica")
 
@@ -87,11 +90,11 @@ class FollowerSession(Session):
         self.activate(key)
 
     def activate(self, key: PartitionKey) -> None:
-        """The next fetch reads the partition, because it may have changed."""
+        """Makes the next fetch read the partition, because it may have changed."""
         self.active[key] = self.partitions[key]
 
     def deactivate(self, key: PartitionKey, partition: FetchPartition) -> None:
-        """The partition is idle until it changes."""
+        """Marks the partition as idle, so that it is not read until it changes."""
         self.subscribe(key, partition)
         self.active.pop(key, None)
 

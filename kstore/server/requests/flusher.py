@@ -1,4 +1,4 @@
-"""Flushes that an answer waits for (`flush.messages`), many answers to one fsync.
+"""Flushes that responses wait for (`flush.messages`). Many responses share one fsync.
 
 A partition has one flush at work at a time; what is appended meanwhile shares the next one. A producer is
 answered, and consumers see its records, only when they are on the disk, where Kafka would hold up its request thread
@@ -45,7 +45,7 @@ class Flusher:
         self._deliver.end_turn()
 
     async def flush_follower(self, partition: Partition) -> None:
-        """Returns when what the partition's log holds now is durable, or was cut. Raises KafkaStorageError."""
+        """Waits until the current records of a follower's log are durable or truncated. Raises KafkaStorageError."""
         end_offset = partition.log.log_end_offset
         while (log := partition.log).recovery_point < min(end_offset, log.log_end_offset):
             await self._flushed_once(log)
@@ -71,12 +71,13 @@ class Flusher:
             await held.wait()
             return
         running = self._running.get(log)
-        # One that is done is taken out a turn later: to wait for it would be no wait, and the turn never come.
+        # A finished flush is removed only in the next turn of the event loop. Awaiting it would not yield, so that turn
+        # would never come.
         if running is None or running.done():
             running = asyncio.ensure_future(self._flush(log))
             self._running[log] = running
             running.add_done_callback(partial(self._ended, log))
-        # One producer that goes away does not take the others' flush with it.
+        # The cancellation of one producer's wait must not cancel the flush of the others.
         await asyncio.shield(running)
 
     def _ended(self, log: PartitionLog, ended: "asyncio.Future[None]") -> None:
@@ -90,7 +91,7 @@ class Flusher:
             log.complete_flush(job, now_ms=self._clock.now_ms())
 
     def run_measured(self, job: FlushJob | FlushWork) -> None:
-        """Runs a flush in the thread that calls."""
+        """Runs a flush in the calling thread and records its duration."""
         started = time.monotonic_ns()
         job.run()
         self.durations.observe(time.monotonic_ns() - started)

@@ -18,7 +18,10 @@ class Timer(Protocol):
 
 
 class DelayedRequest:
-    """`partitions` has the offset that each partition waits for. `complete(timed_out)` sends the response."""
+    """A request that waits in a purgatory.
+
+    `partitions` has the offset that each partition waits for. `complete(timed_out)` sends the response.
+    """
 
     __slots__ = ("complete", "partitions", "timer")
 
@@ -61,7 +64,7 @@ class DelayedFetch:
         self.timer: Timer | None = None
 
     def available(self, topic_partition: TopicPartition) -> int:
-        """How many bytes can be read there now."""
+        """The number of bytes that can be read from the partition now."""
         raise NotImplementedError
 
     def complete(self, timed_out: bool) -> None:

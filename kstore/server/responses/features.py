@@ -49,5 +49,6 @@ def finalized(context: Context) -> dict[str, int]:
 
 
 def finalized_epoch(context: Context) -> int:
-    """Rises with every change of a level: the offset of the metadata log, or 0 in a cluster with ZooKeeper."""
+    """The epoch of the finalized features, which rises with every change of a level: the offset of the metadata log, or
+    0 in a cluster with ZooKeeper."""
     return 0 if context.metadata is None else context.metadata.image.offset

@@ -68,7 +68,7 @@ def refuse_fetch(context: Context, request: Request, payload: Any, *, is_denied:
 
 
 def _refusal(context: Context, topic: str | None, index: int, current_leader_epoch: int) -> KafkaError:
-    """As Partition.followerReplicaOrThrow."""
+    """The error of one partition for a fetch that comes from no follower (Partition.followerReplicaOrThrow)."""
     if topic is None:
         return UnknownTopicIdError("there is no topic with this id")
     try:

@@ -19,7 +19,7 @@ NodeEndpoint = tuple[int, str, int, str | None]
 
 
 class LeaderHints:
-    """`endpoints` are the leaders that one answer names, as its client reaches them."""
+    """Collects the leader hints of one response. `endpoints` has the addresses of these leaders for its client."""
 
     def __init__(self, context: Context, request: Request) -> None:
         self._context = context
@@ -27,7 +27,7 @@ class LeaderHints:
         self.endpoints: dict[int, NodeEndpoint] = {}
 
     def of(self, topic: str | None, index: int) -> tuple[int, int] | None:
-        """(leader, leader epoch); None where nothing is known."""
+        """(leader id, leader epoch) of a partition, or None if unknown. Adds the leader to `endpoints`."""
         leader, epoch = self._leader_of(topic or "", index)
         broker = self._context.topics.image.brokers.get(leader)
         endpoint = None if broker is None else broker.endpoint_of(self._listener)
@@ -45,6 +45,6 @@ class LeaderHints:
 
 
 def is_hinted(error: KafkaError | int) -> bool:
-    """True if the client can use a leader hint with this error. Producers never get the second error."""
+    """True if the client can use a leader hint with this error. Producers never get FENCED_LEADER_EPOCH."""
     code = error if isinstance(error, int) else error.code
     return code in (NotLeaderOrFollowerError.code, FencedLeaderEpochError.code)

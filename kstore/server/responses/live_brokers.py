@@ -47,7 +47,7 @@ def partition_state(context: Context, topic: str, index: int, partition: Partiti
 
 
 def controller_id(context: Context) -> int:
-    """The broker that decides: this one, or the one that the cluster has elected."""
+    """The id of the controller: this broker if it is alone, else the one that the cluster has elected."""
     return context.node_id if context.cluster is None else context.topics.image.controller_id
 
 

@@ -23,7 +23,10 @@ class PendingResponse:
         self._is_awaited = False
 
     def complete(self, result: Any) -> None:
-        """Called exactly once. Never raises, because other requests are completed after it."""
+        """Turns the result into the response.
+
+        Called exactly once. Never raises, because other requests are completed after it.
+        """
         try:
             frame = respond(self._request, self._to_response(result))
         except Exception as error:

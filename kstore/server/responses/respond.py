@@ -1,4 +1,4 @@
-"""Answer frames for the APIs that are coded by tables."""
+"""Builds and sends response frames for the APIs whose messages are declared as tables."""
 
 import logging
 from collections.abc import Callable, Coroutine
@@ -20,7 +20,7 @@ def respond(request: Request, response: Message, *, version: int | None = None) 
 
 
 def respond_later(context: Context, request: Request, response: Coroutine[Any, Any, Any]) -> object:
-    """Answers with what `response` gives in the end."""
+    """Runs the coroutine `response` in a task, and sends its result. Returns PENDING."""
 
     async def answer() -> None:
         request.complete(respond(request, await response))

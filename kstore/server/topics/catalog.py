@@ -76,7 +76,7 @@ def cleaner_config(config: ServerConfig) -> CleanerConfig:
 
 
 class Catalog(ABC):
-    """What request handlers use of the topics, on a single broker and in a cluster."""
+    """The interface of request handlers to the topics, on a single broker and in a cluster."""
 
     @property
     @abstractmethod
@@ -85,11 +85,17 @@ class Catalog(ABC):
 
     @abstractmethod
     async def change(self, decide: Decision) -> ClusterImage:
-        """Carries out what `decide` gives, and returns when it is done. Raises what `decide` raises."""
+        """Executes the metadata records that `decide` returns, and waits until they are applied.
+
+        Raises what `decide` raises.
+        """
 
     @abstractmethod
     async def change_configs(self, resources: Sequence[tuple[int, str]], decide: Decision) -> None:
-        """As `change`, of the configurations of `resources` (type, name) only; `decide` may be asked more than once."""
+        """Like `change`, but only for the configurations of `resources` (type, name).
+
+        `decide` may be called repeatedly.
+        """
 
     @abstractmethod
     async def image_with_configs(self, resources: Sequence[tuple[int, str]]) -> ClusterImage:
@@ -101,18 +107,18 @@ class Catalog(ABC):
 
     @abstractmethod
     def placement(self) -> Placement:
-        """Where one request's new partitions go."""
+        """The brokers and directories for the new partitions of one request."""
 
     @cached_property
     def being_created(self) -> set[str]:
-        """Topics that are on their way because a client asked for them by name."""
+        """Topics that are being created automatically, because a client asked for them by name."""
         return set()
 
     def name_of(self, topic_id: bytes | None) -> str | None:
         return self.image.topic_names.get(topic_id) if topic_id else None
 
     async def auto_create(self, names: Sequence[str]) -> None:
-        """Makes topics that a client asked for by name; whichever cannot be made stays unknown."""
+        """Creates topics that a client asked for by name. A topic that cannot be created stays unknown."""
 
         def decide(image: ClusterImage) -> list[Message]:
             creation = self.creation(image)
@@ -131,7 +137,7 @@ class Catalog(ABC):
 
     @abstractmethod
     async def create_elsewhere(self, name: str, counts: TopicSize, configs: Mapping[str, str]) -> None:
-        """Has the broker that controls make a topic, where this one does not; whether it does is seen in the image."""
+        """Asks the controller on another broker to create a topic. Only the image shows whether it succeeded."""
 
 
 class Topics(Catalog):
@@ -167,13 +173,16 @@ class Topics(Catalog):
         raise AssertionError(f"{name} is made here: no other broker decides")
 
     async def start(self, decide: Decision) -> None:
-        """Writes what `decide` gives, and makes the replicas follow the image for the first time."""
+        """Writes the records that `decide` returns, and applies the image to the replicas for the first time."""
         await self._write(decide)
         await self._apply(ClusterImage(), self.metadata.image, starting=True)
         await self._tell_directories()
 
     async def change(self, decide: Decision) -> ClusterImage:
-        """Writes what `decide` gives, waits until it is durable, and applies it. Raises what `decide` raises."""
+        """Writes the records that `decide` returns, waits until they are durable, and applies them.
+
+        Raises what `decide` raises.
+        """
         async with self._changing:
             before = self.metadata.image
             await self._write(decide)
@@ -234,13 +243,13 @@ class Topics(Catalog):
         return TopicCreation(image, self.placement(), defaults)
 
     def placement(self) -> Placement:
-        """Where one request's new partitions go."""
+        """The broker and directories for the new partitions of one request."""
         next_directory = self._replicas.logs.directory_chooser()
         budget = PartitionBudget(room_for_partitions())
         return Placement([self._broker_id], lambda _broker: next_directory(), budget)
 
     async def _apply(self, before: ClusterImage, after: ClusterImage, *, starting: bool = False) -> None:
-        """Makes the replicas follow the image. A large change lets others have their turn in between."""
+        """Applies the image to the replicas. A large change yields to other requests in between."""
         began = time.monotonic()
         for _ in self._steps(before, after, starting=starting):
             if time.monotonic() - began > LONGEST_TURN_S:
@@ -254,9 +263,9 @@ class Topics(Catalog):
         self._deliver.end_turn()
 
     def _steps(self, before: ClusterImage, after: ClusterImage, *, starting: bool) -> Iterator[None]:
-        """Deletes what is gone, leads what is new or has a new epoch: a partition a step.
+        """Deletes removed partitions, and leads those that are new or have a new epoch. Yields after each partition.
 
-        When the broker starts nothing is new: what is not found may be in a directory that is offline.
+        At the start no partition counts as new, because a missing log may be in a directory that is offline.
         """
         for name, topic in before.topics.items():
             current = after.topics.get(name)
@@ -305,7 +314,7 @@ class Topics(Catalog):
             self._moved[held.topic_partition] = found
 
     def _reconfigure(self, before: ClusterImage, after: ClusterImage) -> None:
-        """Brings changed configurations to the broker and to the running logs."""
+        """Applies changed configurations to the broker and to the running logs."""
         brokers_changed = any(
             after.configs.get((BROKER_RESOURCE, name)) != before.configs.get((BROKER_RESOURCE, name))
             for name in ("", str(self._broker_id))

@@ -28,7 +28,7 @@ FIRST_NODE_ID = 1
 
 
 def open_metadata(config: ServerConfig, logs: LogManager, *, now_ms: int) -> MetadataLog:
-    """Gives the directories of `logs` to this node and opens the metadata log.
+    """Marks the directories of `logs` as this node's, and opens the metadata log.
 
     Raises ConfigError for directories that are not ours, CorruptRecordError, KafkaStorageError, OSError.
     """

@@ -9,7 +9,10 @@ from kstore.errors import KafkaStorageError
 
 
 async def write_snapshot(metadata: MetadataLog, clock: Clock) -> None:
-    """Does nothing if there is nothing new, or if a snapshot is being written."""
+    """Writes a metadata snapshot in a thread.
+
+    Does nothing if there is nothing new, or if a snapshot is being written.
+    """
     snapshot = metadata.begin_snapshot(now_ms=clock.now_ms())
     if snapshot is not None:
         await asyncio.get_running_loop().run_in_executor(None, snapshot.run)

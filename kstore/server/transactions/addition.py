@@ -59,7 +59,7 @@ class Addition:
         )
 
     def complete(self, result: KafkaError | None) -> None:
-        """The response of this broker's coordinator."""
+        """Takes the result of this broker's coordinator."""
         self.error = result
         self.is_done = not isinstance(result, (ConcurrentTransactionsError, NotCoordinatorError))
         if self._waiting is not None and not self._waiting.done():

@@ -27,7 +27,7 @@ Done = Callable[[KafkaError | None], None]
 def append_marker(
     context: "CoreContext", groups: "GroupCoordinator", key: TopicPartition, marker: Marker, done: Done
 ) -> None:
-    """Calls `done` when the marker is committed, or with the error."""
+    """Appends a transaction marker. Calls `done` when the marker is committed, or with the error."""
     if has_later_transaction(context, key, marker):
         done(InvalidProducerEpochError(f"{key}: a late marker with the epoch of an open transaction"))
         return
@@ -42,8 +42,11 @@ def append_marker(
 
 
 def has_later_transaction(context: "CoreContext", key: TopicPartition, marker: Marker) -> bool:
-    """Since version 2 a marker has a higher epoch than the records of its transaction. If a transaction with the same
-    epoch is open, it is the next one, and the marker is a repeated one."""
+    """True if the producer has already begun the transaction after this marker.
+
+    Since version 2 a marker has a higher epoch than the records of its transaction. If a transaction with the same
+    epoch is open, it is the next one, and the marker is a repeated one.
+    """
     if marker.transaction_version < EPOCH_PER_TRANSACTION:
         return False
     partition = context.replicas.partitions.get(key)

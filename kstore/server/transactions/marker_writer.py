@@ -63,7 +63,7 @@ class EndedTransaction(NamedTuple):
 
 
 class MarkerWriter:
-    """`others` is None on a single broker, which leads all partitions.
+    """Writes the markers of ended transactions. `others` is None on a single broker, which leads all partitions.
 
     Transactions that end in the same turn of the event loop get their markers after it: their producers have their
     responses first, and each other broker gets one request for all of them.
@@ -114,7 +114,10 @@ class MarkerWriter:
         self._context.deliver.end_turn()
 
     def _guard(self, ended: EndedTransaction, write: Callable[[EndedTransaction], None]) -> None:
-        """An unexpected error does not keep other transactions from their markers."""
+        """Calls `write`.
+
+        An unexpected error is logged and retried, so that other transactions still get their markers.
+        """
         try:
             write(ended)
         except Exception:
@@ -138,9 +141,12 @@ class MarkerWriter:
                 self._context.start_task(self._send(others, leader, request))
 
     def _newer_marker(self, key: TopicPartition, marker: Marker) -> Marker:
-        """After a power cut a single broker may have lost the last records of its coordinator, but not those of the
-        partition. If the partition has a later transaction, nobody can end that any more. So it is aborted, with an
-        epoch that fences its producer."""
+        """Returns `marker`, or an abort marker if the partition is ahead of it.
+
+        After a power cut a single broker may have lost the last records of its coordinator, but not those of the
+        partition. If the partition has a later transaction, no coordinator can end that any more. So it is aborted,
+        with an epoch that fences its producer.
+        """
         partition = self._context.replicas.partitions.get(key)
         entry = None if partition is None else partition.log.producer_state.producers.get(marker.producer.id)
         if entry is None or not (
@@ -151,7 +157,10 @@ class MarkerWriter:
         return marker._replace(producer=ProducerEpoch(marker.producer.id, epoch), is_commit=False)
 
     def _write_here(self, ended: EndedTransaction) -> None:
-        """On a single broker most markers are committed at once, and are reported together."""
+        """Appends the markers to local partitions.
+
+        On a single broker most markers are committed at once, and are reported together.
+        """
         codes: dict[TopicPartition, int] = {}
         is_collecting = True
 
@@ -194,7 +203,8 @@ class MarkerWriter:
         self._context.deliver.end_turn()
 
     async def _skip_deleted(self, others: "OtherBrokers", parts: list[EndedTransaction]) -> None:
-        """A partition without a known leader may be deleted, or this broker has not heard of it yet."""
+        """Handles partitions without a known leader: skips the deleted ones, and retries the others, which this broker
+        may not know yet."""
         deleted: set[TopicPartition] = set()
         try:
             deleted = await others.deleted({key for each in parts for key in each.partitions})

@@ -93,7 +93,7 @@ class OtherBrokers:
         }
 
     async def ask(self, broker_id: int, request: Message, version: int) -> Response:
-        """Raises BrokerUnreachableError."""
+        """Sends a request to another broker and returns its response. Raises BrokerUnreachableError."""
         if self._is_closed:
             raise BrokerUnreachableError("this broker is stopping")
         endpoint = self._cluster.endpoint_of(broker_id)
@@ -110,7 +110,7 @@ class OtherBrokers:
         return await known.client.ask(request, version, timeout_ms=TIMEOUT_MS)
 
     def on_brokers_failed(self, broker_ids: Collection[int]) -> None:
-        """Requests to these brokers fail at once, because their partitions have other leaders now."""
+        """Fails the requests to these brokers at once, because their partitions have other leaders now."""
         for purpose in [each for each in self._clients if each.broker_id in broker_ids]:
             self._clients.pop(purpose).client.close()
 

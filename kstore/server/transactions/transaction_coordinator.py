@@ -85,7 +85,10 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
         return None
 
     async def ask_other_coordinator(self, transactional_id: str, verifications: "Sequence[Verification]") -> None:
-        """After this, `Verification.check` tells whether the partition belongs to the transaction."""
+        """Asks the coordinator on another broker.
+
+        After this, `Verification.check` tells whether the partition belongs to the transaction.
+        """
         from kstore.server.transactions.verification import ask
 
         assert self.other_brokers is not None
@@ -115,7 +118,7 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
 
     def stop(self) -> None:
         super().stop()
-        # The requests that wait here are tasks, which the broker waits for.
+        # Unloading ends the waiting requests. They are tasks, and the broker's shutdown waits for them.
         for runner in self._runners.values():
             runner.unload()
         if self.other_brokers is not None:

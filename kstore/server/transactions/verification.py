@@ -69,8 +69,11 @@ class Verification:
         self.marker_before = -1
 
     def start(self, coordinator: Coordinator[Any]) -> None:
-        """Raises KafkaError if the partition does not belong to the transaction, and NotCoordinatorError if another
-        broker has to be asked."""
+        """Asks this broker's coordinator.
+
+        Raises KafkaError if the partition does not belong to the transaction, and NotCoordinatorError if another broker
+        has to be asked.
+        """
         key = self.partition.topic_partition
         try:
             runner = coordinator.runner_for(self.transactional_id)
