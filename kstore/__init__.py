@@ -80,7 +80,7 @@ __all__ = [
     "UnknownTopicOrPartitionError",
 ]
 
-# The modules of these names. All others are in kstore.errors.
+# Public name -> the module that defines it. All others are in kstore.errors.
 _MODULES = {
     "AsyncBatch": "kstore.embedded.aio",
     "AsyncLog": "kstore.embedded.aio",

@@ -339,7 +339,7 @@ class TransactionalIdAuthorizationError(KafkaError):
 
 
 class SecurityDisabledError(KafkaError):
-    """ACLs need an authorizer, and kstore has none."""
+    """A request about ACLs needs an authorizer, and none is configured."""
 
     code = 54
 

@@ -11,7 +11,7 @@ MAX_SUBJECTS = 1000
 
 
 class RateLimitedLogger:
-    """`seconds` is the time between two lines about the same subject."""
+    """A logger that limits repeated lines. `seconds` is the time between two lines about the same subject."""
 
     __slots__ = ("_interval_s", "_left_out", "_logged_at", "_logger")
 

@@ -20,7 +20,7 @@ DETECTION_BYTES = 64
 
 
 class EncodingError(ValueError):
-    """The message has the expected encoding and the remedy."""
+    """A text file cannot be decoded. The message has the expected encoding and the remedy."""
 
 
 def split_mark(data: bytes) -> tuple[bytes, str | None]:
