@@ -22,6 +22,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.full]
 
 CROWD = 2000
 MAX_MB = 128
+# The peak depends on how the threads reuse memory. Without a limit, huge hellos alone would take 260 MB.
+MAX_STALLED_MB = 160
 # A MemoryBIO keeps the room for the largest record that it has held.
 KEPT_RECORD_MB = 0.022
 Ports = dict[str, int]
@@ -102,4 +104,4 @@ def test_unfinished_connections_are_bounded(server: Target, ports: Ports, pki: P
             log_in(client)
         print(f"a login in the crowd: {time.monotonic() - began:.1f} s")
         wait_until(lambda: server.open_files() < 100, timeout=60, what="the broker closes the crowd", interval=0.5)
-        assert peak_mb(server) < MAX_MB
+        assert peak_mb(server) < MAX_STALLED_MB

@@ -43,4 +43,5 @@ def test_protocol_3_9_or_later_is_accepted(configs: dict[str, str]) -> None:
 
 def test_another_inter_broker_listener_is_refused() -> None:
     fault = config_error(2, {"inter.broker.listener.name": "OTHER"}, "PLAINTEXT")
-    assert fault == "zookeeper.connect: broker 2 uses the listener OTHER between brokers, this one PLAINTEXT"
+    assert "broker 2 uses the listener OTHER between brokers, this one PLAINTEXT" in str(fault)
+    assert config_error(2, {"inter.broker.listener.name": "other"}, "PLAINTEXT", ["OTHER"]) is None
