@@ -33,10 +33,10 @@ async def _load_from_zookeeper(context: Context, rules: AccessRules | None) -> N
     acls = None
     if rules is not None:
         acls = ZooKeeperAcls(cluster.session, rules, context.clock, context.start_task)
-        await acls.start()
+        await cluster.session.with_retries(acls.start)
         cluster.on_connected.append(acls.update_soon)
     context.authorizer = Authorizer(acls)
     users = context.users = ZooKeeperUsers(cluster.session, context.clock, context.start_task)
     if any(protocol.startswith("SASL") for protocol in context.config.protocols.values()):
-        await users.update()
+        await cluster.session.with_retries(users.update)
         cluster.on_connected.append(users.update_soon)

@@ -118,9 +118,9 @@ class App:
                 # The controller sends requests to registered brokers. Requests for an earlier registration, which may
                 # still exist, must not reach this one, because its logs may have lost records since. So it registers
                 # before it accepts connections.
-                await context.cluster.register()
+                await context.cluster.session.with_retries(context.cluster.register)
                 self.listeners.accept_all()
-                await context.cluster.join()
+                await context.cluster.session.with_retries(context.cluster.join)
             undo.pop_all()
         self.tasks = Tasks(context, self.listeners, self.fail)
         self.tasks.start()

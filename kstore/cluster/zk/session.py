@@ -8,8 +8,8 @@ change may have happened or not. kazoo's own retries are not used, because they 
 import asyncio
 import importlib.util
 import logging
-from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple, TypeAlias
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 from kazoo import exceptions
 from kazoo.client import KazooClient
@@ -26,6 +26,9 @@ log = logging.getLogger(__name__)
 
 # The result of a call, as kazoo returns it. Its type depends on the call: a ZnodeStat, a path, data, or a list.
 Result: TypeAlias = Any
+Value = TypeVar("Value")
+
+RETRY_S = 0.2
 
 CONNECTED, SUSPENDED, LOST = "connected", "suspended", "lost"
 _STATES = {KazooState.CONNECTED: CONNECTED, KazooState.SUSPENDED: SUSPENDED, KazooState.LOST: LOST}
@@ -137,18 +140,41 @@ class Session:
         self._client.add_listener(self._state_changed)
         try:
             await self._loop.run_in_executor(None, self._client.start, self._connection_timeout_ms / 1000)
-            # ZooKeeper reports a refused login only with the first response.
-            await self._loop.run_in_executor(None, self._client.exists, "/")
-            if self._chroot and makes_chroot:
-                await self._loop.run_in_executor(None, self._client.ensure_path, self._chroot, self._acl("/"))
+            await self.with_retries(lambda: self._first_calls(makes_chroot=makes_chroot))
             self._client.chroot = self._chroot
-        except (KazooTimeoutError, *CONNECTION_ERRORS) as error:
+        except (KazooTimeoutError, SessionLostError, *CONNECTION_ERRORS) as error:
             why = await self._loop.run_in_executor(None, explain_failure, self._connect, self._security.tls)
             if isinstance(error, exceptions.AuthFailedError):
                 why = f"ZooKeeper refused the login in KAFKA_OPTS; {why}"
             raise ConfigError(
                 f"zookeeper.connect: {self._connect} did not respond within {self._connection_timeout_ms} ms: {why}"
             ) from None
+
+    async def _first_calls(self, *, makes_chroot: bool) -> None:
+        try:
+            # ZooKeeper reports a refused login only with the first response.
+            await self._loop.run_in_executor(None, self._client.exists, "/")
+            if self._chroot and makes_chroot:
+                await self._loop.run_in_executor(None, self._client.ensure_path, self._chroot, self._acl("/"))
+        except exceptions.ConnectionLoss as error:
+            raise SessionLostError(f"no response from ZooKeeper: {error!r}") from None
+
+    async def with_retries(self, step: Callable[[], Awaitable[Value]]) -> Value:
+        """Runs a step of the start again after a lost connection. The step must be safe to repeat.
+
+        Raises SessionLostError if it still fails zookeeper.connection.timeout.ms after its first failure.
+        """
+        deadline = None
+        while True:
+            try:
+                return await step()
+            except SessionLostError:
+                deadline = deadline or self._loop.time() + self._connection_timeout_ms / 1000
+                await asyncio.sleep(RETRY_S)
+                while not self.is_connected and self._loop.time() < deadline:
+                    await asyncio.sleep(RETRY_S)
+                if self._loop.time() >= deadline:
+                    raise
 
     def _acl(self, path: str) -> list[ACL]:
         """The ACL of a znode that this broker creates."""

@@ -101,8 +101,8 @@ class ClusterMember:
     async def connect(self, logs: LogManager) -> None:
         """Reads the metadata that loading the logs needs. Raises ConfigError, CorruptMetadataError."""
         await self.session.start()
-        await self.store.prepare()
-        cluster_id = await self.store.cluster_id()
+        await self.session.with_retries(self.store.prepare)
+        cluster_id = await self.session.with_retries(self.store.cluster_id)
         for live in logs.live_dirs:
             refuse_kraft_mode(live.path)
         if logs.cluster_id not in (None, "", cluster_id):
@@ -110,11 +110,11 @@ class ClusterMember:
                 f"{logs.live_dirs[0].path} belongs to cluster {logs.cluster_id}, and zookeeper.connect leads to"
                 f" {cluster_id}"
             )
-        logs.write_owner(cluster_id, await self._find_broker_id(logs), version=0)
+        logs.write_owner(cluster_id, await self.session.with_retries(lambda: self._find_broker_id(logs)), version=0)
         self._incarnation = continue_incarnation(logs.dirs, self._boot_id)
         if self._config.value("password.encoder.old.secret"):
             await self._encrypt_with_new_secret(logs.node_id)
-        await self.config_listener.read_all(logs.node_id)
+        await self.session.with_retries(lambda: self.config_listener.read_all(logs.node_id))
 
     async def _encrypt_with_new_secret(self, broker_id: int) -> None:
         resource = (BROKER_RESOURCE, str(broker_id))

@@ -204,6 +204,14 @@ def test_unused_transactional_ids_expire(coordinator):
     coordinator.add(used, name="used")
 
 
+def test_id_does_not_expire_while_its_markers_are_missing(coordinator):
+    producer = coordinator.init()
+    coordinator.add(producer)
+    coordinator.end(producer, commit=True)
+    coordinator.advance(8 * DAY_MS)
+    assert coordinator.state() == "PrepareCommit"
+
+
 # Restarts and failures
 
 

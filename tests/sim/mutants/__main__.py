@@ -91,7 +91,7 @@ def row(found: Found) -> str:
         by, seeds = f"the simulator: {first_line[:110]}", str(found.seeds)
     else:
         test = ask_named_tests(mutant)
-        by, seeds = f"`{test}`" if test else "nobody", f"not in {found.seeds}"
+        by, seeds = f"`{test}`" if test else "nobody", f"not in {found.seeds}" if found.seeds else "-"
     return f"| {mutant.rule} | {mutant.broken} | {by} | {seeds} |"
 
 
