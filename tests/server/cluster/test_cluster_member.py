@@ -29,6 +29,7 @@ def member() -> ClusterMember:
     found.is_registered = found.is_confirmed = True
     found.broker_epoch = 10
     found._incarnation = ""
+    found.on_connected = []
     found.config_listener = SimpleNamespace(on_session_lost=lambda: None)  # type: ignore[assignment]
     found.controller = SimpleNamespace(resign=lambda reason: None)  # type: ignore[assignment]
     found._context = SimpleNamespace(  # type: ignore[assignment]
