@@ -100,7 +100,7 @@ cdef class Connection:
 
     # Requests in the order of their arrival, from the first one without a response on.
     cdef object pending
-    # Bytes of the responses in it that are complete.
+    # Total size of the complete responses in `pending`.
     cdef Py_ssize_t pending_size
     cdef list out
     cdef Py_ssize_t out_index

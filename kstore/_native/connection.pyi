@@ -62,7 +62,7 @@ class MemoryBudget:
     """
 
     def __init__(self, limit: int) -> None:
-        """0 or less means no limit."""
+        """Creates the budget. A limit of 0 or less means no limit."""
 
     @property
     def limit(self) -> int: ...
@@ -106,7 +106,7 @@ class Connection:
         durations: list[Durations] | None = None,
         tls: TlsStream | None = None,
     ) -> None:
-        """All connections of an event loop should have the same Turns as `end_turn`.
+        """Wraps an accepted socket. All connections of an event loop should have the same Turns as `end_turn`.
 
         `loop` may be a Poller, which then calls the connection instead of the event loop.
 

@@ -217,13 +217,16 @@ cdef class Turns:
         return 0
 
     cdef void begin(self, long long deadline):
-        """Several connections are ready: until `finish` they only handle requests."""
+        """Begins a common turn of several ready connections. Until `finish` they handle requests and send nothing."""
         self.is_collecting = True
         self.deadline = deadline
         self.running += 1
 
     cdef int finish(self) except -1:
-        """Sends the responses of all of them. A client that waits for several is woken once."""
+        """Ends the common turn, and sends the responses of all its connections.
+
+        A client that waits for several is woken once.
+        """
         self.is_collecting = False
         try:
             self.end_turn()
@@ -234,7 +237,10 @@ cdef class Turns:
         return 0
 
     def send_completed(self):
-        """Requests that complete meanwhile are left for the next callback, so that the event loop is not held up."""
+        """Sends the completed responses.
+
+        Requests that complete meanwhile are left for the next callback, so that the event loop is not held up.
+        """
         cdef Connection connection
         cdef Py_ssize_t done = 0
         cdef list connections = self.completed
@@ -460,7 +466,8 @@ cdef class Connection:
             self.turn()
 
     cdef int resume_soon(self) except -1:
-        """Once in each iteration of the event loop, so that the connection gets no more turns than others."""
+        """Schedules `resume`, at most once in each iteration of the event loop, so that the connection gets no more
+        turns than others."""
         if not self.resuming:
             self.resuming = True
             self.loop.call_soon(self.resume)
@@ -552,7 +559,10 @@ cdef class Connection:
             (<Durations>self.durations[api_key]).observe(nanoseconds)
 
     cdef int handle_frame(self, Py_ssize_t position, Py_ssize_t limit) except -2:
-        """Returns the API key if the request has its response, NOT_ANSWERED if it waits or has failed."""
+        """Handles one request.
+
+        Returns the API key if the request has its response, NOT_ANSWERED if it waits or has failed.
+        """
         cdef Request request
         try:
             if self.on_token is not None:
@@ -799,7 +809,10 @@ cdef class Connection:
         return 1
 
     cdef int drain_encrypted(self) except -1:
-        """As `drain`. At most one scratch buffer is encrypted ahead of the socket."""
+        """Encrypts and sends the queued responses, like `drain`.
+
+        At most one scratch buffer is encrypted ahead of the socket.
+        """
         cdef Py_ssize_t size = 0
         cdef long long deadline = now_ns() + LONGEST_ENCRYPTION_NS
         try:

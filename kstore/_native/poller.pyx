@@ -104,8 +104,11 @@ cdef class Poller:
         return index
 
     cdef int handle_event(self, int index) except -1:
-        """A callback may have been removed since the event, and the descriptor may be another socket by now. Its
-        callback then finds nothing to do."""
+        """Calls the read and write callbacks of one epoll event.
+
+        A callback may have been removed since the event, and the descriptor may be another socket by now. Its callback
+        then finds nothing to do.
+        """
         cdef epoll_event event = self.events[index]
         if event.events & (EPOLLIN | EPOLLERR | EPOLLHUP):
             self.call(self.readers.get(event.data.fd))

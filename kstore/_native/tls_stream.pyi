@@ -14,7 +14,7 @@ class TlsStream:
         outgoing: ssl.MemoryBIO,
         scratch: bytearray,
     ) -> None:
-        """The streams of one thread share `scratch`, which should have SCRATCH_BYTES."""
+        """Creates the stream. The streams of one thread share `scratch`, which should have SCRATCH_BYTES."""
 
     @property
     def scratch(self) -> bytearray: ...

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 refusals = RateLimitedLogger(logging.getLogger(__name__))
 
-# Gets the name of a listener, and returns None for PLAINTEXT.
+# Listener name -> the TLS and SASL settings for connecting to it, or None for PLAINTEXT.
 FindSecurity: TypeAlias = "Callable[[str], ClientSecurity | None]"
 
 # Includes the TLS handshake and the login.
@@ -80,7 +80,10 @@ class _Link(asyncio.BufferedProtocol):
         return waiting
 
     async def log_in(self, mechanism: str, login: "Login") -> None:
-        """Raises SaslAuthenticationError or BrokerUnreachableError after it has closed the socket."""
+        """Performs the SASL login.
+
+        Raises SaslAuthenticationError or BrokerUnreachableError after it has closed the socket.
+        """
         from kstore.client.login import VERSION, LoginRequests
 
         requests, response = LoginRequests(mechanism, login), None
@@ -116,7 +119,10 @@ class _Link(asyncio.BufferedProtocol):
 
 class BrokerClient:
     def __init__(self, host: str, port: int, *, client_id: str, receive_buffer: int = -1) -> None:
-        """`receive_buffer` is the size of the socket's buffer in bytes, -1 for the system's default."""
+        """Creates a client that is not connected yet.
+
+        `receive_buffer` is the size of the socket's buffer in bytes, -1 for the system's default.
+        """
         self.host = host
         self.port = port
         self._receive_buffer = receive_buffer
@@ -166,7 +172,7 @@ class BrokerClient:
             raise BrokerUnreachableError(f"{self.host}:{self.port} was closed while connecting")
 
     async def _connect(self) -> _Link | None:
-        """None if `close` is called meanwhile."""
+        """Opens a connection. Returns None if `close` is called meanwhile."""
         attempt = self._attempt = asyncio.ensure_future(self._open())
         try:
             link = await asyncio.wait_for(attempt, CONNECT_TIMEOUT_S)

@@ -9,7 +9,7 @@ from kstore.protocol.schema import Message
 from kstore.security.jaas import Login
 from kstore.security.sasl import SaslClient
 
-# Of both requests. Kafka has it since 2.2.
+# Version of SaslHandshake and SaslAuthenticate. Kafka has it since 2.2.
 VERSION = 1
 
 
@@ -18,7 +18,10 @@ class LoginRequests:
         self._client = SaslClient(mechanism, login)
 
     def next_request(self, response: Response | None) -> Message | None:
-        """`response` is None at first. Returns None when the login is complete. Raises SaslAuthenticationError."""
+        """Returns the login request that follows `response`.
+
+        `response` is None at first. Returns None when the login is complete. Raises SaslAuthenticationError.
+        """
         mechanism = self._client.mechanism
         if response is None:
             return SaslHandshakeRequest(mechanism=mechanism)

@@ -32,7 +32,7 @@ class Identity(NamedTuple):
 
     @classmethod
     def from_pem(cls, key_pem: bytes, certificate_pem: bytes) -> Self:
-        """Raises ValueError."""
+        """Loads an authority from its key and certificate. Raises ValueError."""
         try:
             key = serialization.load_pem_private_key(key_pem, None)
         except TypeError:
@@ -44,7 +44,7 @@ class Identity(NamedTuple):
 
     @property
     def key_pem(self) -> bytes:
-        """PKCS #8, the only form that Kafka reads."""
+        """The private key as PKCS #8, the only form that Kafka reads."""
         return self.key.private_bytes(
             serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         )

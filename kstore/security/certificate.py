@@ -45,7 +45,7 @@ class _Element(NamedTuple):
 
 
 def parse_certificate(der: bytes) -> Certificate:
-    """Raises ValueError."""
+    """Parses a certificate in DER. Raises ValueError."""
     (certificate,) = _elements(der)
     signed, _algorithm, _signature = _elements(certificate.content)
     fields = [field for field in _elements(signed.content) if field.tag != VERSION_TAG]
@@ -88,7 +88,7 @@ def _attribute(attribute: _Element) -> str:
 
 
 def _oid(identifier: _Element) -> str:
-    """Numbers have 7 bits in each byte. The first one stands for two."""
+    """Decodes an object identifier to dotted form. Numbers have 7 bits in each byte. The first one stands for two."""
     numbers, number = [], 0
     for byte in identifier.content:
         number = number << 7 | byte & 0x7F

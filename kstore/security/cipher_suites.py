@@ -25,7 +25,7 @@ Warn = Callable[[str], None]
 
 
 def restrict(context: ssl.SSLContext, settings: Mapping[str, str], warn: Warn) -> None:
-    """Raises ConfigError."""
+    """Limits `context` to the configured protocols and cipher suites. Raises ConfigError."""
     versions = _versions(_split(settings.get(PROTOCOLS, "")) or list(VERSIONS), warn)
     if names := _split(settings.get(SUITES, "")):
         tls12, tls13 = _set_tls12_suites(context, names), _set_tls13_suites(context, names)
@@ -52,13 +52,13 @@ def _versions(names: list[str], warn: Warn) -> list[ssl.TLSVersion]:
 
 
 def _openssl_name(suite: re.Match[str]) -> str:
-    """TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256 is ECDHE-RSA-AES128-SHA256."""
+    """OpenSSL's name of a suite: TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256 is ECDHE-RSA-AES128-SHA256."""
     cipher = (suite["aes"] or "CHACHA20_POLY1305").replace("AES_", "AES").replace("_CBC", "")
     return f"{suite['exchange'] or ''}{cipher}".replace("_", "-")
 
 
 def _set_tls12_suites(context: ssl.SSLContext, names: list[str]) -> list[str]:
-    """Returns the names that are in use."""
+    """Enables the TLS 1.2 suites among `names`, and returns the names that are in use."""
     wanted = {name: _openssl_name(suite) for name in names if (suite := TLS12_SUITE.fullmatch(name))}
     if any("_DHE_" in name for name in wanted) and not enable_dhe(context):
         wanted = {name: cipher for name, cipher in wanted.items() if "_DHE_" not in name}
@@ -71,7 +71,7 @@ def _set_tls12_suites(context: ssl.SSLContext, names: list[str]) -> list[str]:
 
 
 def _set_tls13_suites(context: ssl.SSLContext, names: list[str]) -> list[str]:
-    """Returns the names that are in use."""
+    """Enables the TLS 1.3 suites among `names`, and returns the names that are in use."""
     wanted = [name for name in names if name in TLS13_SUITES]
     if wanted and not set_tls13_suites(context, wanted) and set(wanted) != set(TLS13_SUITES):
         raise ConfigError(f"{SUITES}: this Python cannot choose among {', '.join(TLS13_SUITES)}; list all or none")

@@ -21,7 +21,7 @@ class ClientSecurity(NamedTuple):
 
 
 def client_security(settings: Mapping[str, str], environment: Mapping[str, str]) -> ClientSecurity:
-    """Raises ConfigError."""
+    """Builds the TLS context and the login that `security.protocol` needs. Raises ConfigError."""
     stripped = {key: value.strip() for key, value in settings.items()}
     settings = with_java_trust_store(stripped, system_properties(environment))
     protocol = settings.get("security.protocol", "PLAINTEXT").upper()
@@ -35,7 +35,10 @@ def client_security(settings: Mapping[str, str], environment: Mapping[str, str])
 
 
 def client_login(settings: Mapping[str, str], environment: Mapping[str, str]) -> Login:
-    """From `sasl.jaas.config`, or else from the JAAS file in KAFKA_OPTS. Raises ConfigError."""
+    """The user name and password from `sasl.jaas.config`, or else from the JAAS file in KAFKA_OPTS.
+
+    Raises ConfigError.
+    """
     if JAAS in settings:
         source, modules = JAAS, [parse_module(settings[JAAS])]
     else:

@@ -91,7 +91,7 @@ def _unescape(escape: re.Match[str]) -> str:
 
 
 def parse_module(text: str, source: str = "sasl.jaas.config") -> LoginModule:
-    """Raises ConfigError."""
+    """Parses a text with exactly one login module. Raises ConfigError."""
     parser = _Parser(text, source)
     module = parser.module()
     if parser.tokens:
@@ -100,7 +100,7 @@ def parse_module(text: str, source: str = "sasl.jaas.config") -> LoginModule:
 
 
 def parse_sections(text: str, source: str) -> dict[str, list[LoginModule]]:
-    """Raises ConfigError."""
+    """Parses a JAAS file into the login modules of each section. Raises ConfigError."""
     parser = _Parser(text, source)
     sections: dict[str, list[LoginModule]] = {}
     while parser.tokens:
@@ -158,7 +158,10 @@ def check_modules(modules: Sequence[LoginModule], source: str) -> None:
 
 
 def login_of(modules: Sequence[LoginModule], source: str) -> Login:
-    """As in Java, the first name and the first password count, whichever module has them. Raises ConfigError."""
+    """The user name and password in login modules.
+
+    As in Java, the first name and the first password count, whichever module has them. Raises ConfigError.
+    """
     options = {name: value for module in reversed(modules) for name, value in module.options.items()}
     if missing := [name for name in ("username", "password") if not options.get(name)]:
         raise ConfigError(f"{source} has no {' and no '.join(missing)}")

@@ -26,7 +26,7 @@ FLAGS = re.compile(r"\(\?([a-zA-Z-]+)[:)]")
 
 
 def compile_java_regex(source: str) -> re.Pattern[str]:
-    """Raises ValueError."""
+    """Translates a Java regular expression and compiles it. Raises ValueError."""
     if source.startswith("^(?i)"):
         source = "(?i)^" + source.removeprefix("^(?i)")  # Python takes flags only at the start
     parts = []

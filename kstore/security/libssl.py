@@ -20,7 +20,7 @@ def set_tls13_suites(context: ssl.SSLContext, names: list[str]) -> bool:
 
 
 def enable_dhe(context: ssl.SSLContext) -> bool:
-    """A server needs parameters for the DHE suites. OpenSSL has standard ones."""
+    """Enables the DHE suites of a server, with OpenSSL's standard parameters."""
     library = _library()
     if library is None:
         return False

@@ -30,7 +30,7 @@ class Encryption(NamedTuple):
     iterations: int = 4096
 
     def derive_key(self, secret: str, salt: bytes) -> bytes:
-        """Raises ConfigError."""
+        """Derives the encryption key from the secret with PBKDF2. Raises ConfigError."""
         if self.key_factory not in DIGESTS or self.cipher not in IV_BYTES or self.key_bits not in (128, 192, 256):
             raise ConfigError(
                 f"kstore has {CBC} and {GCM} with PBKDF2 keys of 128, 192 or 256 bits, not {self.cipher} with"
@@ -41,7 +41,7 @@ class Encryption(NamedTuple):
 
 
 def encrypt_password(password: str, secret: str, encryption: Encryption) -> str:
-    """Raises ConfigError."""
+    """Encrypts a password into the text that ZooKeeper stores. Raises ConfigError."""
     salt = os.urandom(SALT_BYTES)
     key = encryption.derive_key(secret, salt)
     iv = os.urandom(IV_BYTES[encryption.cipher])
@@ -61,7 +61,10 @@ def encrypt_password(password: str, secret: str, encryption: Encryption) -> str:
 
 
 def decrypt_password(text: str, secret: str) -> str | None:
-    """None if the secret is wrong or the text is damaged. Raises ConfigError for an unsupported algorithm."""
+    """Decrypts a stored password.
+
+    None if the secret is wrong or the text is damaged. Raises ConfigError for an unsupported algorithm.
+    """
     fields = dict(field.strip().partition(":")[::2] for field in text.split(","))
     try:
         cipher = fields["cipherAlgorithm"]

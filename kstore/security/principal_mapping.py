@@ -26,7 +26,7 @@ class _Rule(NamedTuple):
     case: str = ""
 
     def apply(self, subject: str) -> str:
-        """As Java's replaceAll, which differs from `re.sub` after an empty match."""
+        """Maps a subject to a user name like Java's replaceAll, which differs from `re.sub` after an empty match."""
         name, copied, position = "", 0, 0
         while position <= len(subject) and (found := self.pattern.search(subject, position)):
             name += subject[copied : found.start()]
@@ -39,11 +39,11 @@ class _Rule(NamedTuple):
 
 class PrincipalMapping:
     def __init__(self, rules: str = "DEFAULT") -> None:
-        """Raises ConfigError."""
+        """Parses the rules. Raises ConfigError."""
         self._rules = list(_parse_rules(rules))
 
     def user_name(self, subject: str) -> str | None:
-        """None if no rule applies."""
+        """The user name for a certificate's subject; None if no rule applies."""
         return next((rule.apply(subject) for rule in self._rules if rule.pattern.fullmatch(subject)), None)
 
 

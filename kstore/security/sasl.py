@@ -40,7 +40,7 @@ CLIENT_FINAL = re.compile(rb"(?P<signed>c=%b,%b%b),p=(?P<proof>%b)" % (_BASE64, 
 # The server keeps the first message until the login ends.
 MAX_SCRAM_BYTES = 4096
 
-# Gets user name and mechanism.
+# (user name, mechanism) -> the stored credential, or None.
 FindCredential = Callable[[str, str], ScramCredential | None]
 
 # The hashing takes milliseconds, and all connections of a broker need the same result.
@@ -56,7 +56,7 @@ def check_mechanism(key: str, mechanism: str | None) -> str:
 
 
 class SaslServer(Protocol):
-    # None until the client has proven it.
+    # The user name; None until the client has proven it.
     user_name: str | None
 
     def respond(self, token: bytes) -> bytes: ...

@@ -13,7 +13,7 @@ SALT_BYTES = 32
 
 
 def salt_password(mechanism: str, password: str, salt: bytes, iterations: int) -> bytes:
-    """As in Kafka, the password is not normalized."""
+    """Computes SCRAM's salted password with PBKDF2. As in Kafka, the password is not normalized."""
     return hashlib.pbkdf2_hmac(HASHES[mechanism], password.encode(), salt, iterations)
 
 

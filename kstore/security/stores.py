@@ -63,7 +63,7 @@ class _Pkcs12:
 
 
 def read_key_store(settings: Mapping[str, str]) -> KeyStore | None:
-    """None if `settings` name no key."""
+    """Reads the private key and its certificates. None if `settings` name no key."""
     path, key, chain = settings.get(KEYSTORE), settings.get(KEY), settings.get(CHAIN)
     if key or chain:
         if path:
@@ -90,7 +90,7 @@ def read_key_store(settings: Mapping[str, str]) -> KeyStore | None:
 
 
 def read_trust_store(settings: Mapping[str, str]) -> TrustStore | None:
-    """None if `settings` name no trusted certificates."""
+    """Reads the trust store. None if `settings` name no trusted certificates."""
     path, text = settings.get(TRUSTSTORE), settings.get(TRUSTED)
     if text:
         if path:

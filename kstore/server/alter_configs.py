@@ -47,7 +47,7 @@ class Wish(NamedTuple):
 
 
 async def change_configs(context: Context, wishes: Sequence[Wish], *, validate_only: bool) -> list[KafkaError | None]:
-    """Makes the changes that are right; gives for each wish why it was refused, or None."""
+    """Applies the valid configuration changes. Returns the error of each requested change, or None."""
     mentions = Counter((wish.resource_type, wish.name) for wish in wishes)
     refusals: list[KafkaError | None] = []
     records: list[Message] = []

@@ -1,4 +1,4 @@
-"""The composition root: builds every floor from the lowest up, runs, and stops them in reverse.
+"""Builds the layers of a broker from the lowest up, runs them, and stops them in reverse order.
 
 Always true: nothing is accepted before every partition is loaded and led; nothing is marked as cleanly closed
 before every connection is closed and every log is on disk.
@@ -59,7 +59,7 @@ class App:
     """One broker in one event loop."""
 
     def __init__(self, config: ServerConfig, *, clock: Clock | None = None, boot_id: str | None = None) -> None:
-        """`boot_id` identifies the current start of the machine."""
+        """Creates a broker that is not started yet. `boot_id` identifies the current start of the machine."""
         self.config = config
         self._boot_id = boot_id
         self.clock: Clock = clock or SystemClock()
@@ -70,7 +70,7 @@ class App:
         self._background: dict[asyncio.Task[None], None] = {}
 
     async def start(self, *, loading: contextlib.AbstractContextManager[None] | None = None) -> None:
-        """Returns when the broker accepts requests. `loading` surrounds the loading of the logs.
+        """Starts the broker, and returns when it accepts requests. `loading` surrounds the loading of the logs.
 
         Raises KstoreError or OSError after it has released everything.
         """
@@ -275,7 +275,7 @@ class App:
         self.logs.close(self.clock.now_ms())
 
     def ask_to_stop(self, exit_now: Callable[[int], object] = os._exit) -> None:
-        """Asked once the broker stops in order; asked twice it ends at once, and recovers at the next start."""
+        """Begins a clean shutdown. A second call ends the broker at once, and the next start recovers the logs."""
         if self.stopping.is_set():
             exit_now(1)
         self.stopping.set()
@@ -348,7 +348,10 @@ COLLECTED_OBJECTS = 20_000
 
 @contextlib.contextmanager
 def no_garbage_collection() -> Iterator[None]:
-    """For the loading of logs. Its objects stay, and the collector would search them again and again."""
+    """Turns off the garbage collector during the loading of logs.
+
+    Its objects stay, and the collector would search them again and again.
+    """
     gc.disable()
     try:
         yield

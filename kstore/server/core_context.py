@@ -72,5 +72,8 @@ class CoreContext:
     traffic: Traffic
 
     def client_security(self, listener: str) -> "ClientSecurity | None":
-        """For a new connection to this listener of another broker. This broker's own configuration decides."""
+        """The TLS context and login for a new connection to this listener of another broker.
+
+        This broker's own configuration decides.
+        """
         return None if self.secured_listeners is None else self.secured_listeners.client_security(listener)

@@ -118,7 +118,7 @@ def checked_text(value: object) -> str:
 
 
 def _broker_ids(found: Iterable[object], *, low: int = 0) -> tuple[int, ...]:
-    """Raises ValueError, TypeError."""
+    """Validates a list of broker ids. Raises ValueError, TypeError."""
     return tuple(_number(each, low) for each in found)
 
 
@@ -151,7 +151,10 @@ def broker_json(endpoints: Sequence[BrokerEndpoint], *, rack: str | None, incarn
 
 
 def parse_broker(broker_id: int, data: bytes, *, epoch: int) -> BrokerImage:
-    """Raises CorruptMetadataError, also for registrations of versions 0 and 1, which have no listeners."""
+    """Parses a broker's registration.
+
+    Raises CorruptMetadataError, also for registrations of versions 0 and 1, which have no listeners.
+    """
     path = broker(broker_id)
     found = parse(path, data)
     try:
@@ -166,7 +169,10 @@ def parse_broker(broker_id: int, data: bytes, *, epoch: int) -> BrokerImage:
 
 
 def _endpoint(text: str, protocols: Mapping[str, str]) -> BrokerEndpoint:
-    """Raises ValueError, also for a security protocol without an id, because requests between brokers have the id."""
+    """Parses an endpoint of a registration.
+
+    Raises ValueError, also for a security protocol without an id, because requests between brokers have the id.
+    """
     listener, _, address = text.partition("://")
     host, _, port = address.rpartition(":")
     if not (port.isascii() and port.isdecimal()):
@@ -204,7 +210,7 @@ def parse_controller(data: bytes) -> int:
 
 def parse_controller_epoch(data: bytes, version: int) -> ControllerEpoch:
     try:
-        # The next one has to fit too.
+        # The next controller epoch has to fit into an int32 too.
         return ControllerEpoch(_number(int(data), high=INT32_MAX - 1), version)
     except ValueError:
         raise CorruptMetadataError(f"znode {CONTROLLER_EPOCH} holds {data[:64]!r}, not a number") from None
@@ -225,7 +231,7 @@ def parse_cluster_id(data: bytes) -> str:
 
 
 def producer_ids_json(broker_id: int, start: int, end: int) -> bytes:
-    """`end` is the last id of the block."""
+    """Encodes a block of producer ids. `end` is the last id of the block."""
     return _dump({"version": 1, "broker": broker_id, "block_start": str(start), "block_end": str(end)})
 
 
@@ -240,7 +246,7 @@ def parse_producer_ids_end(data: bytes) -> int:
 
 
 class TopicAssignment(NamedTuple):
-    """`partitions`, `adding` and `removing` map partitions to replicas."""
+    """The content of a topic's znode. `partitions`, `adding` and `removing` map partitions to replicas."""
 
     topic_id: bytes | None
     partitions: Mapping[int, tuple[int, ...]]
@@ -261,7 +267,10 @@ def topic_json(assignment: TopicAssignment) -> bytes:
 
 
 def parse_topic(name: str, data: bytes) -> TopicAssignment:
-    """Raises CorruptMetadataError, also for an invalid topic name, because the name becomes part of directory names."""
+    """Parses a topic's znode.
+
+    Raises CorruptMetadataError, also for an invalid topic name, because the name becomes part of directory names.
+    """
     found = parse(topic(name), data)
     try:
         validate_topic_name(name)
@@ -306,14 +315,14 @@ def state_json(partition: PartitionImage) -> bytes:
 
 
 def parse_state(path: str, data: bytes, *, version: int, replicas: tuple[int, ...]) -> PartitionImage:
-    """The znode's version is the partition's epoch. Raises CorruptMetadataError."""
+    """Parses a partition's state. The znode's version is the partition's epoch. Raises CorruptMetadataError."""
     found = parse(path, data)
     try:
         return PartitionImage(
             replicas=replicas,
             isr=_broker_ids(found["isr"]),
             leader=_number(found["leader"], NO_LEADER),
-            # The next one has to fit too.
+            # The next leader epoch has to fit into an int32 too.
             leader_epoch=_number(found["leader_epoch"], high=INT32_MAX - 1),
             partition_epoch=version,
             leader_recovery_state=_number(found.get("leader_recovery_state") or 0, high=1),
@@ -349,7 +358,7 @@ def parse_partitions(path: str, data: bytes) -> list[TopicPartition]:
 
 
 def _key(found: JsonObject) -> TopicPartition:
-    """Raises KeyError, TypeError, ValueError."""
+    """The partition that a JSON object names. Raises KeyError, TypeError, ValueError."""
     return TopicPartition(str(found["topic"]), _number(found["partition"]))
 
 
@@ -359,7 +368,7 @@ def reassignment_json(targets: Mapping[TopicPartition, Sequence[int]]) -> bytes:
 
 
 def parse_reassignment(data: bytes) -> dict[TopicPartition, tuple[int, ...]]:
-    """Raises CorruptMetadataError."""
+    """Parses /admin/reassign_partitions into target replicas by partition. Raises CorruptMetadataError."""
     try:
         return {
             # Negative broker ids are parsed, because the controller refuses them with a reason and removes them from
@@ -387,7 +396,7 @@ def config_json(configs: Mapping[str, str]) -> bytes:
 
 
 def parse_config(path: str, data: bytes) -> dict[str, str]:
-    """Raises CorruptMetadataError."""
+    """Parses the configuration in a znode. Raises CorruptMetadataError."""
     found = parse(path, data).get("config")
     if not isinstance(found, dict):
         raise CorruptMetadataError(f"znode {path} holds no configuration: {_shown(path, data)}")
@@ -395,7 +404,7 @@ def parse_config(path: str, data: bytes) -> dict[str, str]:
 
 
 def config_change_json(entity_path: str) -> bytes:
-    """`entity_path` is `topics/orders`."""
+    """Encodes the notification of a configuration change. `entity_path` is, for example, `topics/orders`."""
     return _dump({"version": 2, "entity_path": entity_path})
 
 

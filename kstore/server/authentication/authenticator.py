@@ -28,7 +28,7 @@ from kstore.server.authentication.secured_listener import SecuredListener
 from kstore.server.authentication.secured_listeners import SecuredListeners
 from kstore.server.config.server_config import ServerConfig
 
-# For handshake and login together. Java's and librdkafka's clients give up after the same time.
+# Time limit for TLS handshake and login together. Java's and librdkafka's clients give up after the same time.
 TIMEOUT_MS = 30_000
 LOGIN_MEMORY_BYTES = 16 * 1024 * 1024
 TLS = "TLS"
@@ -123,7 +123,7 @@ class Authenticator:
     # --- TLS ---
 
     async def _shake_hands(self, arrival: _Arrival, tls: ListenerTls) -> bool:
-        """True if the socket belongs to a connection now."""
+        """Performs the TLS handshake. True if the socket belongs to a connection now."""
         attempt = Attempt(arrival.listener.name, TLS)
         try:
             established = await self._handshakes.accept(arrival.client, tls.context, arrival.place, arrival.deadline)

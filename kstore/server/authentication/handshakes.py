@@ -44,7 +44,10 @@ class Handshakes:
     async def accept(
         self, client: socket.socket, context: ssl.SSLContext, place: Place, deadline: float
     ) -> Established | None:
-        """None if the client leaves without a byte, as a health check does. Raises OSError, also TimeoutError."""
+        """Performs the server's side of a handshake.
+
+        None if the client leaves without a byte, as a health check does. Raises OSError, also TimeoutError.
+        """
         async with asyncio.timeout_at(deadline) as timeout:
             hello = b""
             with suppress(ConnectionError):

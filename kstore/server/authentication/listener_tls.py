@@ -14,7 +14,7 @@ ANONYMOUS = "User:ANONYMOUS"
 
 class ListenerTls:
     def __init__(self, settings: Mapping[str, str], warn: Warn) -> None:
-        """Raises ConfigError."""
+        """Loads the stores and the principal mapping rules. Raises ConfigError."""
         self.config = TlsConfig(settings, warn)
         self.context = self.config.server_context()
         assert self.config.key_store is not None

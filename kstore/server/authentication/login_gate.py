@@ -32,7 +32,7 @@ class LoginOutcomes(Protocol):
     def on_login(self, connection: Connection, user_name: str) -> None: ...
 
     def on_refusal(self, connection: Connection, reason: str, response: bytes | None = None) -> None:
-        """No further frame of the connection is handled."""
+        """Called when a login is refused. No further frame of the connection is handled."""
 
 
 class LoginGate:

@@ -59,7 +59,7 @@ class ListenerSource:
 
 class SecuredListener:
     def __init__(self, source: ListenerSource, read_section: ReadSection) -> None:
-        """Raises ConfigError."""
+        """Loads the listener's certificates and passwords. Raises ConfigError."""
         self.source = source
         self.name = source.name
         self.warnings: list[str] = []

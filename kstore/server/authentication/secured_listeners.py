@@ -20,7 +20,7 @@ CHECK_REVOCATION = "com.sun.net.ssl.checkRevocation"
 
 class SecuredListeners:
     def __init__(self, config: ServerConfig, clock: Clock, environment: Mapping[str, str]) -> None:
-        """Raises ConfigError."""
+        """Loads all listeners with TLS or SASL. Raises ConfigError."""
         properties = system_properties(environment)
         if properties.get(CHECK_REVOCATION, "").lower() == "true":
             raise ConfigError(f"KAFKA_OPTS: {CHECK_REVOCATION}: kstore cannot check whether a certificate is revoked")
@@ -34,7 +34,7 @@ class SecuredListeners:
                 self._use(self._load(config, name))
 
     def client_security(self, listener: str) -> ClientSecurity | None:
-        """For a new connection to another broker. None if the listener is PLAINTEXT."""
+        """The TLS context and login for a new connection to another broker. None if the listener is PLAINTEXT."""
         if listener not in self.by_name:
             return None
         security = self.by_name[listener].client

@@ -75,8 +75,11 @@ class AlterPartitionManager:
         return (leader.epoch, leader.partition_epoch) == (proposal.leader_epoch, proposal.partition_epoch)
 
     async def _send(self, proposals: list[IsrProposed]) -> bool:
-        """Returns False if all proposals have to be sent again. The request has the current broker epoch, because the
-        controller refuses that of an earlier registration."""
+        """Sends one AlterPartition request.
+
+        Returns False if all proposals have to be sent again. The request has the current broker epoch, because the
+        controller refuses that of an earlier registration.
+        """
         request = AlterPartitionRequest(
             broker_id=self._context.node_id, broker_epoch=self._broker.broker_epoch, topics=_topics(proposals)
         )

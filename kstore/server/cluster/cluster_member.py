@@ -194,7 +194,7 @@ class ClusterMember:
         log.warning("controlled shutdown: given up, some partitions may be without a leader for a while")
 
     async def _request_shutdown(self) -> bool:
-        """True if no partition is left that another broker could lead."""
+        """Sends ControlledShutdown. True if no partition is left that another broker could lead."""
         if not self._is_connected:
             log.warning("controlled shutdown: no connection to ZooKeeper, so no other leader can be elected")
             return False
@@ -262,8 +262,10 @@ class ClusterMember:
                 return
 
     async def _register_again(self) -> None:
-        """Retries until it succeeds: another broker may have the id or the address for a while. Raises
-        SessionLostError."""
+        """Registers the broker in a new session.
+
+        Retries until it succeeds: another broker may have the id or the address for a while. Raises SessionLostError.
+        """
         while not self.is_registered and not self.is_stopping:
             try:
                 await self._register()
@@ -287,7 +289,7 @@ class ClusterMember:
         return endpoint
 
     async def ask_controller(self, request: Message, version: int, *, timeout_ms: int) -> Response:
-        """The controller's response. Raises BrokerUnreachableError."""
+        """Sends a request to the controller and returns its response. Raises BrokerUnreachableError."""
         controller_id = self.controller.known_id
         if controller_id is None:
             controller_id = self.image.controller_id

@@ -50,7 +50,10 @@ class ClusterTopics(Catalog):
         return self._broker.image
 
     async def change(self, decide: Decision) -> ClusterImage:
-        """Raises NotControllerError if another broker is the controller, and what `decide` raises."""
+        """Lets the controller execute the records that `decide` returns.
+
+        Raises NotControllerError if another broker is the controller, and what `decide` raises.
+        """
         await self._controller.change_topics(decide)
         return self.image
 
@@ -64,7 +67,7 @@ class ClusterTopics(Catalog):
         raise InvalidUpdateVersionError(f"the configuration of {resources} was changed by others {CONFIG_TRIES} times")
 
     async def _change_configs(self, resources: Sequence[Resource], decide: Decision) -> bool:
-        """Returns False if one of them was changed since it was read."""
+        """Tries once to change the configurations. Returns False if one of them was changed since it was read."""
         stored = await self._broker.configs.read(resources)
         image = self._with({resource: found.configs for resource, found in stored.items()})
         for kind, name in resources:
@@ -92,8 +95,10 @@ class ClusterTopics(Catalog):
         )
 
     def placement(self) -> Placement:
-        """On all live brokers. A new topic starts at a random one, so that they do not all have their first partition
-        on the same broker."""
+        """Places new partitions on all live brokers.
+
+        A new topic starts at a random one, so that they do not all have their first partition on the same broker.
+        """
         brokers = self._controller.brokers if self._controller.is_active else self.image.brokers
         count = max(len(brokers), 1)
         return Placement(

@@ -26,7 +26,7 @@ RETRY_S = 0.5
 
 
 class ConfigListener:
-    """`on_change` is called after each change."""
+    """Keeps the configurations in the image up to date. `on_change` is called after each change."""
 
     def __init__(self, context: "CoreContext", broker: ClusterBroker, on_change: Callable[[], None]) -> None:
         self._context = context
@@ -44,7 +44,10 @@ class ConfigListener:
         self._lock = asyncio.Lock()
 
     async def read_all(self, broker_id: int) -> None:
-        """To be called before the logs are loaded. Raises CorruptMetadataError, SessionLostError."""
+        """Reads all configurations into the image.
+
+        To be called before the logs are loaded. Raises CorruptMetadataError, SessionLostError.
+        """
         image = self._broker.image
         self._broker.image = image._replace(configs=await self._broker.configs.all(broker_id))
 

@@ -1,4 +1,4 @@
-"""What a broker does when the controller sends LeaderAndIsr or UpdateMetadata.
+"""Applies the controller's LeaderAndIsr and UpdateMetadata requests to this broker.
 
 Requests of an earlier controller, or for an earlier registration of this broker, change nothing (rule stale-requests;
 ReplicaManager.becomeLeaderOrFollower, ZkBrokerEpochManager).
@@ -40,7 +40,10 @@ class ControllerRequestHandler:
         self.reassigning: set[TopicPartition] = set()
 
     def check_sender(self, request: Message) -> None:
-        """Raises StaleControllerEpochError, StaleBrokerEpochError (rule stale-requests)."""
+        """Refuses a request with an old controller epoch or broker epoch.
+
+        Raises StaleControllerEpochError, StaleBrokerEpochError (rule stale-requests).
+        """
         if request.controller_epoch < self._controller_epoch:
             raise StaleControllerEpochError(
                 f"controller {request.controller_id} has epoch {request.controller_epoch}, but there is one with"
@@ -56,7 +59,10 @@ class ControllerRequestHandler:
     # --- LeaderAndIsr ---
 
     def confirm_registration(self, request: Message) -> None:
-        """After a LeaderAndIsr for its current registration, this broker leads exactly what the controller wants."""
+        """Marks the current registration as confirmed if this LeaderAndIsr is for it.
+
+        The broker then leads exactly the partitions that the controller has assigned to it.
+        """
         if self._broker.is_registered and request.broker_epoch in (-1, self._broker.broker_epoch):
             self._broker.is_confirmed = True
 
@@ -70,7 +76,7 @@ class ControllerRequestHandler:
         replicas = context.replicas
         held = replicas.partitions.get(key)
         if held is None:
-            # The name becomes part of a path, and anybody may have written this request or the topic's znode.
+            # The name becomes part of a path, and any client may have written this request or the topic's znode.
             validate_topic_name(key.topic)
             if key.partition < 0:
                 raise InvalidTopicError(f"there is no partition {key}")

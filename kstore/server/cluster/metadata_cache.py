@@ -10,7 +10,10 @@ from kstore.protocol.schema import Message, MessageStruct
 
 
 def with_update(image: ClusterImage, request: Message) -> ClusterImage:
-    """The request has all live brokers, but only the partitions that changed."""
+    """The image after an UpdateMetadata request.
+
+    The request has all live brokers, but only the partitions that changed.
+    """
     topics = dict(image.topics)
     for state in request.topic_states:
         known = topics.get(state.topic_name)

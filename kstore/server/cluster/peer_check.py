@@ -56,7 +56,10 @@ def endpoint_error(broker: BrokerImage, listener: str, protocol: str) -> str | N
 def config_error(
     broker_id: int, configs: Mapping[str, str], listener: str, alternatives: Collection[str] = ()
 ) -> str | None:
-    """`configs` has VERSION, LISTENER and PROTOCOL, as far as they are known."""
+    """The reason why another broker's settings are incompatible, or None.
+
+    `configs` has VERSION, LISTENER and PROTOCOL, as far as they are known.
+    """
     version = configs.get(VERSION, "")
     numbers = re.match(r"(\d+)\.(\d+)", version)
     if numbers and (int(numbers[1]), int(numbers[2])) < MIN_VERSION:

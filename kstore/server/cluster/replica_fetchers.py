@@ -147,8 +147,11 @@ class FetchTask:
         self._task = context.start_task(self._run())
 
     def wake(self) -> None:
-        """To be called after a partition was added. The request in flight does not fetch it, and may wait for
-        `replica.fetch.wait.max.ms`. It is cancelled, because producers with acks=all would wait too."""
+        """Wakes the task after a partition was added.
+
+        The request in flight does not fetch it, and may wait for `replica.fetch.wait.max.ms`. It is cancelled, because
+        producers with acks=all would wait too.
+        """
         self._has_work.set()
         if self._is_fetching and self.fetcher.has_added_partitions:
             self._was_cancelled = True
@@ -211,7 +214,7 @@ class FetchTask:
                 self.fetcher.mark_failed(partition.topic_partition)
 
     async def _send(self, request: Message) -> Response:
-        """Returns the response. Raises BrokerUnreachableError, InvalidRequestError."""
+        """Sends a fetch to the leader and returns the response. Raises BrokerUnreachableError, InvalidRequestError."""
         self._was_cancelled = False
         self._is_fetching = True
         try:
@@ -239,7 +242,10 @@ class FetchTask:
             return
 
     def _connect(self) -> BrokerClient:
-        """Raises BrokerUnreachableError if the leader is not known to be alive."""
+        """The client for the leader's current address.
+
+        Raises BrokerUnreachableError if the leader is not known to be alive.
+        """
         client, image = self._client, self._broker.image
         if client is not None and image is self._image:
             return client  # the endpoints have not changed

@@ -19,7 +19,10 @@ class AuthorizerConfig(NamedTuple):
 def authorizer_config(
     values: Mapping[str, str], *, is_in_cluster: bool, fault: Callable[[str, str], None]
 ) -> AuthorizerConfig | None:
-    """None without an authorizer. Calls `fault(key, description)` for each invalid value."""
+    """Reads the authorizer's settings; None without an authorizer.
+
+    Calls `fault(key, description)` for each invalid value.
+    """
     name = values.get(CLASS_KEY)
     if not name:
         return None

@@ -50,7 +50,7 @@ GONE = {
 
 
 def faults_in(properties: Sequence[Property]) -> list[str]:
-    """A line for each key that kstore cannot start with, as it stands in file or arguments."""
+    """An error message for each key in the file or the arguments that prevents the start."""
     has_plugin = any(entry.key in CLASS_KEYS and entry.value.strip() for entry in properties)
     faults = []
     previous = None

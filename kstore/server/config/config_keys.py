@@ -16,8 +16,8 @@ MIB = 1024 * 1024
 
 # Limits of kstore for keys without a bound, or with a very high one, in Kafka. They protect the machine.
 OWN_DEFAULTS = {
-    # A map of 600,000 keys; Kafka's 128 MiB are more than the rest of a broker takes. A log with more keys takes more
-    # cleanings.
+    # 16 MiB hold 600,000 keys. Kafka's 128 MiB would be more than the rest of a broker uses. A log with more keys takes
+    # more cleanings.
     "log.cleaner.dedupe.buffer.size": str(16 * MIB),
     "max.connections": "10000",
     "max.connections.per.ip": "5000",
@@ -87,7 +87,7 @@ def broker_key(name: str) -> ConfigKey | None:
 
 
 def broker_key_names() -> list[str]:
-    """All names, in order."""
+    """The names of all broker keys, in order."""
     return sorted(_lines())
 
 

@@ -24,7 +24,7 @@ Provider = Callable[[str, str], str]
 
 
 def resolved(properties: Sequence[Property], environment: Mapping[str, str]) -> list[Property]:
-    """`properties` with what their references stand for. Raises ConfigError with a line for each that has none."""
+    """Replaces the `${...}` references in `properties`. Raises ConfigError with a line for each unresolved one."""
     static = {entry.key: entry.value.strip() for entry in properties}
     names = [name.strip() for name in static.get("config.providers", "").split(",") if name.strip()]
     found, faults = [], []
@@ -44,10 +44,10 @@ def resolved(properties: Sequence[Property], environment: Mapping[str, str]) -> 
 def _value(
     match: re.Match[str], names: Iterable[str], static: Mapping[str, str], environment: Mapping[str, str]
 ) -> str:
-    """Raises ConfigError."""
+    """The value of one `${provider:path:key}` reference. Raises ConfigError."""
     name, path, key = match[1], match[2] or "", match[3]
     if name not in names:
-        return match[0]  # as Kafka leaves it
+        return match[0]  # Kafka also leaves a reference to an unknown provider unchanged
     try:
         return _provider(name, static, environment)(path, key)
     except ConfigError as error:
@@ -55,7 +55,7 @@ def _value(
 
 
 def _provider(name: str, static: Mapping[str, str], environment: Mapping[str, str]) -> Provider:
-    """Raises ConfigError."""
+    """The lookup function of the provider `name`. Raises ConfigError."""
     kind = static.get(f"{PREFIX}{name}.class", "")
     match kind.removeprefix(CLASSES):
         case "EnvVarConfigProvider":
@@ -76,7 +76,7 @@ def _allowed_paths(name: str, static: Mapping[str, str]) -> list[str]:
 
 
 def _checked(path: str, allowed: Sequence[str]) -> Path:
-    """Raises ConfigError."""
+    """Normalizes a path. Raises ConfigError if it is empty or outside of allowed.paths."""
     if not path:
         raise ConfigError("no path stands between the provider and the key")
     normal = Path(os.path.normpath(path))

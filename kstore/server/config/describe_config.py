@@ -71,7 +71,7 @@ def _topic_entry(key: ConfigKey, configs: Mapping[str, str], config: ServerConfi
 
 
 def describe_broker(config: ServerConfig, names: Collection[str] | None = None) -> list[ConfigEntry]:
-    """The entries of this broker, with those of its keys that a file or an administrator gave a listener."""
+    """The configuration entries of this broker, including the keys that are set for single listeners."""
     entries = []
     given = {*config.static, *config.cluster, *config.broker}
     listed = [*broker_key_names(), *sorted(name for name in given if broker_key(name) is None)]

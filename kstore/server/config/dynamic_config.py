@@ -1,8 +1,8 @@
 """Changing configurations at run time: what may be changed, and to what.
 
-A change is worked out on what is there and checked as a whole: one bad key refuses the resource
-(KIP-339). Topics refuse with INVALID_CONFIG, brokers with INVALID_REQUEST, as Kafka does
-(ConfigurationControlManager.java, ConfigAdminManager.scala, KAFKA-13609).
+A change is applied to the current configuration and checked as a whole: one bad key refuses the resource (KIP-339).
+Topics refuse with INVALID_CONFIG, brokers with INVALID_REQUEST, as Kafka does (ConfigurationControlManager.java,
+ConfigAdminManager.scala, KAFKA-13609).
 """
 
 import logging
@@ -50,7 +50,7 @@ STORE_KEYS = ("ssl.key.password", "ssl.keystore.", "ssl.truststore.")
 
 
 class Operation(NamedTuple):
-    """One wish of an IncrementalAlterConfigs request."""
+    """One operation of an IncrementalAlterConfigs request."""
 
     name: str
     operation: int
@@ -62,7 +62,10 @@ def after_operations(
     operations: Iterable[Operation],
     find_key: Callable[[str], ConfigKey | None],
 ) -> dict[str, str]:
-    """`current` after `operations`. Raises InvalidRequestError, InvalidConfigError."""
+    """Applies `operations` to the configuration `current` and returns the result.
+
+    Raises InvalidRequestError, InvalidConfigError.
+    """
     operations = list(operations)
     _check_form([(each.name, each.value) for each in operations if each.operation != DELETE], operations)
     result = dict(current)
@@ -108,7 +111,7 @@ def _changed_list(current: str | None, operation: int, value: str) -> str:
 
 
 def changes_between(before: Mapping[str, str], after: Mapping[str, str]) -> dict[str, str | None]:
-    """Key -> new value, or None for a key that goes."""
+    """The differences of two configurations: key -> new value, or None for a deleted key."""
     gone: dict[str, str | None] = {name: None for name in before if name not in after}
     return gone | {name: value for name, value in after.items() if before.get(name) != value}
 
@@ -123,7 +126,7 @@ def find_topic_key(name: str) -> ConfigKey | None:
 
 
 def check_broker_name(name: str, broker_id: int) -> None:
-    """`name` is empty for all brokers, or this broker's id. Raises InvalidRequestError."""
+    """Raises InvalidRequestError unless `name` is this broker's id, or empty for all brokers."""
     if name and not (name.isdecimal() and name.isascii() and int(name) == broker_id):
         raise InvalidRequestError(f"broker {name!r} is not this one, {broker_id}, nor empty for all")
 

@@ -24,7 +24,7 @@ class Endpoint(NamedTuple):
 
 
 def parse_endpoints(text: str) -> tuple[Endpoint, ...]:
-    """`NAME://host:port,...`. Raises InvalidConfigError."""
+    """Parses `NAME://host:port,...`. Raises InvalidConfigError."""
     endpoints: list[Endpoint] = []
     for part in filter(None, (part.strip() for part in text.split(","))):
         match = re.fullmatch(r"([^:/]+)://\[?([0-9a-zA-Z\-%._:]*?)\]?:([0-9]+)", part)
@@ -40,7 +40,7 @@ def parse_endpoints(text: str) -> tuple[Endpoint, ...]:
 
 
 def parse_protocol_map(text: str) -> dict[str, str]:
-    """`NAME:PROTOCOL,...`. Raises InvalidConfigError."""
+    """Parses `NAME:PROTOCOL,...`. Raises InvalidConfigError."""
     protocols: dict[str, str] = {}
     for part in filter(None, (part.strip() for part in text.split(","))):
         listener, _, protocol = (word.strip().upper() for word in part.partition(":"))

@@ -29,7 +29,7 @@ BUILT_IN_CLASSES = {
     )
 }
 
-# Gets the key and the description of its error.
+# A callback that gets a key and the description of its error.
 Fault = Callable[[str, str], None]
 
 
@@ -39,7 +39,7 @@ def listener_settings(given: Mapping[str, str], listener: str, protocol: str) ->
 
 
 def enabled_mechanisms(settings: Mapping[str, str]) -> list[str]:
-    """Raises ConfigError."""
+    """The validated names in `sasl.enabled.mechanisms`. Raises ConfigError."""
     names = [name.strip() for name in settings[ENABLED].split(",")] if ENABLED in settings else [None]
     return [check_mechanism(ENABLED, name) for name in dict.fromkeys(names)]
 
@@ -60,7 +60,10 @@ def _keys_of(given: Mapping[str, str], listener: str, protocol: str) -> dict[str
 
 
 def check_security(given: Mapping[str, str], protocols: Mapping[str, str], fault: Fault) -> list[str]:
-    """Reports errors to `fault`, and returns warnings. `protocols` has the listeners that are bound."""
+    """Checks the TLS and SASL keys.
+
+    Reports errors to `fault`, and returns warnings. `protocols` has the listeners that are bound.
+    """
     is_open = set(protocols.values()) <= {"PLAINTEXT"} and not given.get("authorizer.class.name")
     warnings = list(_unused_keys(given, protocols))
     for key, text in given.items():

@@ -18,7 +18,7 @@ class Property(NamedTuple):
     origin: str  # file and line, or the argument that it came from
 
     def __repr__(self) -> str:
-        """Without the value, which may be a password."""
+        """Shows the property without its value, which may be a password."""
         return f"Property({self.key!r}, origin={self.origin!r})"
 
 

@@ -205,7 +205,10 @@ class ServerConfig:
     def from_arguments(
         cls, data_dir: str, port: int, overrides: Sequence[str] = (), *, host: str = IPV4_LOOPBACK
     ) -> "ServerConfig":
-        """One broker for itself over `data_dir`, without a file: ONE_BROKER_DEFAULTS take the place of Kafka's."""
+        """The configuration of a single broker in `data_dir`, without a file.
+
+        ONE_BROKER_DEFAULTS replace Kafka's defaults.
+        """
         address = f"[{host}]" if ":" in host else host
         arguments = [
             Property("listeners", f"PLAINTEXT://{address}:{port}", PORT_ARGUMENT),
@@ -285,7 +288,7 @@ class ServerConfig:
             self._fault("controller.quorum.bootstrap.servers", f"names {len(servers)}; kstore is its own and only one")
 
     def _set_listeners(self) -> None:
-        """`listeners` and `advertised_listeners`, without a controller's, which kstore does not bind."""
+        """Sets `listeners` and `advertised_listeners`, without a controller's, which kstore does not bind."""
         names = self.value("controller.listener.names") or ""
         controllers = {name.strip().upper() for name in names.split(",")}
         listeners = self._parsed("listeners", parse_endpoints)
@@ -320,7 +323,8 @@ class ServerConfig:
             self._fault("security.inter.broker.protocol", f"kstore has no listener {name} with the protocol {wanted}")
 
     def _refuse_security_keys(self) -> None:
-        """The administrator would take an open broker for a closed one."""
+        """Refuses TLS and SASL keys if all listeners are PLAINTEXT, because the broker would only seem to be
+        secured."""
         for name in self.static:
             key = find_broker_key(name)
             if base_name(name) in FOREIGN_SECURITY_KEYS or (key and key.effect == "honoured" and is_security_key(name)):
@@ -416,8 +420,11 @@ class ServerConfig:
         return next(filter(self.is_set, names), names[0])
 
     def _set_cluster(self) -> None:
-        """With `zookeeper.connect` the broker is a member of a cluster. The others reach it on `inter_broker_listener`,
-        the controller and its brokers each other on `control_plane_listener`, which may be the same (KIP-291)."""
+        """Sets the cluster settings.
+
+        With `zookeeper.connect` the broker is a member of a cluster. The others reach it on `inter_broker_listener`,
+        the controller and its brokers each other on `control_plane_listener`, which may be the same (KIP-291).
+        """
         name = self.value("inter.broker.listener.name") or self.value("security.inter.broker.protocol")
         self.inter_broker_listener = str(name).upper()
         self.control_plane_listener = str(self.value("control.plane.listener.name") or name).upper()
@@ -459,7 +466,10 @@ class ServerConfig:
         self.zookeeper_security = zookeeper_security(self.value, os.environ, self._fault)
 
     def _check_broker_id(self) -> None:
-        """Ids above `reserved.broker.max.id` are generated ones, and stored in meta.properties."""
+        """Validates the broker id.
+
+        Ids above `reserved.broker.max.id` are generated ones, and stored in meta.properties.
+        """
         most = self.reserved_broker_max_id
         is_given = any(
             entry.key in ("broker.id", "node.id") and entry.origin != META_PROPERTIES and int(entry.value) >= 0
@@ -470,7 +480,7 @@ class ServerConfig:
 
 
 def _resolved(properties: list[Property]) -> list[Property]:
-    """With the values that `config.providers` gives. Raises ConfigError."""
+    """Replaces references to `config.providers` by their values. Raises ConfigError."""
     if not any(entry.key == "config.providers" for entry in properties):
         return properties
     from kstore.server.config.config_providers import resolved

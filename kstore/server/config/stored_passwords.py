@@ -18,7 +18,7 @@ def is_encrypted(name: str, config: ServerConfig) -> bool:
 
 
 def to_stored(name: str, text: str, config: ServerConfig) -> str:
-    """Raises ConfigError."""
+    """The stored form of a value, which is encrypted for a password in ZooKeeper. Raises ConfigError."""
     if not is_encrypted(name, config):
         return text
     if not config.value(SECRET):
@@ -35,7 +35,10 @@ def to_stored(name: str, text: str, config: ServerConfig) -> str:
 
 
 def from_stored(stored: Mapping[str, str], config: ServerConfig) -> dict[str, str]:
-    """Raises ConfigError for a password that cannot be decrypted, unless no listener can need it."""
+    """Decrypts the passwords in a stored configuration.
+
+    Raises ConfigError for a password that cannot be decrypted, unless no listener can need it.
+    """
     configs = dict(stored)
     for name in stored:
         if is_encrypted(name, config):

@@ -41,7 +41,10 @@ def zookeeper_security(value: Callable[[str], KeyValue], environment: Mapping[st
 
 
 def login_from(environment: Mapping[str, str]) -> Login | None:
-    """None if no JAAS file is named, or it has no section for ZooKeeper. Raises ConfigError."""
+    """The login for ZooKeeper.
+
+    None if no JAAS file is named, or it has no section for ZooKeeper. Raises ConfigError.
+    """
     if "KAFKA_OPTS" not in environment:
         return None
     from kstore.security.jaas import LOGIN_FILE, login_of, read_section, system_properties

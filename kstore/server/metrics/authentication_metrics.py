@@ -23,7 +23,10 @@ def authentication_metrics(authenticator: Authenticator, now_ms: int) -> Iterato
 
 
 def _possible_attempts(listeners: SecuredListeners) -> Iterator[Attempt]:
-    """Counters exist from the start, so that a rate includes the first failure."""
+    """All pairs of listener and mechanism that get a counter.
+
+    Counters exist from the start, so that a rate includes the first failure.
+    """
     for name, listener in listeners.by_name.items():
         if listener.tls is not None:
             yield Attempt(name, TLS)

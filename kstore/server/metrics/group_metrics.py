@@ -24,7 +24,10 @@ COUNTERS = (
 
 
 class Counted(NamedTuple):
-    """Copied on the loop, and nothing else done there: offsets may be hundreds of thousands."""
+    """A copy of the group state for metrics.
+
+    The event loop only copies it, because there may be hundreds of thousands of offsets.
+    """
 
     counters: list[int]
     groups: "list[GroupSummary]"

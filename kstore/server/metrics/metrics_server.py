@@ -31,9 +31,9 @@ log = logging.getLogger(__name__)
 PATIENCE_S = 10
 # Timeout of a connection, because an incomplete request holds a thread.
 CLIENT_TIMEOUT_S = 30
-# Clients at a time; one more is turned away.
+# Maximum number of simultaneous clients. Further ones are refused.
 MAX_CLIENTS = 16
-# Metrics that are younger are shown again: gathering them is the loop's work.
+# Metrics are cached for this long, because gathering them takes time on the event loop.
 FRESH_S = 1.0
 
 Gather = Callable[[], Iterable[Metric]]
@@ -89,7 +89,10 @@ class _Handler(WSGIRequestHandler):
 
 
 class MetricsServer(Collector):
-    """`gather` gives the metrics once the broker is ready; it is called on `loop`."""
+    """The HTTP server for metrics and health checks.
+
+    `gather` gives the metrics once the broker is ready; it is called on `loop`.
+    """
 
     def __init__(self, host: str, port: int) -> None:
         """Listens at once. Raises OSError."""
@@ -119,11 +122,11 @@ class MetricsServer(Collector):
         self._loop, self._gather = loop, gather
 
     def not_ready(self) -> None:
-        """To be called when the broker begins to stop."""
+        """Reports the broker as not ready. To be called when it begins to stop."""
         self._gather = None
 
     def close(self) -> None:
-        """Returns within half a second; a page that is being sent is broken off at the end of the process."""
+        """Stops the server within half a second; a page that is being sent is broken off at the end of the process."""
         # Each server takes up to half a second to notice.
         stops = [threading.Thread(target=server.shutdown) for server in self._servers]
         for stop in stops:
@@ -147,7 +150,7 @@ class MetricsServer(Collector):
             return self._gathered
 
     def _on_loop(self, work: Callable[[], Value]) -> Value:
-        """Raises TimeoutError when the loop does not come to it."""
+        """Runs `work` on the event loop and returns its result. Raises TimeoutError if the loop is too busy."""
         assert self._loop is not None
 
         async def run() -> Value:

@@ -115,7 +115,7 @@ def _controller(context: Context) -> Iterator[Metric]:
 
 
 def _session(context: Context) -> Iterator[Metric]:
-    """Nothing where there is no ZooKeeper, but for the names."""
+    """Metrics of the ZooKeeper session. Without ZooKeeper they have names but no samples."""
     session = None if context.cluster is None else context.cluster.session
     type_name = "kafka_server_sessionexpirelistener"
     yield GaugeMetricFamily(

@@ -21,7 +21,10 @@ LATE_AFTER_MS = 5 * 60 * 1000
 
 
 class Copied(NamedTuple):
-    """Copied on the loop, and nothing else done there: transactional ids may be hundreds of thousands."""
+    """A copy of the transaction state for metrics.
+
+    The event loop only copies it, because there may be hundreds of thousands of transactional ids.
+    """
 
     transactions: "list[TransactionMetadata]"
     completion_retries: int

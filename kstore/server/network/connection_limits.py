@@ -29,7 +29,7 @@ class ConnectionLimits:
         return self._by_listener.total()
 
     def refusal(self, ip: str, listener: str, config: ServerConfig) -> str | None:
-        """Why one more connection is too many, or None."""
+        """The reason why a new connection would exceed a limit, or None."""
         limit = config.max_connections
         if self.total >= limit:
             return f"max.connections is {limit}"
@@ -56,7 +56,7 @@ class ConnectionLimits:
 
 
 def plain(ip: str) -> str:
-    """An IPv4 client has one address, whichever socket it came in by."""
+    """Removes the IPv4-mapped prefix, so that an IPv4 client has the same address on every socket."""
     return ip.removeprefix(MAPPED_IPV4)
 
 

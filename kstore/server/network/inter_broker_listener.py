@@ -14,7 +14,7 @@ from kstore.server.context import Context
 
 
 def may_be_from_broker(context: Context, request: Request) -> bool:
-    """Always False without a cluster."""
+    """True if the sender may act as a broker. Always False without a cluster."""
     if context.cluster is None:
         return False
     if context.authorizer.is_enabled:
@@ -23,7 +23,7 @@ def may_be_from_broker(context: Context, request: Request) -> bool:
 
 
 def require_broker(context: Context, request: Request) -> None:
-    """Raises ClusterAuthorizationError."""
+    """Raises ClusterAuthorizationError unless the sender may act as a broker."""
     context.authorizer.require(request, CLUSTER_ACTION)
     if not may_be_from_broker(context, request):
         listener, wanted = request.connection.listener_name, context.config.inter_broker_listener

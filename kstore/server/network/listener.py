@@ -37,7 +37,7 @@ log = logging.getLogger(__name__)
 SWEEP_MS = 1000
 # How long an incomplete request may hold the last of the request memory without receiving a byte.
 STALL_MS = 10_000
-# While others wait for request memory: how long a frame may take to come, however its bytes drip.
+# Time limit for receiving a whole frame while other connections wait for request memory.
 LONGEST_FRAME_MS = 30_000
 
 # Pause before connections are accepted again after descriptors or memory have run out.
@@ -62,15 +62,16 @@ class Listeners:
         readers: Executor | None = None,
     ) -> None:
         self.config = config
-        # In the order in which they came.
+        # The open connections, oldest first.
         self.connections: dict[Connection, None] = {}
         self.endpoints: list[Endpoint] = []
         self.authenticator: Authenticator | None = None
-        # By API key: how long requests took until their answers were there.
+        # API key -> histogram of the response times.
         self.durations = [Durations() for _ in range(HIGHEST_API_KEY + 1)]
         self._budget = MemoryBudget(config.queued_max_request_bytes)
         self._idle_ms: dict[Connection, int] = {}
-        # (requests taken up, how long the next one has been on its way while others waited for memory)
+        # Connection -> (requests dispatched, ms that its next request has been incomplete while others waited for
+        # memory).
         self._frame_ms: dict[Connection, tuple[int, int]] = {}
         self._loop = loop
         self._dispatch = dispatch
@@ -93,7 +94,7 @@ class Listeners:
         return self._budget.used
 
     def secure(self, listeners: "SecuredListeners", find_credential: "FindCredential") -> None:
-        """To be called before `accept_all` if a listener has TLS or SASL."""
+        """Creates the authenticator. To be called before `accept_all` if a listener has TLS or SASL."""
         from kstore.server.authentication.authenticator import Authenticator
 
         self.authenticator = Authenticator(
@@ -125,7 +126,10 @@ class Listeners:
         return listening_sockets(host, endpoint.port, prepare=self._size_buffers, other_hosts=other_hosts)
 
     def _size_buffers(self, listening: socket.socket) -> None:
-        """Accepted sockets take over what is asked for; the system's own sizing is better than Kafka's default."""
+        """Sets the configured buffer sizes, which accepted sockets inherit.
+
+        Unset keys leave them to the system, whose sizing is better than Kafka's default.
+        """
         for key, option, size in (
             ("socket.send.buffer.bytes", socket.SO_SNDBUF, self.config.socket_send_buffer_bytes),
             ("socket.receive.buffer.bytes", socket.SO_RCVBUF, self.config.socket_receive_buffer_bytes),
@@ -134,7 +138,10 @@ class Listeners:
                 listening.setsockopt(socket.SOL_SOCKET, option, size)
 
     def accept_all(self) -> None:
-        """Begins to let clients in. Names of hosts are looked up meanwhile, because a name server may answer late."""
+        """Starts accepting connections.
+
+        Names of hosts are looked up meanwhile, because a name server may answer late.
+        """
         self._look_up_hosts()
         for listening, endpoint in self._sockets:
             try:
@@ -161,7 +168,7 @@ class Listeners:
             self._poller = None
 
     def sweep(self) -> None:
-        """To be called every SWEEP_MS."""
+        """Frees idle buffers, and closes idle and stalled connections. To be called every SWEEP_MS."""
         self._look_up_hosts()
         if self.authenticator is not None:
             self.authenticator.sweep()
@@ -202,17 +209,17 @@ class Listeners:
                     self._loop.remove_reader(listening)
                     self._loop.call_later(ACCEPT_PAUSE_S, self._resume, listening, endpoint)
                     return
-                # This client has gone before it was let in.
+                # The client disconnected before it was accepted.
                 continue
             if is_kept(client.fileno(), self._limits.total + 1):
                 self._rarely.log("kept", logging.WARNING, "closed new connections on %s: no file descriptors", endpoint)
                 client.close()
                 continue
-            # An IPv4 client of a socket for both is called as it is everywhere else.
+            # An IPv4 client of a dual-stack socket gets its plain IPv4 address.
             self._open(client, address[0].removeprefix("::ffff:"), address[1], endpoint)
 
     def _look_up_hosts(self) -> None:
-        """Takes other host names of `max.connections.per.ip.overrides`, once their addresses are known."""
+        """Resolves changed host names of `max.connections.per.ip.overrides` in a thread, then applies their limits."""
         names = host_names(self.config.ip_connection_limits)
         if names == self._limited_hosts:
             return
@@ -252,7 +259,7 @@ class Listeners:
     def add_connection(
         self, client: socket.socket, peer: tuple[str, int], listener: str, tls: "TlsStream | None" = None
     ) -> Connection:
-        """The connection reads nothing before its `open`."""
+        """Creates the connection for an accepted socket. It reads nothing before its `open`."""
         if self._poller is None:
             self._poller = Poller(self._loop, self._turns)
         connection = Connection(

@@ -12,7 +12,7 @@ ADVICE = (
     "the client is set to the protocol of Kafka 0.10 or earlier, which kstore and Kafka 4 do not speak; set it to 0.11"
     " or later (kafka-python: leave out api_version; Burrow: kafka-version; Sarama: Config.Version)"
 )
-# With more clients than this all are forgotten, and named again.
+# Maximum number of remembered clients. Above it all are forgotten, and logged again.
 MOST_CLIENTS = 1000
 
 
