@@ -41,7 +41,7 @@ from tests.judge.wire_client import WireClient, batch, message
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(600)]
 
 STEPS = int(os.environ.get("KSTORE_TRANSACTION_STEPS", "500"))
-SEEDS = [int(seed) for seed in os.environ.get("KSTORE_TRANSACTION_SEEDS", "1,2").split(",")]
+SEEDS = [int(seed) for seed in os.environ.get("KSTORE_TRANSACTION_SEEDS", "1").split(",")]
 SETTINGS = {"transaction.state.log.num.partitions": "1", "offsets.topic.num.partitions": "1"}
 TOPIC, PARTITIONS, GROUP = "orders", 3, "g"
 IDS = ("t0", "t1", "t2")

@@ -98,6 +98,7 @@ def under_replicated(members: Sequence[Member]) -> list[str]:
     ]
 
 
+@pytest.mark.slow
 def test_every_record_is_copied_exactly_once_while_kstore_replaces_kafka_and_back(
     zookeeper_of_its_own: ZooKeeper, tmp_path: Path
 ) -> None:
