@@ -25,6 +25,7 @@ def parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
         metavar="[HOST:]PORT",
         help="serve /metrics (Prometheus), /healthz and /readyz there; on localhost without a host",
     )
+    parser.add_argument("--check", action="store_true", help="only check the configuration; no log or port is opened")
     parser.add_argument("--version", action="version", version=f"kstore-server {__version__}")
     options = parser.parse_args(arguments)
     if (options.properties is None) == (options.data_dir is None):
@@ -67,6 +68,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except (ConfigError, OSError) as error:
         print(f"kstore-server: {error}", file=sys.stderr)
         return 2
+    if options.check:
+        for remark in (*config.warnings, *config.notes):
+            print(f"kstore-server: {remark}", file=sys.stderr)
+        print("the configuration is valid")
+        return 0
     # Imported after the options are checked, so that a mistyped option gets its error at once.
     from kstore.server.app import run
 

@@ -28,6 +28,21 @@ def run(*arguments: str) -> subprocess.CompletedProcess[str]:
     )
 
 
+def test_check_opens_neither_logs_nor_ports(tmp_path: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = str(taken.getsockname()[1])
+        done = run("--check", "--data-dir", str(tmp_path / "data"), "--port", port, "--override", "num.io.threads=4")
+    assert (done.returncode, done.stdout) == (0, "the configuration is valid\n")
+    assert "num.io.threads" in done.stderr
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_check_names_a_wrong_key(tmp_path: Path) -> None:
+    done = run("--check", "--data-dir", str(tmp_path), "--override", "log.retention.hour=1")
+    assert (done.returncode, done.stdout) == (2, "")
+    assert "did you mean log.retention.hours?" in done.stderr
+
+
 def test_ready_broker_logs_one_line(start_kstore: StartKstore, tmp_path: Path) -> None:
     server = start_kstore(tmp_path / "data")
     ready = [line for line in server.log_file.read_text().splitlines() if " ready " in line]
