@@ -9,7 +9,7 @@ EDITABLE := $(BIN)/pip install --quiet --no-build-isolation --config-settings ed
 
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.pyx kstore/_native/*.pxd kstore/_native/_os_build.py) setup.py pyproject.toml
 
-.PHONY: build run test test-fast docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-kafka wheels bundle wheel-test clean
+.PHONY: build run test test-fast docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-figures clean
 
 $(VENV)/.created: pyproject.toml
 	@$(PYTHON) tests/setup/prepare.py compiler
@@ -152,6 +152,23 @@ bundle:
 
 wheel-test: $(VENV)/.test
 	$(BIN)/pytest -q tests/setup/test_wheels.py
+
+# Seven booted machines on this one, set up by deploy/ansible. As root; DEBIAN=12, 13 or 12,13 (docs/internals/lab.md).
+lab:
+	@$(PYTHON) -m deploy.lab up
+
+lab-down:
+	@$(PYTHON) -m deploy.lab down
+
+# The playbooks under load and with faults, in a new lab. A failure leaves the lab running.
+lab-test: $(VENV)/.test
+	@$(PYTHON) tests/setup/prepare.py jars
+	$(BIN)/pytest -v -x -s --durations=0 tests/lab/story.py
+
+# Memory, CPU and disk of each machine under load, with kstore and with Kafka, in new labs.
+lab-figures: $(VENV)/.test
+	@$(PYTHON) tests/setup/prepare.py jars
+	$(BIN)/python -m tests.lab.figures
 
 clean:
 	rm -rf build $(VENV) *.egg-info kstore/_native/*.so

@@ -84,7 +84,7 @@ def prepare_python(interpreter: Interpreter) -> Path:
     """An environment with what the build of kstore needs."""
     environment = WORK / interpreter.tag
     if not is_complete(environment):
-        command = [interpreter.path, "-m", "venv", "--clear", "--without-pip", environment]
+        command: list[str | Path] = [interpreter.path, "-m", "venv", "--clear", "--without-pip", environment]
         run(command, f"{interpreter.path} cannot make a virtual environment")
     required = tomllib.loads((ROOT / "pyproject.toml").read_text())["build-system"]["requires"]
     install(environment, required)

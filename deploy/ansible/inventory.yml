@@ -1,0 +1,21 @@
+# The machines of the cluster. docs/ansible.md lists the variables.
+all:
+  vars:
+    ansible_user: admin
+  hosts:
+    ansible: {ansible_host: 172.16.0.10, ansible_connection: local}
+  children:
+    zookeeper:
+      hosts:
+        zookeeper1: {ansible_host: 172.16.0.11, zookeeper_id: 1}
+        zookeeper2: {ansible_host: 172.16.0.12, zookeeper_id: 2}
+        zookeeper3: {ansible_host: 172.16.0.13, zookeeper_id: 3}
+    kafka:
+      hosts:
+        kafka1: {ansible_host: 172.16.0.21, kstore_broker_id: 1}
+        kafka2: {ansible_host: 172.16.0.22, kstore_broker_id: 2}
+        kafka3: {ansible_host: 172.16.0.23, kstore_broker_id: 3}
+        # kafka4: {ansible_host: 172.16.0.24, kstore_broker_id: 4}
+    prometheus:
+      hosts:
+        # ansible:

@@ -1,0 +1,26 @@
+"""Prints as JSON what a machine has of kstore. The arguments are the log directories of the inventory."""
+
+import json
+import platform
+import re
+import sys
+from pathlib import Path
+
+
+def read_property(path: Path, key: str) -> list[str]:
+    values = re.findall(rf"^{re.escape(key)}=(.+)", path.read_text(), re.MULTILINE) if path.exists() else []
+    return [item for value in values for item in value.split(",")]
+
+
+current = Path("/opt/kstore/current")
+wanted = [Path(each) for each in sys.argv[1:]]
+configured = [Path(each) for each in read_property(Path("/etc/kstore/server.properties"), "log.dirs")]
+description = {
+    "python": f"3.{sys.version_info.minor}",
+    "platform": f"cp3{sys.version_info.minor}-{platform.machine()}",
+    "version": current.readlink().name.split("-")[1] if current.is_symlink() else "",
+    "releases": [marker.parent.name for marker in Path("/opt/kstore/releases").glob("*/installed")],
+    "broker_ids": [int(found) for each in wanted for found in read_property(each / "meta.properties", "broker.id")],
+    "dropped_dirs": [str(each) for each in configured if each not in wanted and any(each.glob("*/*.log"))],
+}
+print(json.dumps(description))

@@ -1,0 +1,45 @@
+# Changes nothing. Sets kstore_machine and kstore_chosen_version for all other tasks of this role.
+
+- name: Check the machine
+  ansible.builtin.include_role:
+    name: machine
+    tasks_from: check
+  vars:
+    machine_service: kstore
+    machine_ports: [9092, 9308]
+    machine_directories: "{{ ['/opt/kstore'] + kstore_log_dirs }}"
+
+- name: Look at the installation
+  ansible.builtin.command:
+    argv: "{{ ['/usr/bin/python3', '-'] + kstore_log_dirs }}"
+    stdin: "{{ lookup('ansible.builtin.file', 'describe_machine.py') }}"
+  register: kstore_description
+  changed_when: false
+  check_mode: false
+
+- name: Note the installation and the bundles
+  ansible.builtin.set_fact:
+    kstore_machine: "{{ kstore_description.stdout | from_json }}"
+    kstore_bundle_names: >-
+      {{ query('ansible.builtin.lines', 'ls -v ' ~ kstore_bundles | quote ~ ' || true')
+         | select('match', 'kstore-[^-]+-cp3[0-9]+-[a-z0-9_]+$') | list }}
+
+# Only an upgrade changes the version of a broker. A new broker gets the version of the others.
+- name: Choose the version
+  ansible.builtin.set_fact:
+    kstore_chosen_version: >-
+      {{ kstore_version or (kstore_newest if kstore_is_upgrade | default(false)
+                            else kstore_machine.version or kstore_of_others or kstore_newest) }}
+  vars:
+    kstore_newest: "{{ kstore_bundle_names[-1].split('-')[1] if kstore_bundle_names else '' }}"
+    kstore_of_others: >-
+      {{ groups.kafka | map('extract', hostvars) | selectattr('kstore_machine', 'defined')
+         | map(attribute='kstore_machine.version') | select | list | last | default('') }}
+
+- name: Check the bundle, the id and the log directories
+  ansible.builtin.assert:
+    that: kstore_faults | length == 0
+    fail_msg: "{{ inventory_hostname }}: {{ kstore_faults }}"
+    quiet: true
+  vars:
+    kstore_faults: "{{ lookup('ansible.builtin.template', 'faults.j2') | default('', true) | trim }}"

@@ -1,0 +1,7 @@
+- name: Elect the preferred leaders
+  ansible.builtin.command: /usr/local/bin/kstore topics elect preferred
+  register: kstore_election
+  until: kstore_election is success
+  retries: 5
+  delay: 2
+  changed_when: "'elected' in kstore_election.stdout"

@@ -1,0 +1,20 @@
+# No broker answers in a new cluster.
+- name: Ask the other brokers for offline partitions
+  ansible.builtin.command: "{{ kstore_release }}/bin/kstore cluster status --json -b {{ kstore_bootstrap }}"
+  register: kstore_status
+  changed_when: false
+  failed_when: false
+  check_mode: false
+
+- name: Check that other brokers have all records of the lost disk
+  ansible.builtin.assert:
+    that: kstore_endangered | length == 0
+    fail_msg: >-
+      {{ inventory_hostname }}: its disk is empty, but it had the only in-sync replica of
+      {% for each in kstore_endangered %}{{ each.topic }}-{{ each.partition }}{{ '.' if loop.last else ', ' }}{% endfor %}
+      Bring the disk back, or continue with -e kstore_accept_data_loss=true
+    quiet: true
+  vars:
+    kstore_endangered: >-
+      {{ (kstore_status.stdout | from_json).partitions | selectattr('isr', '==', [kstore_broker_id | int]) | list }}
+  when: kstore_status.stdout != ''

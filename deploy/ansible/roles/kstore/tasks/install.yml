@@ -1,0 +1,45 @@
+# Each release has its own virtual environment, because a running broker imports some modules late.
+# The file `installed` is written last.
+
+- name: Try the release
+  ansible.builtin.shell: test -s {{ kstore_release }}/installed && {{ kstore_release }}/bin/kstore-server --version
+  register: kstore_trial
+  changed_when: false
+  failed_when: false
+  check_mode: false
+
+- name: Install a missing or incomplete release
+  when: kstore_trial.rc != 0
+  block:
+    - name: Copy the bundle
+      ansible.builtin.copy:
+        src: "{{ kstore_bundles | realpath }}/{{ kstore_bundle_name }}"
+        dest: /var/cache/kstore/
+        mode: "0644"
+        directory_mode: "0755"
+
+    # The lock waits for the same commands of an interrupted run.
+    - name: Install the bundle
+      ansible.builtin.shell: |
+        set -e
+        umask 022
+        exec 9< /var/cache/kstore
+        flock 9
+        /usr/bin/python3 -m venv --clear {{ kstore_release }}
+        cd {{ kstore_release }}
+        bin/pip install --quiet --no-index --find-links /var/cache/kstore/{{ kstore_bundle_name }} 'kstore[cli,sasl]'
+        bin/kstore-server --version
+        sync --file-system .
+        echo {{ kstore_bundle_name }} > installed
+      changed_when: true
+
+    - name: Remove the copy of the bundle
+      ansible.builtin.file:
+        path: /var/cache/kstore/{{ kstore_bundle_name }}
+        state: absent
+
+- name: Install the command kstore
+  ansible.builtin.template:
+    src: kstore.sh.j2
+    dest: /usr/local/bin/kstore
+    mode: "0755"

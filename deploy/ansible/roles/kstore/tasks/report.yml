@@ -1,0 +1,7 @@
+- name: Wait for the cluster
+  ansible.builtin.import_tasks: wait.yml
+  when: inventory_hostname == ansible_play_hosts | first
+
+- name: Show the version and the address for clients
+  ansible.builtin.debug:
+    msg: kstore {{ kstore_chosen_version }} on {{ machine_address }}:9092

@@ -1,0 +1,22 @@
+kstore_release: /opt/kstore/releases/{{ kstore_bundle_name }}
+kstore_bundle_name: kstore-{{ kstore_chosen_version }}-{{ kstore_machine.platform }}
+kstore_bootstrap: "{{ broker_addresses | product([':9092']) | map('join') | join(',') }}"
+kstore_replicas: "{{ [groups.kafka | length, 3] | min }}"
+
+# The playbooks rely on these keys, so kstore_properties cannot change them.
+kstore_fixed_properties:
+  broker.id: "{{ kstore_broker_id }}"
+  log.dirs: "{{ kstore_log_dirs | join(',') }}"
+
+kstore_default_properties:
+  listeners: PLAINTEXT://{{ machine_address }}:9092
+  zookeeper.connect: "{{ zookeeper_addresses | product([':2181']) | map('join') | join(',') }}/kafka"
+  num.partitions: 6
+  default.replication.factor: "{{ kstore_replicas }}"
+  min.insync.replicas: "{{ 2 if kstore_replicas | int == 3 else 1 }}"
+  offsets.topic.replication.factor: "{{ kstore_replicas }}"
+  transaction.state.log.replication.factor: "{{ kstore_replicas }}"
+  transaction.state.log.min.isr: "{{ 2 if kstore_replicas | int == 3 else 1 }}"
+
+# Known after configure.yml.
+kstore_is_outdated: "{{ machine_comparison.rc != 0 or kstore_link.stat.lnk_target | default('') != kstore_release }}"

@@ -1,0 +1,4 @@
+- name: Restart the journal
+  ansible.builtin.systemd:
+    name: systemd-journald
+    state: restarted

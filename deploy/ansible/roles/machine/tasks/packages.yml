@@ -1,0 +1,34 @@
+# Needs machine_package. A machine that has it needs no mirror.
+
+- name: Look for the package {{ machine_package }}
+  ansible.builtin.command: dpkg-query --show --showformat ${db:Status-Status} {{ machine_package }}
+  register: machine_package_state
+  changed_when: false
+  failed_when: false
+  check_mode: false
+
+- name: Install the missing package
+  when: machine_package_state.stdout != 'installed'
+  block:
+    # Packages that dpkg cannot configure yet are repaired by the next task.
+    - name: Finish an interrupted installation
+      ansible.builtin.command: dpkg --configure --pending
+      environment:
+        DEBIAN_FRONTEND: noninteractive
+      register: machine_dpkg
+      changed_when: machine_dpkg.stdout != ''
+      failed_when: false
+
+    - name: Update the package lists and repair dependencies
+      ansible.builtin.apt:
+        name: dpkg
+        state: fixed
+        update_cache: true
+        install_recommends: false
+        lock_timeout: 300
+
+    - name: Install {{ machine_package }}
+      ansible.builtin.apt:
+        name: "{{ machine_package }}"
+        install_recommends: false
+        lock_timeout: 300

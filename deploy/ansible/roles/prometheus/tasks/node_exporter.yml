@@ -1,0 +1,12 @@
+- name: Install the node exporter
+  ansible.builtin.include_role:
+    name: machine
+    tasks_from: packages
+  vars:
+    machine_package: prometheus-node-exporter
+
+- name: Start the node exporter
+  ansible.builtin.systemd:
+    name: prometheus-node-exporter
+    enabled: true
+    state: started

@@ -1,0 +1,77 @@
+# Builds or repairs the cluster. Running services restart one after the other, and only if their files have changed.
+
+- name: Check all machines before any change
+  hosts: zookeeper:kafka
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Check the machines of ZooKeeper
+      ansible.builtin.import_role:
+        name: zookeeper
+        tasks_from: check
+      when: "'zookeeper' in group_names"
+
+    - name: Check the machines of the brokers
+      ansible.builtin.import_role:
+        name: kstore
+        tasks_from: check
+      when: "'kafka' in group_names"
+
+- name: Set up ZooKeeper
+  hosts: zookeeper
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Install and start
+      ansible.builtin.import_role:
+        name: zookeeper
+
+- name: Apply changes to one member of ZooKeeper
+  hosts: zookeeper
+  serial: 1
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Configure and restart
+      ansible.builtin.import_role:
+        name: zookeeper
+        tasks_from: update
+
+- name: Set up the brokers
+  hosts: kafka
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Install and start
+      ansible.builtin.import_role:
+        name: kstore
+
+- name: Apply changes to one broker
+  hosts: kafka
+  serial: 1
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Configure and restart
+      ansible.builtin.import_role:
+        name: kstore
+        tasks_from: update
+
+- name: Check the cluster
+  hosts: kafka
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Wait for all brokers
+      ansible.builtin.import_role:
+        name: kstore
+        tasks_from: report
+
+- name: Set up monitoring
+  ansible.builtin.import_playbook: monitoring.yml

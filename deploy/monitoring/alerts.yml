@@ -1,0 +1,108 @@
+# Alerts for one cluster. The job `kstore` scrapes the brokers, and the job `node` the node exporters.
+groups:
+  - name: kstore
+    rules:
+      - alert: BrokerDown
+        expr: up{job="kstore"} == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the broker does not answer"
+
+      - alert: NoSingleController
+        expr: (sum(kafka_controller_kafkacontroller_activecontrollercount) or vector(0)) != 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "the cluster has {{ $value }} controllers"
+
+      - alert: PartitionsOffline
+        expr: sum(kafka_controller_kafkacontroller_offlinepartitionscount) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions have no leader"
+
+      - alert: PartitionsUnderMinIsr
+        expr: sum(kafka_server_replicamanager_underminisrpartitioncount) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions refuse producers with acks=all"
+
+      - alert: PartitionsUnderReplicated
+        expr: sum(kafka_server_replicamanager_underreplicatedpartitions) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions have a replica out of sync"
+
+      - alert: FollowerLagGrows
+        expr: deriv(kafka_server_replicafetchermanager_maxlag[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the follower cannot keep up"
+
+      - alert: FollowerStopped
+        expr: kafka_server_replicafetchermanager_failedpartitionscount > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} partitions are no longer copied"
+
+      - alert: IsrShrinksOften
+        expr: rate(kafka_server_replicamanager_isrshrinks_total[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: replicas leave the ISR again and again"
+
+      - alert: ZooKeeperUnreachable
+        expr: kafka_server_sessionexpirelistener_sessionstate == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the broker does not reach ZooKeeper"
+
+      - alert: TransactionStuck
+        expr: kstore_oldest_open_transaction_age_seconds > 900
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: an old transaction blocks consumers with read_committed"
+
+      - alert: LogDirectoryOffline
+        expr: kafka_log_logmanager_offlinelogdirectorycount > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: a log directory has failed"
+
+      - alert: PartitionsNotCompacted
+        expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} partitions are not compacted because of damage"
+
+      - alert: MachineDown
+        expr: up{job="node"} == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the machine does not answer"
+
+      - alert: ZooKeeperDown
+        expr: node_systemd_unit_state{name="zookeeper.service",state="active"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: ZooKeeper does not run"
+
+      - alert: DiskAlmostFull
+        expr: node_filesystem_avail_bytes / node_filesystem_size_bytes < 0.1 and node_filesystem_readonly == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: less than a tenth of {{ $labels.mountpoint }} is free"

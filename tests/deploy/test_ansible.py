@@ -1,0 +1,72 @@
+"""The playbooks, as far as they can be tested without machines. `make lab-test` runs them."""
+
+import base64
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import javaproperties
+import pytest
+
+ROOT = Path(__file__).parents[2]
+
+
+@pytest.fixture
+def playbooks(tmp_path: Path) -> Path:
+    return shutil.copytree(ROOT / "deploy/ansible", tmp_path / "ansible")
+
+
+def run(directory: Path, *command: str, status: int = 0) -> str:
+    variables = {
+        "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+        "HOME": str(directory.parent),
+        "LC_ALL": "C.UTF-8",
+        # The addresses of the inventory may belong to real machines.
+        "ANSIBLE_SSH_EXECUTABLE": "false",
+    }
+    done = subprocess.run(command, cwd=directory, env=variables, input="", capture_output=True, text=True)
+    assert done.returncode == status, done.stdout + done.stderr
+    return " ".join((done.stdout + done.stderr).split())
+
+
+def test_syntax_and_ansible_lint(playbooks: Path) -> None:
+    """ansible-lint runs `ansible-playbook --syntax-check` for each playbook."""
+    assert "Passed" in run(playbooks, "ansible-lint", "--offline", "--strict", "--nocolor")
+
+
+def test_broker_accepts_the_rendered_configuration(playbooks: Path) -> None:
+    shutil.copy(Path(__file__).with_name("render.yml"), playbooks)
+    own = {"auto.create.topics.enable": False, "log.cleanup.policy": ["compact", "delete"], "num.partitions": 2}
+    output = run(playbooks, "ansible-playbook", "render.yml", "-e", json.dumps({"kstore_properties": own}))
+    texts = sorted(base64.b64decode(each).decode() for each in re.findall(r"RENDERED (\S+)", output))
+    assert len(texts) == 3
+    for number, text in enumerate(texts, 1):
+        (playbooks / "server.properties").write_text(text)
+        assert run(playbooks, "kstore-server", "--check", "server.properties") == "the configuration is valid"
+        expected = {
+            "broker.id": str(number),
+            "listeners": f"PLAINTEXT://172.16.0.2{number}:9092",
+            "log.dirs": "/data/kafka-logs",
+            "zookeeper.connect": "172.16.0.11:2181,172.16.0.12:2181,172.16.0.13:2181/kafka",
+            "default.replication.factor": "3",
+            "min.insync.replicas": "2",
+            "auto.create.topics.enable": "false",
+            "log.cleanup.policy": "compact,delete",
+            "num.partitions": "2",
+        }
+        assert expected.items() <= javaproperties.loads(text).items()
+
+
+def test_faults_of_the_inventory_are_named_before_any_connection(playbooks: Path) -> None:
+    inventory = playbooks / "inventory.yml"
+    text = inventory.read_text().replace("kstore_broker_id: 3", "kstore_broker_id: '1'")
+    inventory.write_text(text.replace(", zookeeper_id: 2", "").replace("172.16.0.13", "172.16.0.11"))
+    output = run(playbooks, "ansible-playbook", "site.yml", status=2)
+    assert "kafka1 and kafka3 have the same kstore_broker_id 1" in output
+    assert "zookeeper2 needs a zookeeper_id from 1 to 255" in output
+    assert "zookeeper1 and zookeeper3 have the same address 172.16.0.11" in output
+    assert "UNREACHABLE" not in output

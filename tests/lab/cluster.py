@@ -1,0 +1,124 @@
+"""The lab as an operator and a client use it: playbooks, the command `kstore`, Prometheus, and load."""
+
+import json
+import re
+import shlex
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode
+
+from deploy.lab.host import STATE, wait_until
+from deploy.lab.lab import BOOTSTRAP, PLAYBOOKS, Lab
+from tests.judge import home
+from tests.judge.java import compiled_tool_server
+
+KAFKA = "3.9.1"
+JAVA = (
+    f"java -Djudge.log.level=WARN -Dlog4j.configuration=file:log4j.properties -cp 'tool-server-{KAFKA}:kafka-{KAFKA}/*'"
+)
+PARTITIONS = 12
+
+
+class Load:
+    """tests/lab/load.py on the client machine."""
+
+    def __init__(self, process: subprocess.Popen[str]) -> None:
+        self._process = process
+        self.result: dict[str, Any] = {}
+
+    def _count(self) -> int:
+        print(file=self._process.stdin, flush=True)
+        return int(self._process.stdout.readline())
+
+    def wait_for_progress(self, records: int = 50) -> None:
+        wanted = self._count() + records
+        wait_until(lambda: self._count() >= wanted, f"every partition delivers {records} more records")
+
+    def finish(self) -> None:
+        self.result = result = json.loads(self._process.communicate(timeout=400)[0])
+        print(f"\nload: {result}")
+        assert result["errors"] == {}
+        assert result["all_acknowledged"]
+        assert result["all_stored_once_in_order"]
+        assert result["all_consumed"]
+
+
+class Cluster(Lab):
+    def install_java(self, name: str) -> None:
+        self[name].install("default-jre-headless")
+        for path in (home.jar_directory(KAFKA), compiled_tool_server(KAFKA), home.JUDGE / "log4j.properties"):
+            self[name].upload(path, ".")
+
+    def prepare_client(self, bundle: Path) -> None:
+        client = self["client"]
+        self.install_java("client")
+        client.install("python3-venv")
+        client.upload(bundle, ".")
+        client.run(f"python3 -m venv venv && venv/bin/pip install --no-index --find-links {bundle.name} 'kstore[cli]'")
+
+    def play(self, arguments: str, *, fails: bool = False) -> str:
+        """Returns the output with single spaces, because Ansible wraps lines."""
+        log = STATE / "playbook.log"
+        with log.open("w") as output:
+            done = subprocess.run(self.playbook_command(arguments), stdin=subprocess.DEVNULL, stdout=output)
+        assert (done.returncode != 0) == fails, log.read_text()[-6000:]
+        return " ".join(log.read_text().split())
+
+    @contextmanager
+    def interrupted_play(self, arguments: str) -> Iterator[None]:
+        """The machine `ansible` loses power at the end of the block."""
+        command = self.playbook_command(arguments)
+        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
+        yield
+        assert process.poll() is None
+        self["ansible"].cut_power()
+        process.kill()
+        process.wait()
+        self["ansible"].start()
+
+    def uncomment_in_inventory(self, name: str) -> None:
+        self["ansible"].run(f"sed -i 's/# {name}:/{name}:/' {PLAYBOOKS}/inventory.yml")
+
+    def kstore(self, arguments: str) -> str:
+        return self["client"].run(f"KSTORE_BOOTSTRAP_SERVER={BOOTSTRAP} venv/bin/kstore {arguments}")
+
+    def status(self) -> dict[str, Any]:
+        return json.loads(self.kstore("cluster status --json --timeout 60 || test $? -ge 3"))
+
+    def wait_in_sync(self) -> None:
+        self.kstore("cluster status --wait 180")
+
+    def start_times(self, service: str, names: tuple[str, ...]) -> list[int]:
+        return [int(self[name].run(f"systemctl show -P ExecMainStartTimestampMonotonic {service}")) for name in names]
+
+    def get(self, url: str) -> str:
+        code = "import sys, urllib.request; print(urllib.request.urlopen(sys.argv[1], timeout=30).read().decode())"
+        return self["client"].run(shlex.join(["python3", "-c", code, url]))
+
+    def running_version(self, name: str) -> str:
+        metrics = self.get(f"http://{self[name].address}:9308/metrics")
+        return re.search(r'kafka_server_app_info\{.*version="(.+?)"', metrics)[1]
+
+    def query(self, expression: str) -> list[dict[str, Any]]:
+        url = f"http://{self['ansible'].address}:9090/api/v1/query?{urlencode({'query': expression})}"
+        return json.loads(self.get(url))["data"]["result"]
+
+    def wait_for_alert(self, name: str, instance: str = "", state: str = "firing") -> None:
+        alert = f'ALERTS{{alertname="{name}",instance="{instance}",alertstate="{state}"}}'
+        wait_until(lambda: self.query(alert), alert)
+
+    @contextmanager
+    def load(self, topic: str) -> Iterator[Load]:
+        """500 records of 1 KB per second to a new topic. Fails unless all are acknowledged, stored and consumed."""
+        self.kstore(f"topics create {topic} --partitions {PARTITIONS}")
+        self["client"].upload(Path(__file__).with_name("load.py"), ".")
+        command = self["client"].ssh(f"venv/bin/python load.py {BOOTSTRAP} {topic} {PARTITIONS} 500")
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+            load = Load(process)
+            load.wait_for_progress()
+            yield load
+            load.wait_for_progress()
+            load.finish()

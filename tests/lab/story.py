@@ -1,0 +1,275 @@
+"""`make lab-test`: the life of one cluster. Each test continues where the previous one has ended.
+
+The name of the file keeps pytest from collecting it with the other tests. CONTINUE=1 uses the lab that a failure left.
+"""
+
+import json
+import os
+import re
+from pathlib import Path
+
+import pytest
+import yaml
+
+from deploy.lab.bundles import current_bundles, earlier_bundle, version_of
+from deploy.lab.cgroups import TOP, memory_top
+from deploy.lab.host import ROOT, STATE, check_host, run, wait_until
+from deploy.lab.lab import BOOTSTRAP, BROKERS, PLAYBOOKS, SEVEN, ZOOKEEPERS, remove_lab
+from tests.lab.cluster import JAVA, Cluster
+
+pytestmark = pytest.mark.timeout(1800)
+
+OLD_COMMIT, OLD_VERSION = "4741d1d", "0.1.0"
+MONITORING = ROOT / "deploy/monitoring"
+
+
+@pytest.fixture(scope="module")
+def bundles() -> list[Path]:
+    check_host()
+    return current_bundles(Cluster().pythons)
+
+
+@pytest.fixture(scope="module")
+def lab(bundles: list[Path]) -> Cluster:
+    lab = Cluster()
+    if os.environ.get("CONTINUE"):
+        return lab
+    if STATE.exists():
+        pytest.fail("a lab exists, and these tests need empty machines: make lab-down", pytrace=False)
+    old = [earlier_bundle(OLD_COMMIT, python) for python in lab.pythons]
+    lab.start(*SEVEN, "client")
+    lab.prepare_ansible(old + bundles)
+    lab.prepare_client(bundles[0])
+    return lab
+
+
+def count_changes(output: str) -> int:
+    counts = re.findall(r"ok=\d+ changed=(\d+)", output)
+    assert counts, output
+    return sum(map(int, counts))
+
+
+def test_machines_are_booted_systems_apart_from_the_host(lab: Cluster) -> None:
+    for machine in (lab[name] for name in SEVEN):
+        found = machine.run("hostname; systemctl is-system-running --wait; cut -d. -f1 /etc/debian_version")
+        assert found.split() == [machine.name, "running", machine.release.number]
+        assert machine.run("ip route show default") == ""
+        assert int(machine.cgroup.memory_limit_file.read_text()) == 4 << 30
+    assert str(STATE) not in Path("/proc/self/mounts").read_text()
+    assert "vb-kafka" not in run("ip", "link")
+
+
+def test_bad_machines_are_named_with_the_cause(lab: Cluster) -> None:
+    lab["kafka1"].set_connected(False)
+    python = lab["kafka2"].run("readlink /usr/bin/python3").strip()
+    lab["kafka2"].run(r"printf '#!/bin/sh\necho Python 3.9.2' > old; chmod +x old; sudo ln -sf ~/old /usr/bin/python3")
+    lab["kafka3"].run("sudo mount -t tmpfs -o size=1m full /data && sudo fallocate -l 1m /data/filler")
+    lab["kafka3"].run("sudo systemd-run --unit other python3 -m http.server --directory /srv 9092")
+    wait_until(lambda: lab["kafka3"].run("ss -Hltn 'sport = :9092'"), "the port is taken")
+    output = lab.play("site.yml", fails=True)
+    assert re.search(r"\[kafka1\]: UNREACHABLE.*172.16.0.21 port 22: (No route|Connection timed out)", output)
+    assert "kafka2: /usr/bin/python3 is Python 3.9.2, but 3.11 or newer is needed" in output
+    assert "kafka3: the disk of /data/kafka-logs is full: 0 MB are free" in output
+    assert re.search(r"kafka3: port 9092 is in use by process \d+ \(python3\)", output)
+    assert count_changes(output) == 0
+    lab["kafka2"].run(f"sudo ln -sf {python} /usr/bin/python3")
+    lab["kafka3"].run("sudo umount /data && sudo systemctl stop other")
+    assert count_changes(lab.play("site.yml", fails=True)) == 0  # the unreachable machine alone stops the run
+    lab["kafka1"].set_connected(True)
+
+
+def test_missing_bundle_is_named(lab: Cluster) -> None:
+    output = lab.play("site.yml -e kstore_bundles=/srv", fails=True)
+    assert f"kafka3: the machine has Python {lab['kafka3'].release.python}, and /srv has no bundle" in output
+    assert count_changes(output) == 0
+
+
+def test_site_continues_after_interruptions(lab: Cluster) -> None:
+    site = f"site.yml -e kstore_version={OLD_VERSION}"
+    for name, sign in (("zookeeper1", "/usr/lib/jvm"), ("kafka1", "/opt/kstore/releases")):
+        with lab.interrupted_play(site):
+            path = lab[name].directory / f"upper{sign}"
+            wait_until(path.exists, f"{name} installs {sign}", 600)
+            lab[name].cut_power()
+        lab[name].start()
+    output = lab.play(site)
+    assert re.search(r"kafka1: skipped, [^:]+: [^:]*vm\.dirty_background_bytes", output)
+    assert [each["broker"] for each in lab.status()["brokers"] if each["alive"]] == [1, 2, 3]
+    for name in BROKERS:
+        assert lab[name].run("sudo stat -c %U /data/kafka-logs/meta.properties") == "kstore\n"
+        assert lab[name].run("cat /proc/sys/net/ipv4/tcp_slow_start_after_idle") == "0\n"
+        assert not lab[name].succeeds("command -v cc || command -v gcc")
+
+
+def test_second_site_changes_nothing_although_a_newer_bundle_exists(lab: Cluster) -> None:
+    before = lab.start_times("kstore", BROKERS), lab.start_times("zookeeper", ZOOKEEPERS)
+    assert count_changes(lab.play("site.yml")) == 0
+    assert (lab.start_times("kstore", BROKERS), lab.start_times("zookeeper", ZOOKEEPERS)) == before
+
+
+def test_upgrade_stops_at_the_first_failure_and_can_go_back(lab: Cluster) -> None:
+    before = lab.start_times("kstore", BROKERS[1:])
+    with lab.load("failed-upgrade"):
+        lab["kafka1"].run("sudo chown root: /data/kafka-logs/.lock && sudo chmod 600 /data/kafka-logs/.lock")
+        output = lab.play("upgrade.yml", fails=True)
+        assert re.search(r"kafka1: kstore does not become ready.*Permission denied", output)
+        lab["kafka1"].run("sudo chown kstore: /data/kafka-logs/.lock")
+        lab.play(f"upgrade.yml -e kstore_version={OLD_VERSION}")
+    assert lab.start_times("kstore", BROKERS[1:]) == before
+    assert {lab.running_version(name) for name in BROKERS} == {OLD_VERSION}
+
+
+def test_upgrade_under_load(lab: Cluster, bundles: list[Path]) -> None:
+    with lab.load("upgrade") as load:
+        lab.play("upgrade.yml")
+    assert {lab.running_version(name) for name in BROKERS} == {version_of(bundles[0])}
+    assert load.result["ack_gap_s"] <= 1
+
+
+def test_java_programs_send_and_consume_in_three_ways(lab: Cluster) -> None:
+    client, senders = lab["client"], ["SendAndForget", "SendSync", "SendAsync"]
+    lab.kstore("topics create basic01 --partitions 1")
+    for sender in senders:
+        client.run(f"{JAVA} {sender} {BOOTSTRAP} {sender}")
+    for reader in ("AutoCommit", "CommitSync", "CommitAsync"):
+        process_id = client.run(f"{JAVA} {reader} {BOOTSTRAP} {reader} auto.offset.reset=earliest &> read & echo $!")
+        describe = f"groups describe {reader} || true"
+        wait_until(lambda ask=describe: re.search(r"basic01 +0 +3 +3 +0", lab.kstore(ask)), f"{reader} commits")
+        client.run(f"kill {process_id}")
+        lines = client.run("grep ^basic01 read && rm read").splitlines()
+        assert lines == [f"basic01, 0, {offset}, key, {sender}" for offset, sender in enumerate(senders)]
+
+
+def test_wrong_settings_stop_no_broker(lab: Cluster) -> None:
+    before = lab.start_times("kstore", BROKERS)
+    output = lab.play("""upgrade.yml -e '{"kstore_properties": {"log.retention.hour": 1}}'""", fails=True)
+    assert re.search(r"\[kafka1\]: FAILED.*did you mean log.retention.hours", output)
+    assert count_changes(output) == 0
+    output = lab.play("""upgrade.yml -e '{"kstore_log_dirs": ["/data/other"]}'""", fails=True)
+    assert "kafka2: /data/kafka-logs has partitions, but is not in kstore_log_dirs" in output
+    assert lab.start_times("kstore", BROKERS) == before
+
+
+def test_alerts_and_dashboard_find_their_metrics(lab: Cluster) -> None:
+    lab.uncomment_in_inventory("ansible")
+    lab.play("monitoring.yml")
+    rules = yaml.safe_load((MONITORING / "alerts.yml").read_text())["groups"][0]["rules"]
+    panels = json.loads((MONITORING / "grafana-dashboard.json").read_text())["panels"]
+    queries = [name for rule in rules for name in re.findall(r"(?:up|\w+_\w+)(?:\{.*?\})?", rule["expr"])]
+    queries += [panel["targets"][0]["expr"].replace("$__rate_interval", "1m") for panel in panels]
+    with lab.load("monitored"):
+        for query in queries:
+            wait_until(lambda query=query: lab.query(query), f"Prometheus has {query}")
+    assert lab.query('ALERTS{alertstate="firing",alertname!="DiskAlmostFull"}') == []  # that is the host's disk
+
+
+def test_controller_is_cut_off_and_returns(lab: Cluster) -> None:
+    machine = lab[f"kafka{lab.status()['controller']}"]
+    with lab.load("cut-off") as load:
+        machine.set_connected(False)
+        lab.wait_for_alert("BrokerDown", machine.name)
+        lab.wait_for_alert("PartitionsUnderReplicated", state="pending")
+        load.wait_for_progress()
+        machine.set_connected(True)
+        lab.wait_in_sync()
+
+
+@pytest.mark.parametrize("stop", ["shut_down", "cut_power"])
+def test_broker_returns_with_its_machine(lab: Cluster, stop: str) -> None:
+    with lab.load(stop) as load:
+        getattr(lab["kafka3"], stop)()
+        load.wait_for_progress()
+        assert lab.status()["under_replicated"] > 0
+        lab["kafka3"].start()
+        lab.wait_in_sync()
+
+
+def test_no_broker_restarts_while_another_is_down_and_the_next_run_restarts_it(lab: Cluster) -> None:
+    before = lab.start_times("kstore", ("kafka1",))
+    change = """upgrade.yml --limit kafka1 -e '{"kstore_properties": {"log.retention.hours": 24}}'"""
+    lab["kafka2"].run("sudo systemctl stop kstore")
+    assert "kafka2: the broker is not in the cluster" in lab.play(f"{change} -e kstore_wait_s=3", fails=True)
+    assert lab.start_times("kstore", ("kafka1",)) == before
+    lab["kafka2"].run("sudo systemctl start kstore")
+    lab.play(change)
+    assert lab.start_times("kstore", ("kafka1",)) > before
+
+
+def test_clients_do_not_notice_the_loss_of_the_zookeeper_leader(lab: Cluster) -> None:
+    ask = "exec 3<> /dev/tcp/$HOSTNAME/2181 && echo srvr >&3 && cat <&3"
+    (leader,) = (lab[name] for name in ZOOKEEPERS if "Mode: leader" in lab[name].run(ask))
+    expirations = "sum(kafka_server_sessionexpirelistener_zookeeperexpires_total)"
+    with lab.load("zookeeper-lost") as load:
+        leader.set_connected(False)
+        leader.destroy()
+        before = lab.query(expirations)[0]["value"][1]
+        lab.wait_for_alert("MachineDown", leader.name)  # takes longer than a session
+        assert lab.kstore("topics create with-two-members") == "created with-two-members\n"
+        assert lab.query(expirations)[0]["value"][1] == before
+    assert max(load.result["ack_gap_s"], load.result["read_gap_s"]) <= 1
+    leader.start()
+    lab["ansible"].run(f"ssh-keygen -R {leader.address}")
+
+
+def test_site_rebuilds_a_member_and_applies_changes_under_load(lab: Cluster) -> None:
+    lab["ansible"].run(f"sed -i '/ansible_user/a\\    zookeeper_heap_mb: 400' {PLAYBOOKS}/inventory.yml")
+    with lab.load("repair"):
+        lab.play("site.yml")
+    for name in ZOOKEEPERS:
+        assert "-Xmx400m" in lab[name].run("ps -o args= -C java")
+
+
+def test_add_broker_under_load(lab: Cluster) -> None:
+    lab.start("kafka4")
+    lab["kafka4"].run("sudo mount -t tmpfs -o size=1500m small /data")  # a later test fills it
+    assert "give -e broker=NAME" in lab.play("add-broker.yml -e broker=kafka4", fails=True)
+    lab.uncomment_in_inventory("kafka4")
+    with lab.load("add"):
+        lab.play("add-broker.yml -e broker=kafka4")
+    partitions = json.loads(lab.kstore("topics describe add --json"))["partitions"]
+    assert {len(each["replicas"]) for each in partitions} == {3}
+    assert sum(4 in each["isr"] for each in partitions) == 9
+    assert any(each["leader"] == 4 for each in partitions)
+    wait_until(lambda: lab.query('up{job="kstore",instance="kafka4"} == 1'), "Prometheus scrapes kafka4")
+
+
+def test_replace_broker_under_load(lab: Cluster) -> None:
+    lab.kstore("topics create single --partitions 1")
+    lab.kstore("topics reassign single --replicas 2 --execute --wait 60")
+    with lab.load("replace"):
+        lab["kafka2"].destroy()
+        lab.start("kafka2")
+        output = lab.play("replace-broker.yml -e broker=kafka2", fails=True)
+        assert "kafka2: its disk is empty, but it had the only in-sync replica of single-0." in output
+        lab.wait_for_alert("PartitionsOffline")
+        lab.play("replace-broker.yml -e broker=kafka2 -e kstore_accept_data_loss=true")
+        assert lab.status()["partitions"] == []
+    copies = list(lab["kafka2"].data.glob("kafka-logs/upgrade-*/*.log"))
+    assert len(copies) == 9
+    for copy in copies:
+        others = (lab[name].data / copy.relative_to(lab["kafka2"].data) for name in ("kafka1", "kafka3"))
+        assert copy.read_bytes() == next(other for other in others if other.exists()).read_bytes()
+
+
+def test_broker_continues_after_a_full_disk(lab: Cluster) -> None:
+    before = lab.start_times("kstore", ("kafka4",))
+    with lab.load("full"):
+        assert not lab["kafka4"].succeeds("sudo dd if=/dev/zero of=/data/filler bs=1M count=1600")
+        assert "kafka4: the disk of /data/kafka-logs is full" in lab.play("upgrade.yml", fails=True)
+        lab.wait_for_alert("DiskAlmostFull", "kafka4")
+        wait_until(lambda: lab.status()["under_replicated"], "kafka4 leaves an ISR")
+        lab["kafka4"].run("sudo rm /data/filler")
+        lab.wait_in_sync()
+    assert lab.start_times("kstore", ("kafka4",)) == before
+
+
+def test_site_changes_nothing_at_the_end(lab: Cluster) -> None:
+    assert count_changes(lab.play("site.yml")) == 0
+    assert count_changes(lab.play("site.yml --check")) == 0
+
+
+def test_lab_down_leaves_nothing(lab: Cluster) -> None:
+    paths = [STATE, TOP, memory_top()]
+    assert all(path.exists() for path in paths)
+    remove_lab()
+    assert not any(path.exists() for path in paths)
