@@ -165,7 +165,7 @@ lab-test: $(VENV)/.test
 	@$(PYTHON) tests/setup/prepare.py jars
 	$(BIN)/pytest -v -x -s --durations=0 tests/lab/story.py
 
-# Memory, CPU and disk of each machine under load, with kstore and with Kafka, in new labs.
+# Memory, CPU and disk of each machine under load, with kstore and with Kafka, in a new lab.
 lab-figures: $(VENV)/.test
 	@$(PYTHON) tests/setup/prepare.py jars
 	$(BIN)/python -m tests.lab.figures

@@ -20,6 +20,7 @@ JAVA = (
     f"java -Djudge.log.level=WARN -Dlog4j.configuration=file:log4j.properties -cp 'tool-server-{KAFKA}:kafka-{KAFKA}/*'"
 )
 PARTITIONS = 12
+LOG = STATE / "playbook.log"
 
 
 class Load:
@@ -61,23 +62,23 @@ class Cluster(Lab):
 
     def play(self, arguments: str, *, fails: bool = False) -> str:
         """Returns the output with single spaces, because Ansible wraps lines."""
-        log = STATE / "playbook.log"
-        with log.open("w") as output:
+        with LOG.open("w") as output:
             done = subprocess.run(self.playbook_command(arguments), stdin=subprocess.DEVNULL, stdout=output)
-        assert (done.returncode != 0) == fails, log.read_text()[-6000:]
-        return " ".join(log.read_text().split())
+        assert (done.returncode != 0) == fails, LOG.read_text()[-6000:]
+        return " ".join(LOG.read_text().split())
 
-    @contextmanager
-    def interrupted_play(self, arguments: str) -> Iterator[None]:
-        """The machine `ansible` loses power at the end of the block."""
-        command = self.playbook_command(arguments)
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
-        yield
-        assert process.poll() is None
+    def interrupt_play(self, arguments: str, name: str, path: str) -> None:
+        """The machines `name` and `ansible` lose power when the playbook has created `path` there, and start again."""
+        with LOG.open("w") as output:
+            process = subprocess.Popen(self.playbook_command(arguments), stdin=subprocess.DEVNULL, stdout=output)
+        sign = self[name].directory / f"upper{path}"
+        wait_until(lambda: sign.exists() or process.poll() is not None, f"{name} has {path}", 900)
+        assert process.poll() is None, LOG.read_text()[-6000:]
+        self[name].cut_power()
         self["ansible"].cut_power()
         process.kill()
         process.wait()
-        self["ansible"].start()
+        self.start("ansible", name)
 
     def uncomment_in_inventory(self, name: str) -> None:
         self["ansible"].run(f"sed -i 's/# {name}:/{name}:/' {PLAYBOOKS}/inventory.yml")

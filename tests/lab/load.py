@@ -28,6 +28,7 @@ class History:
     def __init__(self):
         self.numbers = [[] for _ in range(partitions)]
         self.longest_gap_s = 0.0
+        self.gap_end = ""
         self._last = {}
 
     def add(self, error, message):
@@ -35,7 +36,8 @@ class History:
             errors[error.name()] += 1
             return
         now, partition = time.monotonic(), message.partition()
-        self.longest_gap_s = max(self.longest_gap_s, now - self._last.get(partition, now))
+        if (gap_s := now - self._last.get(partition, now)) > self.longest_gap_s:
+            self.longest_gap_s, self.gap_end = gap_s, f"partition {partition} at {time.strftime('%X')}"
         self._last[partition] = now
         self.numbers[partition].append(int(message.value()))
 
@@ -86,6 +88,7 @@ result = {
     # A member of a group reads uncommitted records again after a rebalance.
     "all_consumed": [sorted(set(each)) for each in followed.numbers] == expected,
     "ack_gap_s": round(acknowledged.longest_gap_s, 2),
+    "ack_gap_end": acknowledged.gap_end,
     "read_gap_s": round(followed.longest_gap_s, 2),
 }
 print(json.dumps(result))

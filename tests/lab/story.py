@@ -86,12 +86,8 @@ def test_missing_bundle_is_named(lab: Cluster) -> None:
 
 def test_site_continues_after_interruptions(lab: Cluster) -> None:
     site = f"site.yml -e kstore_version={OLD_VERSION}"
-    for name, sign in (("zookeeper1", "/usr/lib/jvm"), ("kafka1", "/opt/kstore/releases")):
-        with lab.interrupted_play(site):
-            path = lab[name].directory / f"upper{sign}"
-            wait_until(path.exists, f"{name} installs {sign}", 600)
-            lab[name].cut_power()
-        lab[name].start()
+    lab.interrupt_play(site, "zookeeper1", "/usr/lib/jvm")
+    lab.interrupt_play(site, "kafka1", "/opt/kstore/releases")
     output = lab.play(site)
     assert re.search(r"kafka1: skipped, [^:]+: [^:]*vm\.dirty_background_bytes", output)
     assert [each["broker"] for each in lab.status()["brokers"] if each["alive"]] == [1, 2, 3]

@@ -2,7 +2,7 @@
 # The file `installed` is written last.
 
 - name: Try the release
-  ansible.builtin.shell: test -s {{ kstore_release }}/installed && {{ kstore_release }}/bin/kstore-server --version
+  ansible.builtin.shell: test -s {{ kstore_release }}/installed && {{ kstore_release }}/bin/python -I -c 'import kstore.server.app'
   register: kstore_trial
   changed_when: false
   failed_when: false
@@ -28,7 +28,7 @@
         /usr/bin/python3 -m venv --clear {{ kstore_release }}
         cd {{ kstore_release }}
         bin/pip install --quiet --no-index --find-links /var/cache/kstore/{{ kstore_bundle_name }} 'kstore[cli,sasl]'
-        bin/kstore-server --version
+        bin/python -I -c 'import kstore.server.app'
         sync --file-system .
         echo {{ kstore_bundle_name }} > installed
       changed_when: true

@@ -19,16 +19,23 @@
       changed_when: machine_dpkg.stdout != ''
       failed_when: false
 
+    # An interrupted run, or the first boot of a cloud machine, may still hold the lock of apt.
     - name: Update the package lists and repair dependencies
       ansible.builtin.apt:
         name: dpkg
         state: fixed
         update_cache: true
         install_recommends: false
-        lock_timeout: 300
+      register: machine_apt
+      until: machine_apt is success or 'Could not get lock' not in machine_apt.msg | default('')
+      retries: 60
+      delay: 5
 
     - name: Install {{ machine_package }}
       ansible.builtin.apt:
         name: "{{ machine_package }}"
         install_recommends: false
-        lock_timeout: 300
+      register: machine_apt
+      until: machine_apt is success or 'Could not get lock' not in machine_apt.msg | default('')
+      retries: 60
+      delay: 5
