@@ -11,6 +11,9 @@ kstore_fixed_properties:
 kstore_default_properties:
   listeners: PLAINTEXT://{{ machine_address }}:9092
   zookeeper.connect: "{{ zookeeper_addresses | product([':2181']) | map('join') | join(',') }}/kafka"
+  # A follower may ask a new leader before that one knows its role. Producers with acks=all then wait for the next try.
+  replica.fetch.backoff.ms: 100
+  replica.fetch.wait.max.ms: 250
   num.partitions: 6
   default.replication.factor: "{{ kstore_replicas }}"
   min.insync.replicas: "{{ 2 if kstore_replicas | int == 3 else 1 }}"
