@@ -51,7 +51,7 @@
         name: kstore
 
 - name: Apply changes to one broker
-  hosts: kafka
+  hosts: restart_first:restart_last
   serial: 1
   become: true
   gather_facts: false

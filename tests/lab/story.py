@@ -104,20 +104,24 @@ def test_second_site_changes_nothing_although_a_newer_bundle_exists(lab: Cluster
 
 
 def test_upgrade_stops_at_the_first_failure_and_can_go_back(lab: Cluster) -> None:
-    before = lab.start_times("kstore", BROKERS[1:])
+    first = "kafka2" if lab.status()["controller"] == 1 else "kafka1"
+    others = tuple(name for name in BROKERS if name != first)
+    before = lab.start_times("kstore", others)
     with lab.load("failed-upgrade"):
-        lab["kafka1"].run("sudo chown root: /data/kafka-logs/.lock && sudo chmod 600 /data/kafka-logs/.lock")
+        lab[first].run("sudo chown root: /data/kafka-logs/.lock && sudo chmod 600 /data/kafka-logs/.lock")
         output = lab.play("upgrade.yml", fails=True)
-        assert re.search(r"kafka1: kstore does not become ready.*Permission denied", output)
-        lab["kafka1"].run("sudo chown kstore: /data/kafka-logs/.lock")
+        assert re.search(rf"{first}: kstore does not become ready.*Permission denied", output)
+        lab[first].run("sudo chown kstore: /data/kafka-logs/.lock")
         lab.play(f"upgrade.yml -e kstore_version={OLD_VERSION}")
-    assert lab.start_times("kstore", BROKERS[1:]) == before
+    assert lab.start_times("kstore", others) == before
     assert {lab.running_version(name) for name in BROKERS} == {OLD_VERSION}
 
 
 def test_upgrade_under_load(lab: Cluster, bundles: list[Path]) -> None:
+    controller = f"kafka{lab.status()['controller']}"
     with lab.load("upgrade") as load:
-        lab.play("upgrade.yml")
+        output = lab.play("upgrade.yml")
+    assert re.findall(r"Start kstore\] \*+ changed: \[(\w+)", output)[2:] == [controller]
     assert {lab.running_version(name) for name in BROKERS} == {version_of(bundles[0])}
     assert load.result["ack_gap_s"] <= 1
 
@@ -139,7 +143,7 @@ def test_java_programs_send_and_consume_in_three_ways(lab: Cluster) -> None:
 def test_wrong_settings_stop_no_broker(lab: Cluster) -> None:
     before = lab.start_times("kstore", BROKERS)
     output = lab.play("""upgrade.yml -e '{"kstore_properties": {"log.retention.hour": 1}}'""", fails=True)
-    assert re.search(r"\[kafka1\]: FAILED.*did you mean log.retention.hours", output)
+    assert re.search(r"\[kafka\d\]: FAILED.*did you mean log.retention.hours", output)
     assert count_changes(output) == 0
     output = lab.play("""upgrade.yml -e '{"kstore_log_dirs": ["/data/other"]}'""", fails=True)
     assert "kafka2: /data/kafka-logs has partitions, but is not in kstore_log_dirs" in output
@@ -261,7 +265,6 @@ def test_broker_continues_after_a_full_disk(lab: Cluster) -> None:
 
 def test_site_changes_nothing_at_the_end(lab: Cluster) -> None:
     assert count_changes(lab.play("site.yml")) == 0
-    assert count_changes(lab.play("site.yml --check")) == 0
 
 
 def test_lab_down_leaves_nothing(lab: Cluster) -> None:

@@ -52,3 +52,16 @@
 
     - name: Start
       ansible.builtin.import_tasks: start.yml
+
+- name: Find the controller
+  ansible.builtin.command: /usr/local/bin/kstore cluster status --json
+  register: kstore_status
+  changed_when: false
+  failed_when: false
+  check_mode: false
+
+# Then the controller changes only once while all brokers restart.
+- name: Put the controller last in the order of restarts
+  ansible.builtin.group_by:
+    key: restart_{{ 'last' if (kstore_status.stdout | default('{}', true) | from_json).get('controller') == kstore_broker_id | int else 'first' }}
+  changed_when: false
