@@ -118,6 +118,8 @@ class ZnodeMirror(ABC, Generic[Key, Value]):
             return await self._session.children(directory)
         self._watched[directory] = self._session.connects
         try:
+            if not await self._session.exists(directory):
+                await self._session.create(directory)  # a missing znode gets no watch
             return await self._session.children(directory, watcher=partial(self._on_notification, directory))
         except BaseException:
             self._watched.pop(directory, None)

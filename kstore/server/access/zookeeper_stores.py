@@ -39,12 +39,16 @@ class ZooKeeperAcls(ZnodeMirror[Pattern, frozenset[Acl]]):
             await self.update()
 
     async def add(self, acls: Collection[Acl]) -> Failures:
-        return await self._change(sorted(acls, key=lambda acl: acl.permission is not Permission.DENY), operator.or_)
+        return await self._change_in_order(acls, operator.or_, first=Permission.DENY)
 
     async def remove(self, acls: Collection[Acl]) -> Failures:
-        """Deletes ACLs. Denials are added first and removed last, so that an interrupted change opens nothing."""
-        allowing = {acl for acl in acls if acl.permission is Permission.ALLOW}
-        return {**await self._change(allowing, operator.sub), **await self._change(set(acls) - allowing, operator.sub)}
+        return await self._change_in_order(acls, operator.sub, first=Permission.ALLOW)
+
+    async def _change_in_order(self, acls: Collection[Acl], combine: Combine, *, first: Permission) -> Failures:
+        """Takes rights away before it gives any, so that a time-out in between leaves no right without its denial."""
+        restricting = await self._change([acl for acl in acls if acl.permission is first], combine)
+        granting = await self._change([acl for acl in acls if acl.permission is not first], combine)
+        return {**restricting, **granting}
 
     async def _change(self, acls: Collection[Acl], combine: Combine) -> Failures:
         failures = {}
