@@ -156,7 +156,7 @@ class Session:
             await self._loop.run_in_executor(None, self._client.exists, "/")
             if self._chroot and makes_chroot:
                 await self._loop.run_in_executor(None, self._client.ensure_path, self._chroot, self._acl("/"))
-        except exceptions.ConnectionLoss as error:
+        except (exceptions.ConnectionLoss, exceptions.SessionExpiredError) as error:
             raise SessionLostError(f"no response from ZooKeeper: {error!r}") from None
 
     async def with_retries(self, step: Callable[[], Awaitable[Value]]) -> Value:

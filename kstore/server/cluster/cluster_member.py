@@ -113,7 +113,7 @@ class ClusterMember:
         logs.write_owner(cluster_id, await self.session.with_retries(lambda: self._find_broker_id(logs)), version=0)
         self._incarnation = continue_incarnation(logs.dirs, self._boot_id)
         if self._config.value("password.encoder.old.secret"):
-            await self._encrypt_with_new_secret(logs.node_id)
+            await self.session.with_retries(lambda: self._encrypt_with_new_secret(logs.node_id))
         await self.session.with_retries(lambda: self.config_listener.read_all(logs.node_id))
 
     async def _encrypt_with_new_secret(self, broker_id: int) -> None:
