@@ -59,12 +59,12 @@ class LastRecords:
                 continue
             if batch.base_offset >= end_offset:
                 return end_offset
-            if batch.is_control:
-                self._take_marker(batch)
-            elif batch.is_crc_valid():
-                self._take_records(batch)
-            else:
+            if not batch.is_crc_valid():
                 self.damaged_batches.append(batch.base_offset)
+            elif batch.is_control:
+                self._take_marker(batch)
+            else:
+                self._take_records(batch)
             offset = batch.next_offset
         return offset
 

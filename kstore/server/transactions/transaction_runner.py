@@ -1,5 +1,6 @@
 """Runs one shard of transactions."""
 
+import logging
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import TRANSACTION_VERSION
@@ -16,6 +17,8 @@ from kstore.server.transactions.marker_writer import MarkerWriter
 if TYPE_CHECKING:
     from kstore.server.config.server_config import ServerConfig
     from kstore.server.core_context import CoreContext
+
+log = logging.getLogger(__name__)
 
 NO_COMPRESSION = 0
 
@@ -68,7 +71,9 @@ class TransactionRunner(ShardRunner[TransactionShard]):
             super().finish_loading()
             return
 
-        def check_again(_timed_out: bool) -> None:
+        def check_again(timed_out: bool) -> None:
+            if timed_out:
+                log.warning("%s: transactions wait, the high watermark is below the loaded records", key)
             context.loop.call_soon(self.finish_loading)
 
         context.deliver.produces.watch(
