@@ -165,7 +165,8 @@ def _decompress_gzip(data: Buffer, budget: _Budget) -> Iterator[bytes]:
     while position == 0 or bytes(view[position : position + len(GZIP_MEMBER)]) == GZIP_MEMBER:
         budget.begin_part()
         member = zlib.decompressobj(wbits=31)
-        # The input after a member is copied, so that many tiny members do not copy 64 KiB each.
+        # Start each member with a small input piece, because zlib copies the input after a member. Many tiny members
+        # would copy 64 KiB each.
         next_size = FIRST_INPUT_SIZE
         while not member.eof:
             rest: Buffer = member.unconsumed_tail
@@ -210,11 +211,11 @@ def _decompress_snappy(data: Buffer, budget: _Budget) -> Iterator[bytes]:
     position = len(XERIAL_HEADER)
     if len(view) < position:
         raise _Damaged("the xerial header is cut")
-    # Fewer bytes than a block's size are no block (SnappyInputStream.hasNextChunk).
+    # Ignore trailing bytes that are too few for a block's size field (SnappyInputStream.hasNextChunk).
     while position <= len(view) - 4:
         if bytes(view[position : position + XERIAL_MAGIC_SIZE]) == XERIAL_HEADER[:XERIAL_MAGIC_SIZE]:
             budget.begin_part()
-            position += len(XERIAL_HEADER)  # streams may follow each other
+            position += len(XERIAL_HEADER)  # skip the header of a concatenated stream
             continue
         size = int.from_bytes(view[position : position + 4], "big")
         position += 4
@@ -242,7 +243,7 @@ def _declared_size(block: memoryview) -> int:
     for i, byte in enumerate(block[:5]):
         size |= (byte & 0x7F) << 7 * i
         if byte < 0x80:
-            # The densest element copies 64 bytes and takes three.
+            # Refuse a size that the block cannot reach: the densest element takes 3 bytes and copies 64.
             if 3 * size > 64 * len(block):
                 raise _Damaged(f"a block of {len(block)} bytes declares {size}")
             return size
@@ -316,7 +317,7 @@ _ZSTD_RLE_BLOCK = 1
 
 _ZSTD_BLOCK_MAX = 128 * 1024  # what one block decompresses to at most
 
-# Contexts cost 10 to 40 us to make, and one must not be used for two things at a time.
+# Each thread reuses its zstd contexts, because one costs 10 to 40 us to make and serves one operation at a time.
 _contexts = threading.local()
 
 
