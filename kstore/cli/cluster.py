@@ -146,7 +146,7 @@ def read_status(connection: Connection, admin: "AdminClient") -> Status:
         for name, topic in sorted(metadata.topics.items())
         for index, found in sorted(topic.partitions.items())
     ]
-    # min.insync.replicas only matters for topics that lack replicas.
+    # Fetch min.insync.replicas only for topics that lack replicas, because it matters for no others.
     min_isr = min_isr_of(
         connection, admin, sorted({partition.topic for partition in partitions if partition.lacks_replicas})
     )
@@ -174,7 +174,7 @@ def min_isr_of(connection: Connection, admin: "AdminClient", topics: Sequence[st
         try:
             found[topic] = int(future.result()["min.insync.replicas"].value)
         except connection.kafka.KafkaException as error:
-            # A topic that was deleted in the meantime is missing from the next status.
+            # Ignore a topic that was deleted in the meantime. The next status does not list it.
             if error.args[0].code() != connection.kafka.KafkaError.UNKNOWN_TOPIC_OR_PART:
                 with connection.errors(topic):
                     raise

@@ -173,7 +173,7 @@ class ClusterClient:
         )
 
     def send(self, request: Message, version: int) -> Response:
-        """Sends a request to any broker. Raises CommandError."""
+        """Sends a request to the bootstrap broker. Raises CommandError."""
         try:
             return self._broker.send(request, version)
         except OSError as error:

@@ -126,7 +126,7 @@ class Connection:
         return {
             "bootstrap.servers": self.bootstrap,
             "client.id": "kstore-cli",
-            # librdkafka would print the same errors in other words, and repeatedly.
+            # Turn off librdkafka's log, because it would print the same errors in other words, and repeatedly.
             "log_level": 0,
             "error_cb": self._on_error,
             **(extra or {}),
@@ -195,7 +195,7 @@ class Connection:
                 found = client.list_topics(timeout=min(0.5, self.timeout))
                 break
             except self.kafka.KafkaException as error:
-                client.poll(0)  # a callback receives the reason
+                client.poll(0)  # runs the error callback, which receives the reason
                 if self.is_refused or time.monotonic() >= deadline:
                     raise CommandError(self.explain(error.args[0])) from None
         if topic is not None and topic not in found.topics:

@@ -79,7 +79,7 @@ def run(options: argparse.Namespace) -> int:
         "auto.offset.reset": "earliest",
         "enable.partition.eof": True,
         "allow.auto.create.topics": False,
-        # This also limits the decompressed size of a zstd batch.
+        # Allow the largest response size, because this key also limits the decompressed size of a zstd batch.
         "receive.message.max.bytes": 2**31 - 1,
     }
     consumer = connection.consumer(config)
@@ -140,7 +140,8 @@ class Reading:
         while not self._is_done():
             most = BATCH if self._left is None else min(BATCH, self._left)
             with self._connection.errors():
-                # consume() waits until it has all requested records, so it only takes those that have already arrived.
+                # Wait in poll() for one record, then take those that have arrived. consume() alone would wait for all
+                # requested records.
                 first = self._consumer.poll(POLL_SECONDS)
                 messages = [] if first is None else [first, *self._consumer.consume(most - 1, 0)]
             for message in messages:
@@ -176,7 +177,7 @@ def printer(options: argparse.Namespace) -> "Callable[[Message], None]":
         return print_message_json
     if options.verbose:
         return print_message_verbose
-    # A terminal interprets control characters. Files and pipes get the original bytes.
+    # Print escaped text to a terminal, which interprets control characters. Files and pipes get the original bytes.
     return TextPrinter(with_keys=options.keys) if sys.stdout.isatty() else BytesPrinter(with_keys=options.keys)
 
 

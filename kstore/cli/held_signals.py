@@ -34,7 +34,7 @@ class HeldSignals:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         for number, handler in self._handlers.items():
-            # A command that was asked to end has no more work to protect.
+            # Restore the handler. After a signal use the default action, because no work is left to protect.
             signal.signal(number, signal.SIG_DFL if self.is_asked else handler)
 
     def read(self, items: Iterable[Item]) -> Iterator[Item]:

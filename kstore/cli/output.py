@@ -17,7 +17,7 @@ Row = Mapping[str, Any]
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
-# Without spaces after separators, the dump of a large segment is a tenth smaller.
+# Compact JSON: without spaces after separators, the dump of a large segment is a tenth smaller.
 encode_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 

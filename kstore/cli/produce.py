@@ -131,7 +131,7 @@ class Sending:
         self._keeps_partitions: bool = options.keep_partitions
         headers = key_values(options.header, "--header")
         for text in (self._topic, *headers):
-            text.encode()  # the client library crashes on text that is not valid UTF-8
+            text.encode()  # refuse invalid UTF-8 here, because it crashes the client library
         self._headers = [(key, value.encode()) for key, value in headers.items()]
         self._prints_results: bool = options.json
         self._progress = Progress("producing", 0)
@@ -174,7 +174,8 @@ class Sending:
             try:
                 print_json(row)
             except BrokenPipeError:
-                # The reader has closed the pipe. The remaining records are still written.
+                # Stop printing results, because the reader has closed the pipe. The remaining records are still
+                # produced.
                 self._prints_results = False
 
     def outcome(self) -> str:

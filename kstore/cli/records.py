@@ -63,7 +63,7 @@ def parse_name(header: object) -> str:
     if not isinstance(header, dict) or not isinstance(header.get("key"), str):
         raise ValueError('a header must be an object such as {"key": "h", "value": "1"}')
     name: str = header["key"]
-    name.encode()  # the client library crashes on text that is not valid UTF-8
+    name.encode()  # refuse invalid UTF-8 here, because it crashes the client library
     return name
 
 

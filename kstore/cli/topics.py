@@ -237,7 +237,7 @@ def print_results(
             future.result()
         except connection.kafka.KafkaException as error:
             if tolerated is None or error.args[0].code() != tolerated:
-                # The results of the other topics are printed too.
+                # Report the error and go on, so that the results of the other topics are printed too.
                 status = FAILED
                 print(f"kstore: {topic}: {connection.topic_error(error.args[0])}", file=sys.stderr)
                 continue

@@ -193,7 +193,8 @@ def run_abort(options: argparse.Namespace) -> int:
 
     with connect(options) as client:
         for transactional_id in options.ids:
-            known = describe(client, transactional_id)  # a new id would be created otherwise
+            # Fail for an unknown id first, because InitProducerId would create it.
+            known = describe(client, transactional_id)
             request = InitProducerIdRequest(
                 transactional_id=transactional_id, transaction_timeout_ms=known["timeout_ms"]
             )

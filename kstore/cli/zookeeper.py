@@ -38,7 +38,7 @@ def in_session(
         finally:
             await session.close()
 
-    # CommandError reports the error once, without kazoo's log lines.
+    # Silence kazoo's log, because CommandError reports the error once.
     kazoo = logging.getLogger("kazoo")
     kazoo.addHandler(logging.NullHandler())
     kazoo.propagate = False

@@ -92,7 +92,7 @@ def open_authority(directory: Path, now: datetime.datetime) -> "Identity":
             return Identity.from_pem(key.read_bytes(), certificate.read_bytes())
         except ValueError as error:
             raise UsageError(f"{key} and {certificate} are no authority of this command: {error}") from None
-    # The names differ, so that a trust store can hold an old and a new authority.
+    # Give the authority a random name, so that a trust store can hold an old and a new authority.
     authority = create_authority(f"kstore authority {os.urandom(4).hex()}", now=now, days=AUTHORITY_DAYS)
     directory.mkdir(parents=True, exist_ok=True)
     write_file(key, authority.key_pem, PRIVATE)

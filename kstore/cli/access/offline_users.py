@@ -21,7 +21,8 @@ def store_user(options: argparse.Namespace, changes: CredentialChanges) -> None:
     """Writes a user's credentials to ZooKeeper or to the metadata log. Raises CommandError."""
 
     async def write_znode(session: Session) -> None:
-        await session.create("/config")  # as a parent of the users it would get their stricter ACL
+        # Create /config first, because as an implicit parent it would get the stricter ACL of the users.
+        await session.create("/config")
         await UserZnodes(session).change(options.name, changes)
 
     try:

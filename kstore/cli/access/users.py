@@ -104,7 +104,8 @@ def run_delete(options: argparse.Namespace) -> int:
     with ClusterClient.from_options(options) as client:
         (user,) = describe(client, [options.name])
         stored = [each.mechanism for each in user.credential_infos]
-        # Kafka without ZooKeeper accepts only one change of a user in a request.
+        # Send one request per mechanism, because Kafka without ZooKeeper accepts only one change of a user in a
+        # request.
         for number in [MECHANISM_IDS[options.mechanism]] if options.mechanism else stored:
             deletion = AlterUserScramCredentialsRequest.ScramCredentialDeletion(name=options.name, mechanism=number)
             alter(client, AlterUserScramCredentialsRequest(deletions=[deletion]))

@@ -66,8 +66,8 @@ def walk(records: FileRecords, start: int = 0) -> Iterator[tuple[int, Found]]:
             yield position, found
             position += found.size if isinstance(found, OldMessage) else found.size_in_bytes
             continue
-        # If no batch follows at the end of the last one, its length may be wrong. Then valid batches may begin within
-        # it.
+        # Search for the next valid batch. Start inside the last batch if its CRC is invalid, because its length may be
+        # wrong too.
         is_length_doubtful = last is not None and not last.is_crc_valid()
         following = find_batch(records, last_position + 1 if is_length_doubtful else position + 1)
         if following < 0:
@@ -168,7 +168,7 @@ def find_batch(records: FileRecords, position: int) -> int:
             start = position + at - MAGIC_POSITION
             offset, length, _, _ = HEAD.unpack_from(chunk, at - MAGIC_POSITION)
             size = length + LOG_OVERHEAD
-            # Random bytes pass the cheap checks once in billions of positions.
+            # Check offset and size before the CRC. Random bytes pass these cheap checks once in billions of positions.
             if offset >= 0 and HEADER_SIZE <= size <= end - start and is_large_batch(records, start, size):
                 return start
             at = chunk.find(2, at + 1)

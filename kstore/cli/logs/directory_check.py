@@ -192,7 +192,8 @@ class DirectoriesCheck:
                 if check is None:
                     self._missing_partition(label, partition, offset, is_live=is_live)
                 elif offset > check.log.end_offset >= 0 and not is_live:
-                    # After a clean shutdown this is damage, because only this file shows that records are missing.
+                    # Report damage after a clean shutdown, because only this file shows that records are missing.
+                    # Otherwise report a note.
                     report = self._findings.damaged if is_clean else self._findings.note
                     report(
                         label,
@@ -232,7 +233,7 @@ def check_one_partition(path: str, findings: Findings, progress: Progress) -> No
     root, name = os.path.split(os.path.realpath(path))
     partition = parse_partition_dir_name(name)
     assert partition is not None
-    # Findings about the log directory itself are not requested.
+    # Discard findings about the log directory itself, because only the partition was requested.
     discarded = Findings(io.StringIO())
     above = DirectoriesCheck(discarded, progress)
     above.read_metadata(root)

@@ -27,7 +27,8 @@ class IndexCheck:
         self.label = label
         self.findings = findings
         self.base_offset = base_offset
-        # Entries that a broker adds during the check would point behind the part of the segment that is read.
+        # Read the index only up to its current size. Entries that a broker adds during the check would point behind the
+        # part of the segment that is read.
         size = os.stat(path).st_size
         self._entries: Iterator[tuple[int, ...]] = index_entries(path, self.entry, size)
         self._previous: tuple[int, ...] | None = None
@@ -56,15 +57,15 @@ class IndexCheck:
         self.findings.damaged(self.label, self.code, f"{message}; {REBUILD}")
 
     def batch(self, position: int, batch: RecordBatch) -> None:
-        """Called for each valid batch in the order of the file."""
+        """Checks the index entries against a batch. Called for each valid batch in the order of the file."""
         raise NotImplementedError
 
     def skip(self, position: int, end: int) -> None:
-        """Called for damage in the segment. Entries that point into it are not wrong."""
+        """Skips the index entries that point into a damaged part of the segment, without reporting them."""
         raise NotImplementedError
 
     def end(self, end_offset: int, end_position: int) -> None:
-        """Called after the last batch."""
+        """Reports the index entries that point behind the segment. Called after the last batch."""
         while self.pending is not None:
             self.damaged(
                 f"entry {self.describe(self.pending)} points behind the segment, which ends at offset {end_offset},"
@@ -145,7 +146,7 @@ class TimeIndexCheck(IndexCheck):
             self.damaged(f"{entry} comes after a batch with the timestamp {self._largest}")
 
     def skip(self, position: int, end: int) -> None:
-        # The next batch shows which offsets were damaged.
+        # Postpone skipping entries until the next batch, which shows which offsets were damaged.
         self._skipping = True
 
     def end(self, end_offset: int, end_position: int) -> None:

@@ -13,7 +13,7 @@ from kstore.log.dirs.dir_lock import LOCK_FILE, lock_on
 def process_using(log_dir: str) -> int | None:
     """The process that holds the lock: 0 if it is in another pid namespace, None if there is none."""
     try:
-        # A query only needs read access.
+        # Open the lock file read-only, which is enough to query the lock.
         descriptor = os.open(os.path.join(log_dir, LOCK_FILE), os.O_RDONLY | os.O_CLOEXEC)
     except OSError:
         return None

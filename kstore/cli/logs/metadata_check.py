@@ -57,7 +57,7 @@ class MetadataCheck:
         records = FileRecords(path, writable=False)
         try:
             for position, found in walk(records):
-                # The check of the partition reports invalid batches.
+                # Skip an invalid batch without a finding, because the check of the partition reports it.
                 if not isinstance(found, RecordBatch) or not found.is_crc_valid():
                     self._is_whole = False
                 elif found.last_offset >= first_offset:

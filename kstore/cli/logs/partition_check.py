@@ -88,7 +88,7 @@ class PartitionCheck:
         self._check_topic_id()
 
     def _existing(self, file: LogFile, check: Callable[[], None]) -> None:
-        """Checks a file that a running broker may delete or rename at any time."""
+        """Runs the check of a file. Ignores a missing file if a broker runs, which may delete or rename it."""
         try:
             check()
         except FileNotFoundError:
@@ -220,7 +220,7 @@ class PartitionCheck:
     def _late_snapshot(self, file: LogFile) -> None:
         """Checks a snapshot without a segment at its offset: the one at the end of the log, or a left-over."""
         if self.is_live:
-            self._read_snapshot(file)  # its segment may be newer than our list
+            self._read_snapshot(file)  # only read it, because its segment may be newer than our list
         elif file.base_offset == self.log.end_offset:
             self._snapshot(file)
         elif file.base_offset > self.log.end_offset:
@@ -279,7 +279,8 @@ class PartitionCheck:
             text = f"the epochs begin at offset {entries[0][1]}, the log at {start_offset}"
             findings.damaged(label, "epochs", text)
         for run in self.log.epochs:
-            # The epochs of logically deleted records may be removed before their segment.
+            # Skip offsets before the first entry, because the epochs of logically deleted records may be removed before
+            # their segment.
             first = max(run.first_offset, entries[0][1] if entries else 0)
             if first > run.last_offset:
                 continue

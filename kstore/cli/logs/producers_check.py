@@ -39,11 +39,14 @@ class ProducersCheck:
         self._open: dict[int, int] = {}
         self.aborted: list[Aborted] = []
         self.abort_markers: set[tuple[int, int]] = set()
-        # Batches are missing at the beginning or because of damage, so a transaction may be incomplete.
+        # True if batches are missing at the beginning or because of damage, so that a transaction may be incomplete.
         self.has_gaps = False
 
     def batch(self, file: str, position: int, batch: RecordBatch) -> None:
-        """Called for each valid batch with a producer id. Raises KafkaError for a damaged marker."""
+        """Checks the sequence of a valid batch with a producer id, and tracks its transaction.
+
+        Raises KafkaError for a damaged marker.
+        """
         if batch.is_control:
             self._marker(batch)
             return
@@ -69,7 +72,8 @@ class ProducersCheck:
             f" {batch.base_offset} comes behind {last.last_sequence} at offset {last.last_offset}"
         )
         if batch.base_sequence == 0:
-            # A producer whose state has expired starts with sequence 0 again, before KIP-360 in the same epoch.
+            # Report only a note, because a producer whose state has expired starts with sequence 0 again, before
+            # KIP-360 in the same epoch.
             self._findings.note(
                 file, "sequence", f"{what}: the producer started again, or the batch is in the log twice", position
             )

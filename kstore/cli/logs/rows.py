@@ -167,7 +167,7 @@ def bytes_text(value: bytes | None, full: bool) -> str:
     try:
         text = str(value[:most], "utf-8")
     except UnicodeDecodeError as error:
-        # The cut may be within a character.
+        # Show invalid UTF-8 as hex, unless the shortening may only have split the last character.
         if len(value) <= most or error.start < most - 4:
             return hex_text(value, full)
         text = str(value[: error.start], "utf-8")
