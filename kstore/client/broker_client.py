@@ -45,7 +45,7 @@ class _Link(asyncio.BufferedProtocol):
         self.is_open = True
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports do not inherit from asyncio's.
+        # Cast without a type check, because uvloop's transports do not inherit from asyncio's.
         self._transport = cast(asyncio.Transport, transport)
         # Keepalive detects a dead peer on an idle connection.
         self._set_option(socket.SO_KEEPALIVE, 1)
@@ -64,7 +64,8 @@ class _Link(asyncio.BufferedProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         if isinstance(exc, ssl.SSLError):
-            # With TLS 1.3 the refusal of this broker's certificate arrives after the handshake.
+            # Log the TLS error here, because with TLS 1.3 the refusal of this broker's certificate arrives after the
+            # handshake.
             refusals.log(self._address, logging.ERROR, "TLS connection to %s failed: %s", self._address, exc)
         self.close(f"the connection ended: {exc}" if exc else "the connection was closed")
 
@@ -107,7 +108,8 @@ class _Link(asyncio.BufferedProtocol):
         self.is_open = False
         if self._transport is not None:
             if self._waiting:
-                # The caller may repeat the request elsewhere. A late marker would end the next transaction.
+                # Discard unsent bytes, because the caller may retry elsewhere. A late WriteTxnMarkers request could end
+                # the producer's next transaction.
                 with suppress(OSError):  # the connection is lost already
                     self._set_option(socket.SO_LINGER, DISCARD_UNSENT)
             self._transport.abort()
@@ -177,7 +179,7 @@ class BrokerClient:
         try:
             link = await asyncio.wait_for(attempt, CONNECT_TIMEOUT_S)
         except (ssl.SSLError, SaslAuthenticationError) as error:
-            # Callers retry quietly, but this failure needs an operator.
+            # Log the failed authentication, because it needs an operator and callers retry quietly.
             reason = f"failed authentication with {self.host}:{self.port}: {error}"
             refusals.log((self.host, self.port), logging.ERROR, "%s", reason)
             raise BrokerUnreachableError(reason) from None
@@ -207,7 +209,7 @@ class BrokerClient:
         return link
 
     def close(self) -> None:
-        """Requests that wait for a response or for the connection fail at once. Later ones connect again."""
+        """Closes the connection. Requests that wait for it or for a response fail at once. Later ones reconnect."""
         self._close_count += 1
         if self._attempt is not None:
             self._attempt.cancel()

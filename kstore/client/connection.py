@@ -22,11 +22,11 @@ from kstore.protocol.messages import schema
 from kstore.protocol.schema import Message
 from kstore.replica.fetched_data import FollowerFetchResponse
 
-# A fetch response has up to `replica.fetch.response.max.bytes`, or one batch if that is larger.
+# Size limit of a fetch response, which has up to `replica.fetch.response.max.bytes`, or one batch if that is larger.
 MAX_FETCH = 512 * 1024 * 1024
 # Limit for all responses except Fetch. With about 30 bytes per partition it is enough for 2 million partitions.
 MAX_OTHER = 64 * 1024 * 1024
-# Large enough for most responses.
+# Initial size of the receive buffer, enough for most responses.
 BUFFER_SIZE = 64 * 1024
 
 
