@@ -92,7 +92,7 @@ class ControllerDecisions:
             brokers=brokers, topics=dict(topics), topic_names={topic.id: name for name, topic in topics.items()}
         )
         self.deleting = {name: set() for name in to_delete if name in topics}
-        # For a leaderless partition, any ISR member may have just restarted.
+        # Find the replicas that count as restarted. For a leaderless partition, any ISR member may have just restarted.
         restarted: dict[TopicPartition, Container[int]] = {
             key: brokers if partition.leader == NO_LEADER else self._restarted_since_write(partition)
             for key, partition in self._partitions()
@@ -171,7 +171,7 @@ class ControllerDecisions:
         self._set_topics({name: topic for name, topic in self.image.topics.items() if name not in removed})
 
     def refresh_states(self, states: Mapping[TopicPartition, PartitionImage]) -> list[BrokerRequest]:
-        """Takes over states that another writer has changed, and sends them to all brokers."""
+        """Takes over states that another writer has changed. Returns UpdateMetadata requests for all brokers."""
         # New partitions are skipped: `on_topics_created` adds them, because they need a first leader.
         known = self.image.topics
         self._set_partitions(
@@ -528,7 +528,8 @@ class ControllerDecisions:
                     is_new = key in plan.created or _may_create_log(partition, replica)
                     requests.leader_and_isr([replica], key, is_new=is_new)
         for broker_id, key, delete in plan.stop:
-            # If the new state was not written, the replica still belongs to the partition.
+            # Send no StopReplica if the write of the new state failed, because the replica still belongs to the
+            # partition.
             if key in written or key not in plan.writes:
                 requests.stop_replica([broker_id], key, delete=delete)
         built = requests.build(metadata_first=bool(plan.newly_registered))
@@ -548,7 +549,8 @@ class ControllerDecisions:
     ) -> None:
         previous_leader = NO_LEADER if before is None else before.leader
         for replica in state.replicas:
-            # A follower that shuts down has stopped this replica already. A previous leader must learn its successor.
+            # Send no LeaderAndIsr to a follower that shuts down and has left the ISR, because it has stopped this
+            # replica already. A previous leader gets one, because it must learn its successor.
             if replica not in self.shutting_down or replica in state.isr or replica in (previous_leader, state.leader):
                 requests.leader_and_isr([replica], key, is_new=is_created or _may_create_log(state, replica))
 

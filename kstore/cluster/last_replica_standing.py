@@ -82,7 +82,8 @@ def next_incarnations(
         is_new_leader = replica == after.leader and (before is None or before.leader != after.leader)
         if before is not None and replica in before.isr and not is_new_leader:
             stored = before.incarnations.get(replica, "")
-            # A Kafka controller stores none. The current one is right if the broker registered before that write.
+            # A Kafka controller stores no incarnation. Use the current one then, if the broker registered before the
+            # state was written.
             has_not_restarted = broker is not None and broker.epoch < before.mzxid
             incarnation = stored or (incarnation if has_not_restarted else "")
         if incarnation:

@@ -26,7 +26,7 @@ class LogEndTracker:
 
     def wait_for(self, key: TopicPartition) -> None:
         if key not in self.awaiting:
-            self.forget(key)  # Its log ends answered an earlier query of an administrator.
+            self.forget(key)  # drop log ends from an earlier query of an administrator
             self.awaiting.add(key)
 
     def ends_of(self, key: TopicPartition) -> Mapping[int, LogEnd] | None:
@@ -46,7 +46,10 @@ class LogEndTracker:
         self._ends[key] = ends
 
     def should_ask_again(self, key: TopicPartition, *, silent: Container[int]) -> bool:
-        """Counts the queries that live replicas left unanswered. They get some more, because they may only be slow."""
+        """Counts a log-end query that live replicas left unanswered.
+
+        True until MAX_UNANSWERED_QUERIES is reached, because they may only be slow. False if all have answered.
+        """
         if not silent:
             self._unanswered_queries.pop(key, None)
             return False

@@ -31,7 +31,7 @@ def load(log: PartitionLog, replay: MetadataReplay, *, now_ms: int) -> int:
             replay.batch(batch)
         replay.offset, replay.epoch = newest.offset - 1, newest.epoch
         if newest > (max(0, log.latest_epoch), log.log_end_offset):
-            # A crash interrupted the replacement of the log by this snapshot (KafkaMetadataLog.scala).
+            # Finish replacing the log by this snapshot, which a crash interrupted (KafkaMetadataLog.scala).
             log.truncate_fully_and_start_at(newest.offset, now_ms=now_ms)
     if offset < log.log_start_offset:
         raise CorruptRecordError(

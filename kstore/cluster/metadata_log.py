@@ -237,8 +237,7 @@ class MetadataLog:
         builder = ImageBuilder(self.image)
         batch = BatchBuilder(partition_leader_epoch=self.epoch)
         if self._must_abort:
-            # The writer of the open transaction is gone. Without this record, Kafka would drop our records with the
-            # transaction.
+            # Abort the open metadata transaction, whose writer is gone. Otherwise Kafka would drop our records with it.
             batch.append(now_ms, None, encode_record(AbortTransactionRecord(reason="new leader"), 0))
         for message in messages:
             value = encode_at_level(message, builder.metadata_version)
@@ -345,7 +344,7 @@ class MetadataLog:
             os.unlink(os.path.join(self.directory, snapshot.name))
 
     def close_handles(self) -> None:
-        """Closes the files without a flush, like a crash. For failed starts."""
+        """Closes the files without a flush, like a crash."""
         for segment in self._log.segments:
             segment.drop_handles()
         if self._lock is not None:

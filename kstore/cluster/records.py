@@ -104,7 +104,7 @@ class ImageBuilder:
             base.epoch,
             self._topics,
             self._topic_names,
-            # The same object means that no configuration has changed.
+            # Reuse the old object if no configuration has changed, so that its identity shows this.
             self._configs if self._configs_changed else base.configs,
             self._features,
             self._next_producer_id,

@@ -27,7 +27,7 @@ KEYS = {(TOPIC_RESOURCE, name): key for name, key in TOPIC_KEYS.items()} | {
 
 LEAST_SEGMENT_BYTES = 1024 * 1024
 
-# "ks": far above the tags that Kafka gives out one by one.
+# Tag of the field with a configuration's exact value: "ks", far above the tags that Kafka gives out one by one.
 EXACT_VALUE_TAG = 0x6B73
 
 
@@ -71,8 +71,8 @@ def portable(resource_type: int, name: str, value: str | None) -> Portable:
     try:
         parsed = key.parse(value)
     except InvalidConfigError:
-        # Earlier versions of kstore accepted any two numbers as a version, and Kafka 3.9 does not start with such a
-        # value.
+        # Replace an invalid version by the default. Earlier versions of kstore accepted any two numbers, and Kafka 3.9
+        # does not start with such a value.
         return Portable(key.default if key.valid == "@version" else value)
     if key.name == "segment.bytes" and isinstance(parsed, int) and parsed < LEAST_SEGMENT_BYTES:
         return Portable(str(LEAST_SEGMENT_BYTES), exact=str(parsed))

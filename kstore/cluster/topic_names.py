@@ -48,7 +48,7 @@ class TakenNames:
         if "." not in name and "_" not in name:
             return None
         if self._folded is None:
-            # Built on demand, because most names have neither of the two characters.
+            # Build the table of colliding names on demand, because most names have neither "." nor "_".
             self._folded = {_fold(other): other for other in self._existing if "." in other or "_" in other}
         other = self._folded.get(_fold(name))
         return None if other == name else other

@@ -21,7 +21,8 @@ log = logging.getLogger(__name__)
 
 # The znode of the defaults for all brokers (ConfigEntityName.DEFAULT).
 ALL_BROKERS = "<default>"
-# A broker that was disconnected for longer reads all configurations again (ZkNodeChangeNotificationListener).
+# How long change notifications are kept. A broker that was disconnected for longer reads all configurations again
+# (ZkNodeChangeNotificationListener).
 CHANGES_KEPT_MS = 15 * 60 * 1000
 
 Resource = tuple[int, str]
@@ -138,7 +139,7 @@ def _parse_resource(name: str, data: bytes) -> Resource | None:
     try:
         entity_path = znodes.parse_config_change(_change(name), data)
     except CorruptMetadataError as error:
-        # Later notifications are still processed.
+        # Log and skip a damaged notification, so that later ones are still processed.
         log.error("%s", error)
         return None
     kind, _, name = entity_path.partition("/")

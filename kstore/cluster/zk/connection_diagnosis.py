@@ -65,7 +65,8 @@ def _diagnose(host: str, port: int, tls: Tls | None) -> str:
             if tls is None:
                 return "accepts connections, but no session starts"
             with _context(tls).wrap_socket(connection, server_hostname=host) as encrypted:
-                # With TLS 1.3, a server that requires a certificate closes the connection only after the handshake.
+                # Try a short read, because with TLS 1.3 a server that requires a certificate closes the connection only
+                # after the handshake.
                 encrypted.settimeout(0.5)
                 encrypted.recv(1)
                 return "closed the connection after the TLS handshake"

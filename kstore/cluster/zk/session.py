@@ -121,12 +121,13 @@ class Session:
         self._client = KazooClient(
             hosts=normalize(connect),
             timeout=timeout_ms / 1000,
-            # kazoo's default delay doubles up to a minute, which is longer than a session lasts.
+            # Reconnect at least every second. kazoo's default delay doubles up to a minute, longer than a session
+            # lasts.
             connection_retry={"max_tries": -1, "delay": 0.1, "max_delay": 1.0},
             logger=logging.getLogger("kazoo"),
             **_security_options(security),
         )
-        # kazoo fails if the chroot does not exist. `start` creates it first.
+        # Connect without the chroot, because kazoo fails if it does not exist. `start` creates it first.
         self._chroot, self._client.chroot = self._client.chroot, ""
         self._closing = False
         # For the metrics (SessionExpireListener in ZooKeeperClient.scala).
@@ -152,7 +153,7 @@ class Session:
 
     async def _first_calls(self, *, makes_chroot: bool) -> None:
         try:
-            # ZooKeeper reports a refused login only with the first response.
+            # Send one request to check the login, because ZooKeeper reports a refusal only with the first response.
             await self._loop.run_in_executor(None, self._client.exists, "/")
             if self._chroot and makes_chroot:
                 await self._loop.run_in_executor(None, self._client.ensure_path, self._chroot, self._acl("/"))
@@ -186,7 +187,7 @@ class Session:
         """Ends the session. ZooKeeper deletes its ephemeral znodes at once."""
         self._closing = True
         await self._loop.run_in_executor(None, self._end)
-        # kazoo's threads have ended and will not complete these calls.
+        # Fail the pending calls, because kazoo's threads have ended and will not complete them.
         for future in list(self._pending):
             if not future.done():
                 future.set_exception(SessionLostError("the session was closed"))

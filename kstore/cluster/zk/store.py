@@ -38,7 +38,8 @@ class ClusterStore:
         """Creates the persistent znodes."""
         for path in znodes.PERSISTENT:
             await self.session.create(path)
-        # A Kafka controller takes null for "no block yet". With empty data it gives out no producer ids.
+        # Replace empty data by null, which a Kafka controller takes for "no block yet". With empty data it gives out no
+        # producer ids.
         block = await self.session.get(znodes.PRODUCER_IDS)
         if block is not None and block.data == b"":
             await self.session.set(znodes.PRODUCER_IDS, None, block.version)
@@ -153,7 +154,7 @@ class ClusterStore:
         znode = await self.session.get(znodes.CONTROLLER)
         if znode is None or epoch is None or znode.owner != self.session.id:
             return False
-        # Another election raises the epoch. This check then protects the new controller's znode.
+        # Delete /controller only if the epoch is unchanged. After another election the znode is the new controller's.
         check = Check(znodes.CONTROLLER_EPOCH, epoch.version)
         done = await self.session.multi([check, Delete(znodes.CONTROLLER, znode.version)])
         return not isinstance(done, OperationFailed)
@@ -278,8 +279,8 @@ class ClusterStore:
         Returns the new versions, None for states that were not written. Raises ControllerMovedError, SessionLostError.
         """
         for name in dict.fromkeys(key.topic for key, state in states.items() if state.partition_epoch < 0):
-            # This must not create the topic's znode: a topic that was deleted in the meantime would come back without
-            # an assignment.
+            # Create the `partitions` znode without its parents. Otherwise a topic that was deleted in the meantime
+            # would come back without an assignment.
             await fenced_multi(self.session, controller_epoch, [Create(znodes.partitions(name), b"")])
         keys = list(states)
         chunks = [keys[first : first + STATES_AT_ONCE] for first in range(0, len(keys), STATES_AT_ONCE)]

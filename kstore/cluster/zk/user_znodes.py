@@ -74,7 +74,7 @@ def parse_credential(path: str, text: str) -> ScramCredential:
 
 
 def _entity(user: str) -> str:
-    # Java's URLEncoder encodes the tilde too.
+    # Encode the tilde too, as Java's URLEncoder does.
     return "users/" + quote(user, safe="").replace("~", "%7E")
 
 

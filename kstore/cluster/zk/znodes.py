@@ -210,7 +210,7 @@ def parse_controller(data: bytes) -> int:
 
 def parse_controller_epoch(data: bytes, version: int) -> ControllerEpoch:
     try:
-        # The next controller epoch has to fit into an int32 too.
+        # Refuse INT32_MAX, because the next controller epoch has to fit into an int32 too.
         return ControllerEpoch(_number(int(data), high=INT32_MAX - 1), version)
     except ValueError:
         raise CorruptMetadataError(f"znode {CONTROLLER_EPOCH} holds {data[:64]!r}, not a number") from None
@@ -322,7 +322,7 @@ def parse_state(path: str, data: bytes, *, version: int, replicas: tuple[int, ..
             replicas=replicas,
             isr=_broker_ids(found["isr"]),
             leader=_number(found["leader"], NO_LEADER),
-            # The next leader epoch has to fit into an int32 too.
+            # Refuse INT32_MAX, because the next leader epoch has to fit into an int32 too.
             leader_epoch=_number(found["leader_epoch"], high=INT32_MAX - 1),
             partition_epoch=version,
             leader_recovery_state=_number(found.get("leader_recovery_state") or 0, high=1),
