@@ -20,7 +20,8 @@ ConfigValue: TypeAlias = str | int | float | bool | list[str] | None
 # The value of a known key. The key fixes its type, which type checkers cannot see.
 KeyValue: TypeAlias = Any
 
-# Java's String.trim removes every character up to U+0020. Python's strip would also remove the spaces of other scripts.
+# The characters that Java's String.trim removes: all up to U+0020. Python's strip would also remove the spaces of other
+# scripts.
 SPACES = "".join(map(chr, range(0x21)))
 
 INTEGER_BITS = {"short": 16, "int": 32, "long": 64}
@@ -91,7 +92,7 @@ class ConfigKey(NamedTuple):
 
     def _parse_type(self, text: str) -> ConfigValue:
         if bits := INTEGER_BITS.get(self.type):
-            # int() would also accept underscores and digits of other scripts.
+            # Accept only ASCII digits, because int() would also accept underscores and digits of other scripts.
             if not re.fullmatch(r"[+-]?[0-9]+", text) or not -(1 << bits - 1) <= int(text) < 1 << bits - 1:
                 raise self._refusal(text)
             return int(text)
