@@ -125,7 +125,7 @@ def write_tombstones(
         if group.is_stored:
             batches[-1][0].append(group_tombstone(group.group_id))
         if not batches[-1][0]:
-            # The log has no record of the group.
+            # Drop the group without a tombstone, because the log has no record of it.
             context.forget(group)
             return
     for records, deleted in batches:

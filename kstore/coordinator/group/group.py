@@ -214,7 +214,7 @@ class Group:
         return max((member.rebalance_timeout_ms for member in self.members.values()), default=0)
 
     def elect_joined_leader(self) -> bool:
-        """Makes sure that the leader has joined. Returns False if no member has."""
+        """Replaces a leader that has not joined by the first member that has. Returns False if no member has."""
         leader = None if self.leader_id is None else self.members[self.leader_id]
         if leader is not None and leader.join_ticket is None:
             leader = next((member for member in self.members.values() if member.join_ticket is not None), None)

@@ -175,7 +175,7 @@ def _replace_static_member(
     if group.state is STABLE and group.select_protocol() == group.protocol_name:
         context.write(ReplacementWrite(group, member, replaced, request.supports_skip_assignment))
     elif group.can_rebalance:
-        # The leader may be assigning partitions to the old member id.
+        # Rebalance, because the leader may be assigning partitions to the old member id.
         prepare_rebalance(group, context, f"{new} replaces static member {old}")
 
 

@@ -58,7 +58,7 @@ def sync(group: Group, request: SyncRequest, context: DecisionContext, ticket: T
     check_not_dead(group)
     member = group.validate_member(request.member_id, request.group_instance_id)
     validate_generation(group, request.generation_id)
-    # Newer clients send the protocol, so that no member gets an assignment of another protocol (KIP-559).
+    # Check the protocol that newer clients send, so that no member gets an assignment of another one (KIP-559).
     if request.protocol_type is not None and request.protocol_type != group.protocol_type:
         raise InconsistentGroupProtocolError(f"{group.group_id!r} is of type {group.protocol_type!r}")
     if request.protocol_name is not None and request.protocol_name != group.protocol_name:

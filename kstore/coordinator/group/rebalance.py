@@ -79,7 +79,7 @@ def on_session_timeout(group: Group, member_id: str, context: DecisionContext) -
         context.forget_if_unused(group)
         return
     member = group.members.get(member_id)
-    # A waiting member sends no heartbeats. Its session restarts with the response.
+    # Keep a member that waits for a response, because it sends no heartbeats. Its session restarts with the response.
     if member is not None and not member.needs_no_heartbeat:
         logger.info("%s: removing member %s after its session timeout", group, quote(member_id))
         remove_member(group, member, context)
@@ -225,7 +225,7 @@ def on_sync_timeout(group: Group, context: DecisionContext) -> None:
 
 
 def propagate_assignment(group: Group, assignments: dict[str, bytes], context: DecisionContext) -> None:
-    """The leader's assignment is committed. Sends it to the waiting members."""
+    """Makes the group stable and sends the leader's committed assignment to the waiting members."""
     assert group.state is COMPLETING_REBALANCE
     for member in group.members.values():
         member.assignment = assignments.get(member.member_id, NO_ASSIGNMENT)
@@ -234,7 +234,7 @@ def propagate_assignment(group: Group, assignments: dict[str, bytes], context: D
         ticket = take_sync_ticket(member)
         if ticket is not None:
             context.respond(ticket, SyncResult(group.protocol_type, group.protocol_name, member.assignment))
-            # The session timer may have expired while the member waited.
+            # Restart the session timer, because it may have expired while the member waited.
             renew_session(group, member, context)
     context.state.completed_rebalances += 1
 

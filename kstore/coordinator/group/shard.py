@@ -233,8 +233,8 @@ class GroupShard:
             self._check_group_id(request.group_id)
             membership.sync(self._known_group(request.group_id), request, context, ticket)
         except CoordinatorLoadInProgressError:
-            # The coordinator no longer knows which members had synced. Older clients do not expect
-            # COORDINATOR_LOAD_IN_PROGRESS here.
+            # Make the member join again, because the coordinator no longer knows which members had synced. Older
+            # clients do not expect COORDINATOR_LOAD_IN_PROGRESS here.
             context.respond(ticket, RebalanceInProgressError("the group is being loaded: join again"))
         except KafkaError as error:
             context.respond(ticket, error)

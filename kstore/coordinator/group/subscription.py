@@ -16,7 +16,7 @@ _LENGTH = Struct(">h")
 
 
 def subscribed_topics(metadata: bytes) -> frozenset[str]:
-    """Raises ValueError for bytes that are not a subscription."""
+    """The topics in a consumer's encoded subscription. Raises ValueError for bytes that are not a subscription."""
     if len(metadata) < _HEAD.size:
         raise ValueError(f"a subscription of {len(metadata)} bytes")
     version, count = _HEAD.unpack_from(metadata)

@@ -16,7 +16,7 @@ from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import ProducerFencedError
 from kstore.model import NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_TIMESTAMP, TopicPartition
 
-# A producer never gets the last epoch, because the coordinator may need it to fence that producer.
+# The highest epoch that a producer gets. The one above it is reserved, so that the coordinator can fence that producer.
 LAST_EPOCH_OF_PRODUCERS = 32766
 # The transaction version since which each transaction has an epoch of its own (TransactionVersion.java).
 EPOCH_PER_TRANSACTION = 2
@@ -38,7 +38,7 @@ PREPARE_ABORT = TransactionState.PREPARE_ABORT
 COMPLETE_COMMIT = TransactionState.COMPLETE_COMMIT
 COMPLETE_ABORT = TransactionState.COMPLETE_ABORT
 
-# A tuple is faster than a set, because a set needs the hash of the state.
+# The states of a transaction that is being ended. A tuple is faster than a set, which needs the hash of the state.
 PREPARED = PREPARE_COMMIT, PREPARE_ABORT
 NO_PARTITIONS: frozenset[TopicPartition] = frozenset()
 
@@ -81,7 +81,7 @@ class TransactionMetadata(NamedTuple):
         """True if no epoch is left for the producer, unless it only repeats a request."""
         if expected is None or expected.epoch == self.producer_epoch:
             return self.is_epoch_exhausted
-        # An abort that fenced the producer has used the last epoch.
+        # A producer with the previous epoch needs a new id only if the abort that fenced it has used the last epoch.
         return self.producer_epoch > LAST_EPOCH_OF_PRODUCERS and expected.epoch == self.previous_producer_epoch
 
     def with_next_epoch(self, expected: ProducerEpoch | None, timeout_ms: int, now_ms: int) -> "TransactionMetadata":
@@ -94,8 +94,8 @@ class TransactionMetadata(NamedTuple):
             if self.producer_epoch in (NO_PRODUCER_EPOCH, expected.epoch):
                 previous_epoch = self.producer_epoch
             elif expected.epoch == self.previous_producer_epoch:
-                # The producer repeats a request whose response it missed. Another producer would have cleared the
-                # previous epoch.
+                # Keep the epoch, because the producer repeats a request whose response it missed. Another producer
+                # would have cleared the previous epoch.
                 epoch, previous_epoch = self.producer_epoch, self.previous_producer_epoch
             else:
                 raise ProducerFencedError(f"the producer has epoch {expected.epoch}, not {self.producer_epoch}")
@@ -166,7 +166,10 @@ class TransactionMetadata(NamedTuple):
         return self._replace(producer_epoch=self.producer_epoch + 1, previous_producer_epoch=NO_PRODUCER_EPOCH)
 
     def with_continuing_producer(self) -> "TransactionMetadata":
-        """The state after an abort in transaction version 2, in which the producer may go on with the new epoch."""
+        """The state after an abort by the coordinator in transaction version 2.
+
+        The producer may go on with the new epoch.
+        """
         return self._replace(previous_producer_epoch=self.producer_epoch - 1, version=EPOCH_PER_TRANSACTION)
 
     def completed(self, now_ms: int) -> "TransactionMetadata":

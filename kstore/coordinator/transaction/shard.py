@@ -176,7 +176,7 @@ class TransactionShard:
         if expected is not None and not metadata.is_continued_by(expected):
             raise ProducerFencedError(f"{request.transactional_id!r} has another producer than {expected.id}")
         if metadata.state is ONGOING:
-            # The producer repeats its request until the transaction is aborted.
+            # Abort the open transaction first. The producer repeats InitProducerId until the abort is complete.
             aborting = ConcurrentTransactionsError("the last transaction is being aborted")
             call.fence_and_abort(transaction, ticket, aborting)
             return
