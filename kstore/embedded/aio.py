@@ -276,12 +276,12 @@ class AsyncLog(AsyncReadonlyLog):
         log, end_offset = self._log, self._log.end_offset
         while log.flushed_offset < end_offset <= log.end_offset:
             running = self._flushing
-            # `_flushed` removes a completed flush only in the next iteration of the loop, which an await of it does not
-            # reach.
+            # Start a new flush also if the last one is done. `_flushed` removes that only in the next iteration of the
+            # loop, which an await of it does not reach.
             if running is None or running.done():
                 running = self._flushing = asyncio.ensure_future(in_thread(log.flush))
                 running.add_done_callback(self._flushed)
-            # The cancellation of one task must not cancel the flush of the others.
+            # Shield the shared flush, so that the cancellation of one task does not cancel it for the others.
             await asyncio.shield(running)
 
     def _flushed(self, running: "asyncio.Future[None]") -> None:

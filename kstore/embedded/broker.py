@@ -215,7 +215,7 @@ class BrokerHost(Guard):
             arrived = threading.Event()
             forget = self.watch(partition, is_visible, arrived.set)
             try:
-                # A cancellation before `watch` has not set `arrived`.
+                # Check for a cancellation before waiting, because one before `watch` has not set `arrived`.
                 in_time = is_cancelled() or arrived.wait(
                     None if deadline is None else max(0.0, deadline - time.monotonic())
                 )
@@ -457,7 +457,7 @@ class Broker:
         return f"<Broker on {self.bootstrap_servers} over {self.path!r}>"
 
 
-# A broker runs until it is closed, even if the program has no reference to it.
+# References to all open brokers, so that each runs until it is closed, even if the program has no reference to it.
 _open: set[Broker] = set()
 
 
@@ -470,5 +470,5 @@ def _close_all() -> None:
             logger.exception("closing %r failed", broker)
 
 
-# This runs before the executors of asyncio are shut down, which a clean shutdown needs. atexit runs after that.
+# Close open brokers at exit before asyncio's executors end, which a clean shutdown needs. atexit would run too late.
 threading._register_atexit(_close_all)  # type: ignore[attr-defined]

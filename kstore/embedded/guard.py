@@ -43,7 +43,7 @@ class Guard:
             self.refusal = f"{self.name} is closed"
 
     def forked(self) -> None:
-        """Called in a forked child. The lock is replaced, because a thread of the parent may have held it."""
+        """Refuses further use in a forked child. Replaces the lock, which a thread of the parent may have held."""
         self.lock = threading.Lock()
         if self.refusal is None:
             self.is_forked = True

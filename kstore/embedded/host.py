@@ -367,7 +367,7 @@ class LocalHost(Guard):
     def __del__(self) -> None:
         if self.refusal is None and hasattr(self, "logs"):
             warnings.warn(f"{self.name} was not closed", ResourceWarning, stacklevel=2, source=self)
-            # Its records are in the page cache. The next process that opens the directory recovers them.
+            # Close without a flush. The next process that opens the directory recovers the records from the page cache.
             self.close_handles()
 
     def finish(self) -> None:

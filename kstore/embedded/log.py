@@ -58,7 +58,7 @@ class Log(ReadableLog):
         self._partition = partition
         config = partition.log.config
         if config.target_compression != PRODUCER_COMPRESSION:
-            # Batches with the compression of the topic are not recompressed at the append.
+            # Use the compression of the topic, so that the append does not recompress the batches.
             compression, level = config.target_compression, config.compression_level
         self._compression = compression
         self._level = level

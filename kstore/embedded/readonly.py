@@ -135,7 +135,7 @@ class ReadonlyLog(ReadableLog):
             if base >= 0 and name.endswith(LOG_SUFFIX):
                 names[base] = ""
             elif base >= 0 and name.endswith(LOG_SUFFIX + SWAP_SUFFIX):
-                # The old files are renamed already, unless a file without `.swap` exists.
+                # Read a compacted `.swap` segment only if the old file with the same base offset is already renamed.
                 names.setdefault(base, SWAP_SUFFIX)
         return dict(sorted(names.items()))
 
@@ -255,7 +255,7 @@ class _Segment:
             if position == 0:
                 self._raise_if_damaged(error)
                 return None
-        # The index may be incomplete or wrong.
+        # Search again from the start of the segment, because the index may be incomplete or wrong.
         try:
             found = self._records.search_for_offset(offset, 0)
             return None if found is None else BatchPosition(*found)
@@ -301,7 +301,7 @@ class _Segment:
                 whole = header.position + header.size_in_bytes
         except CorruptRecordError as error:
             self._raise_if_damaged(error)
-            # In a preallocated file the last batch may still be incomplete.
+            # Leave out a last batch with an invalid CRC, because in a preallocated file it may still be incomplete.
             last = self._last_before(position, whole)
             if last is not None and not last.is_crc_valid():
                 return whole - last.size_in_bytes
@@ -357,7 +357,7 @@ class _Segment:
             if before is None or last is None:
                 return 0
             if not self._is_last and index.last_entry[0] < timestamp_ms:
-                # The end of the index may be missing.
+                # Check the batches after the last index entry too, because the end of the index may be missing.
                 if self._records.largest_timestamp(last)[0] < timestamp_ms:
                     return None
                 before = last

@@ -69,7 +69,8 @@ class TransactionScan:
         return state
 
     def _add(self, state: ProducerState, batch: RecordBatch) -> None:
-        # Compaction keeps the header of the last batch of a producer, but not always the marker after it.
+        # Ignore empty data batches, because compaction keeps the header of a producer's last batch, but not always the
+        # marker after it.
         if batch.is_transactional and (batch.is_control or batch.count):
             completed = apply_batch(state, batch)
             if completed is not None:
