@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-# At most half a second of work, because a shutdown waits for the end of a slice.
+# Bytes per slice of a cleaning: at most half a second of work, because a shutdown waits for the end of a slice.
 SLICE_SIZE = 8 * 1024 * 1024
 # Delay before a retry if the process has run out of file descriptors.
 WAIT_MS = 1000
@@ -89,7 +89,8 @@ class CleaningWork:
             if self._cleaner.is_stale(self):
                 self._dropping = True
             elif self._event == SWAP and cleaning.new is not None:
-                cleaning.is_in_place = True  # or partly: a start after this completes it
+                # Set the flag before the swap, because the next start completes a partial one.
+                cleaning.is_in_place = True
                 self.log.replace_segments(cleaning.old, cleaning.new, now_ms=now_ms)
         except KafkaStorageError:
             self._dropping = True  # the directory is offline now
@@ -146,7 +147,7 @@ class LogCleaner:
 
         log, part = found
         try:
-            # The previous cleaning may have ended between SWAP and RENAME.
+            # Finish pending segment replacements, because the previous cleaning may have ended between SWAP and RENAME.
             log.finish_replacements()
         except KafkaStorageError:
             self._resting_until_ms = now_ms + self.config.backoff_ms
@@ -241,7 +242,7 @@ class LogCleaner:
             log.first_dirty_offset = cleaning.end_offset
             self._note_stats(cleaning, now_ms)
             try:
-                # Retention has skipped this log during the cleaning.
+                # Apply retention now, because it has skipped this log during the cleaning.
                 log.delete_old_segments(now_ms, wait=False)
             except NotCachedError:
                 pass  # the next run of retention does it in a thread

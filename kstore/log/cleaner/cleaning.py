@@ -72,7 +72,8 @@ class Cleaning:
         segments = log.segments.between(-1, part.end_offset)
         ends = [segment.base_offset for segment in segments[1:]] + [part.end_offset]
         self.sources = [Source(s.base_offset, s.size, end) for s, end in zip(segments, ends, strict=True)]
-        # A marker comes after the records of its transaction, perhaps in the active segment.
+        # Copy the transaction indexes of all segments, because a marker comes after the records of its transaction,
+        # perhaps in the active segment.
         self._txn_indexes = [segment.txn_index.copy() for segment in log.segments if segment.txn_index.exists]
         self._last_batches = [(e.producer_id, e.last_offset, e.epoch) for e in log.producer_state.producers.values()]
 
@@ -290,7 +291,7 @@ class Cleaning:
         new.write_last_time_entry()
         new.flush_indexes()
         records = new.records
-        # Retention uses the file time for records without a timestamp.
+        # Keep the modification time of the last old segment, because retention uses it for records without a timestamp.
         modified_ms = self.directory.modified_ms(file_name(last.base_offset, LOG_SUFFIX))
         names = new.file_names()
         self.directory.set_modified_ms(names[0], modified_ms)

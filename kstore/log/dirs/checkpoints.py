@@ -45,7 +45,8 @@ class Checkpoints:
         try:
             return checkpoint.read()
         except CorruptCheckpointError as error:
-            # No records are lost. Recovery reads more, and deleted records may be readable again.
+            # Treat a damaged checkpoint as empty. No records are lost, but recovery reads more, and deleted records may
+            # be readable again.
             logger.warning("%s: ignoring damaged checkpoint: %s", checkpoint.path, error)
             return {}
 
@@ -80,7 +81,7 @@ class Checkpoints:
                 self.write(log_dir, name)
 
     def begin_write(self, log_dir: LogDir, name: str) -> CheckpointWork | None:
-        """Replaces a file in another thread. None if it would not change."""
+        """Returns work that replaces a checkpoint file in another thread. None if the file would not change."""
         checkpoint = log_dir.checkpoints[name]
         offsets = self._offsets(log_dir, name)
         return (

@@ -47,7 +47,8 @@ def continue_incarnation(log_dirs: Sequence[LogDir], boot_id: str) -> str:
     here goes offline.
     """
     found = {_read_unbroken(log_dir, boot_id, len(log_dirs)) for log_dir in log_dirs}
-    # Directories that differ were not used together, or a crash interrupted this function.
+    # Keep the incarnation only if all directories agree. Otherwise they were not used together, or a crash interrupted
+    # this function.
     incarnation = found.pop() if len(found) == 1 else None
     if incarnation is None:
         return start_incarnation(log_dirs, boot_id)
@@ -130,8 +131,8 @@ def _write(log_dir: LogDir, content: bytes) -> None:
         except OSError as error:
             if error.errno not in TRANSIENT_ERRNOS:
                 raise
-            # A broker must start on a full disk, so that retention can free space. Without the file, the next start
-            # has a new incarnation.
+            # Go on without the file, because a broker must start on a full disk, so that retention can free space. The
+            # next start then has a new incarnation.
             log.warning("%s: failed to write the incarnation: %s", log_dir.path, error)
             _remove(log_dir)
     except OSError as error:

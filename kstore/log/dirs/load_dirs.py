@@ -238,13 +238,14 @@ class LogDirLoader:
             self._claim(log.topic_partition, log.directory)
             return
         for obsolete, kept in ((log, other), (other, log)):
-            # Creating a log failed half-way, so that it has neither records nor a topic id.
+            # Set aside a duplicate with neither records nor a topic id, because its creation failed half-way.
             if obsolete.topic_id is None and not obsolete.log_end_offset and (kept.topic_id or kept.log_end_offset):
                 self._replace(obsolete, kept, "it is empty")
                 return
         for obsolete, kept in ((log, other), (other, log)):
             if is_prefix_of(obsolete, kept):
-                # A move was interrupted between its two renames. The checkpoints have offsets for only one of the two.
+                # Keep the higher offsets of the two logs. A move was interrupted between its two renames, so the
+                # checkpoints have offsets for only one of them.
                 kept.update_high_watermark(max(obsolete.high_watermark, kept.high_watermark))
                 with suppress(KafkaStorageError):
                     kept.maybe_increment_log_start_offset(obsolete.log_start_offset)

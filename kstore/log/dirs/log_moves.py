@@ -155,7 +155,7 @@ class LogMoves:
         assert is_durable(source, future), f"{future} is not flushed as far as {source}"
         log_dir, directory = future.log_dir, future.directory
         moved: PartitionLog | None = None
-        # If this raises, the copy is unchanged, too.
+        # Prepare the last flush outside the `try`, because a failure here leaves the copy unchanged.
         unflushed = future.begin_close()
         try:
             log_dir.check()
@@ -180,7 +180,7 @@ class LogMoves:
             table.logs[topic_partition] = moved
             for name in (RECOVERY_POINT_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT):
                 table.write_checkpoint(log_dir, name)
-            # Some I/O errors are not raised, for example that of a snapshot.
+            # Check that the directory is still online, because some I/O errors are not raised, such as a snapshot's.
             log_dir.check()
             self._give_up_name(source)
         except Exception as error:

@@ -97,7 +97,7 @@ class LogTable:
         return failed
 
     def close_handles(self) -> None:
-        """Unlocks the directories without closing the logs, as in a crash. For tests and failed starts."""
+        """Drops the open files and unlocks the directories without flushing the logs, as in a crash."""
         for log in (*self.logs.values(), *self.moves.futures.values()):
             for segment in log.segments:
                 segment.drop_handles()
@@ -258,7 +258,8 @@ class LogTable:
             )
         except (OSError, KafkaStorageError):
             if created:
-                # The partition is created in another directory. The next start would find an empty duplicate here.
+                # Remove the half-created directory. The partition is created in another log directory, and the next
+                # start would find an empty duplicate here.
                 with suppress(OSError):
                     directory.delete_self()
             raise

@@ -271,7 +271,7 @@ class LogManager(LogTable):
 
         def flush(work: FlushWork) -> None:
             work.run()
-            # In this thread, because it may delete a file. The owner of the logs waits meanwhile.
+            # Complete the flush in this thread, because that may delete a file. The owner of the logs waits meanwhile.
             work.complete(now_ms)
 
         run_all([partial(flush, work) for work in closing], CLOSING_THREADS, "flushed")
@@ -284,7 +284,7 @@ class LogManager(LogTable):
             try:
                 log.close()
             except OSError as error:
-                # The disk was too full for the end of an index, which the next start rebuilds.
+                # Only log the error: the disk was too full for the end of an index, which the next start rebuilds.
                 logger.error("closing %s: %s", log.topic_partition, error)
         if len(self.live_dirs) < len(self.dirs):
             end_incarnation(self.dirs)

@@ -67,7 +67,7 @@ def _with_entry(entries: list[EpochEntry], entry: EpochEntry) -> list[EpochEntry
     epoch, start_offset = entry
     if entries and entries[-1].epoch == epoch and entries[-1].start_offset <= start_offset:
         return entries
-    # Entries that are not below the new one belong to records that were truncated (rule truncation-point).
+    # Drop entries that are not below the new one, because their records were truncated (rule truncation-point).
     kept = len(entries)
     while kept and (entries[kept - 1].epoch >= epoch or entries[kept - 1].start_offset >= start_offset):
         kept -= 1
@@ -146,7 +146,7 @@ class LeaderEpochCache(LeaderEpochFields):
 
     def _set(self, entries: list[EpochEntry]) -> None:
         is_stored = entries == self._stored
-        # No list is changed in place.
+        # Share the stored list if it is equal. That is safe, because no list is changed in place.
         self.entries = entries = self._stored if is_stored else entries
         self.dirty = not (is_stored and self._is_durable)
         self.latest_epoch = entries[-1].epoch if entries else UNDEFINED_EPOCH

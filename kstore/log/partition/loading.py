@@ -154,7 +154,8 @@ def _recover_segments(options: LoadOptions, recovery: Recovery, damaged: list[Se
     segments.active.become_writable()  # before its indexes are opened read-only
     log_end_offset, end_position = segments.active.read_end()
     if end_position != segments.active.size:
-        # Even after a clean shutdown, because nothing may be appended behind bytes that are not a batch.
+        # Recover the active segment even after a clean shutdown, because nothing may be appended behind bytes that are
+        # not a batch.
         recovery.recover(log_start_offset, segments.active.base_offset)
         log_end_offset, _ = segments.active.read_end()
     return log_end_offset
@@ -296,7 +297,7 @@ def _load_leader_epochs(directory: Directory, segments: Segments, *, is_durable:
     try:
         epochs.load(is_durable=is_durable)
         if not epochs.entries and _first_epoch(segments) >= 0:
-            # A power loss may keep the rename of a checkpoint and lose its content.
+            # Treat the empty checkpoint as damaged, because a power loss may keep its rename and lose its content.
             raise CorruptCheckpointError(f"{LEADER_EPOCH_CHECKPOINT} is empty but the log is not")
     except CorruptCheckpointError as error:
         logger.warning("%s: rebuilding leader epochs from the log: %s", directory.path, error)

@@ -174,7 +174,7 @@ def _read_segments(
     while segment is not None and segment.base_offset <= bound_segment.base_offset:
         batch = segment.translate_offset(fetch_offset, wait=wait)
         if batch is None:
-            # Compaction or truncation may leave no batch at the end of a segment.
+            # Continue in the next segment, because compaction or truncation may leave no batch at the end of this one.
             segment = log.segments.higher(segment.base_offset)
             continue
         start = batch.position

@@ -153,8 +153,8 @@ class LogState(LogFields):
         self._durable_end_offset = -1
         content = format_partition_metadata(uuid_to_text(topic_id))
         try:
-            # The first append of an empty log makes it durable. A log with records needs it now, because a torn file
-            # would count as damage.
+            # Fsync the file now only if the log has records, because a torn file would then count as damage. In an
+            # empty log the first append makes it durable.
             self.directory.replace_file(PARTITION_METADATA, content, sync=self.log_end_offset > 0)
         except OSError as error:
             raise self.log_dir.io_error(f"writing partition metadata of {self.topic_partition}", error) from error
@@ -206,9 +206,9 @@ class LogState(LogFields):
         return True
 
     def update_high_watermark(self, offset: int) -> int:
-        """Sets the high watermark of a follower, or at start: in either direction, within [log start, log end].
+        """Sets the high watermark in either direction, within [log start, log end], and returns the result.
 
-        Returns the result.
+        For followers and copies, and after loading or truncating a log.
         """
         bounded = max(self.log_start_offset, min(offset, self.log_end_offset))
         if bounded != self.high_watermark:
@@ -281,7 +281,7 @@ class LogState(LogFields):
         self._tail_segment = None
 
     def maybe_increment_log_start_offset(self, offset: int) -> bool:
-        """Deletes all records below `offset` (DeleteRecords, or the log start of the leader). True if it moved.
+        """Raises the log start to `offset`, as for DeleteRecords, retention or a follower. True if it moved.
 
         The next retention run removes the segments. Raises OffsetOutOfRangeError above the high watermark.
         """

@@ -352,7 +352,7 @@ def roll(log: LogState, *, now_ms: int, expected_next_offset: int = 0) -> Segmen
     log.segments.add(segment)
     log._sealed.append(active)
     log._active = segment
-    # With a snapshot at the new base offset, recovery can start there.
+    # Write a producer snapshot at the new base offset, so that recovery can start there.
     log.producer_state.map_end_offset = new_offset
     take_snapshot(log.producer_state, log.log_dir)
     if log.high_watermark == log.log_end_offset:
@@ -362,9 +362,11 @@ def roll(log: LogState, *, now_ms: int, expected_next_offset: int = 0) -> Segmen
 
 
 def skip_to(log: LogState, offset: int, *, now_ms: int) -> None:
-    """Moves the log end forward to `offset`, because the leader has no records in between. Raises
-    KafkaStorageError."""
-    # After a restart the base offset of the new segment gives the log end.
+    """Moves the log end forward to `offset`, because the log that is copied has no records in between.
+
+    Raises KafkaStorageError.
+    """
+    # Roll a segment at `offset`, so that its base offset gives the log end after a restart.
     roll(log, now_ms=now_ms, expected_next_offset=offset)
     log.log_end_offset = offset
 

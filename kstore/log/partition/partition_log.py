@@ -204,7 +204,7 @@ class PartitionLog(LogState):
             self.maybe_increment_log_start_offset(ends[sealed - 1])
             self._remove_segments(segments[:sealed], now_ms)
         if sealed < verdict.segments:
-            # Last, because rolling needs disk space, which a full disk may have only now.
+            # Roll and delete the active segment last, because rolling needs space, which a full disk may have only now.
             self.roll(now_ms=now_ms)
             self.maybe_increment_log_start_offset(ends[sealed])
             self._remove_segments(segments[sealed:], now_ms)
@@ -244,7 +244,7 @@ class PartitionLog(LogState):
         if offset < 0:
             raise ValueError(f"{self.topic_partition}: cannot truncate to offset {offset}")
         if offset >= self.log_end_offset:
-            # There may be an epoch without records, if this broker led and appended nothing.
+            # Remove an epoch without records, which is left if this broker led and appended nothing.
             self.leader_epoch_cache.truncate_from_end(self.log_end_offset)
             return False
         if self.segments.first.base_offset > offset:
@@ -300,11 +300,11 @@ class PartitionLog(LogState):
         checkpoints = self.log_dir.checkpoints
         last = self.segments.floor(end_offset)
         try:
-            # Without descriptors the truncation would stop half-way.
+            # Check for free file descriptors first, because without them the truncation would stop half-way.
             self.directory.check_descriptors(TRUNCATION_DESCRIPTORS)
             self._discard_compacted_segments()
             checkpoints[RECOVERY_POINT_CHECKPOINT].lower(self.topic_partition, end_offset)
-            # Rule watermark-checkpoint.
+            # Lower the checkpointed high watermark to the new log end (rule watermark-checkpoint).
             checkpoints[HIGH_WATERMARK_CHECKPOINT].lower(self.topic_partition, end_offset)
             checkpoints[LOG_START_OFFSET_CHECKPOINT].lower(self.topic_partition, log_start_offset)
             # The new active segment counts as dirty (LogCleanerManager.maybeTruncateCheckpoint).
@@ -351,7 +351,8 @@ class PartitionLog(LogState):
         segments = self.segments.between(self.recovery_point, offset)
         if closing and self._active not in segments:
             segments.append(self._active)
-        # A segment that was sealed exactly at the recovery point has no new records, but new index entries.
+        # Also flush a segment that was sealed exactly at the recovery point: it has no new records, but new index
+        # entries.
         segments = [s for s in self._sealed if self.segments.get(s.base_offset) is s and s not in segments] + segments
         # Makes renames since the last flush durable. A deleted segment must not reappear below the recovery point,
         # because recovery would not check it.
@@ -365,13 +366,14 @@ class PartitionLog(LogState):
                     names += segment.file_names()[1:]
                     sync_directory |= segment.txn_index.exists
                 elif segment.txn_index.exists:
-                    # Recovery does not rebuild its entries below the recovery point.
+                    # Sync the active transaction index too, because recovery does not rebuild its entries below the
+                    # recovery point.
                     names.append(segment.txn_index.name)
                     sync_directory = True
             if not closing or self.leader_epoch_cache.has_changed_below(self.log_end_offset):
                 self.leader_epoch_cache.flush()
             if offset == self.log_end_offset and self.producer_state.map_end_offset == offset:
-                # With a snapshot, recovery can start here instead of at the base offset of the segment.
+                # Write a producer snapshot, so that recovery can start here instead of at the segment's base offset.
                 obsolete_snapshot = self._snapshot_at_end()
             snapshots = self.producer_state.snapshots.unsynced
             names += self.producer_state.snapshots.take_unsynced()
@@ -519,7 +521,7 @@ class PartitionLog(LogState):
 
 
 def _read_timestamps(log: LogState) -> None:
-    """Warm-up for `delete_old_segments`."""
+    """Reads each segment's largest timestamp into the page cache, so that `delete_old_segments` need not wait."""
     for segment in log.segments:
         segment.largest_timestamp()
-        segment.close_handles()  # There may be more segments than file descriptors.
+        segment.close_handles()  # close each at once, because there may be more segments than file descriptors

@@ -66,7 +66,7 @@ class Recovery:
     def rebuild_indexes(self, segment: Segment, log_start_offset: int) -> None:
         """Rebuilds missing or damaged indexes of a segment, up to its first damaged batch."""
         self.has_run = True
-        # Only for the transaction index. The log's own producer state comes from its latest snapshot.
+        # Use a temporary producer state to rebuild the transaction index. The log's own comes from its latest snapshot.
         state = ProducerState(self.topic_partition, self.directory)
         self._load_state(state, segment.base_offset, log_start_offset)
         segment.become_writable()
@@ -96,7 +96,8 @@ class Recovery:
         self._load_state(self.state, first_offset, log_start_offset)
         before = self.segments.lower(first_offset)
         if before is not None and unflushed[0].base_offset == first_offset:
-            # It may have been sealed after the last flush. Then its batches are durable, but its indexes may not be.
+            # Complete the indexes of the previous segment. If it was sealed after the last flush, its batches are
+            # durable, but its indexes may not be.
             self._complete_indexes(before, first_offset)
         for index, segment in enumerate(unflushed):
             # Small segments are logged at DEBUG, because there may be thousands. The log manager reports progress.
@@ -122,7 +123,7 @@ class Recovery:
             if not removed and not self._is_hole(end_offset, following):
                 continue
             if following and following[0].base_offset <= log_start_offset:
-                # The missing records had been deleted. The log starts in a later segment.
+                # Remove the segments up to the gap and go on, because the missing records are below the log start.
                 self._remove(self.segments.between(0, following[0].base_offset), keep_files=False)
                 continue
             self.remove(following, keep_files=end_offset < self.recovery_point)
@@ -238,7 +239,7 @@ class Recovery:
             snapshot = self.state.snapshots.mark_deleted(segment.base_offset)
             if snapshot is not None:
                 names.append(snapshot)
-        # After a power loss the old names must not appear beside segments that are written now.
+        # Sync the directory, so that after a power loss the old names do not appear beside segments written now.
         self.directory.sync()
         if names:
             due_ms = self.now_ms + self.config.file_delete_delay_ms

@@ -19,7 +19,7 @@ CONTROL = 0x20
 # A marker has about 80 bytes. A larger control batch is not a marker and is not read into memory.
 LARGEST_MARKER = 64 * 1024
 
-# The batch headers of a smaller log are read about as fast as a snapshot.
+# A smaller log without idempotent producers gets no snapshot, because its batch headers are read about as fast.
 SMALL_LOG_BYTES = 64 * 1024
 
 

@@ -212,7 +212,8 @@ class Segment(SegmentFiles):
             raise CorruptIndexError(
                 f"time index entry {self.max_timestamp} does not match offset {self.max_timestamp_offset}"
             )
-        # A power loss may have removed more entries from the time index than from the offset index.
+        # Scan the batches after the last time index entry for the largest timestamp, because a power loss may have
+        # removed more entries from the time index than from the offset index.
         _, start = self.offset_index.lookup(self.max_timestamp_offset)
         latest = self.max_timestamp, self.max_timestamp_offset
         self.max_timestamp, self.max_timestamp_offset = self._latest(latest, start, position)

@@ -216,7 +216,7 @@ class SegmentFiles(SegmentFields):
 
     def reset_indexes(self) -> None:
         """Empties both indexes, so that `index_batch_header` can fill them again."""
-        # Recovery of many small logs would mostly wait for truncations of empty files.
+        # Truncate only indexes that are not empty, because recovery of many small logs would mostly wait for that.
         if self._directory.size_of(self._name(OFFSET_INDEX_SUFFIX)) or self.offset_index.entries:
             self.offset_index.reset()
         if self._directory.size_of(self._name(TIME_INDEX_SUFFIX)) or self.time_index.entries:
@@ -254,7 +254,8 @@ class SegmentFiles(SegmentFields):
         if self.max_timestamp != NOT_LOADED:
             return self.max_timestamp
         latest = self._times(wait).last_entry
-        # A sealed or closed segment has an entry, unless no batch has a timestamp or the index was lost.
+        # Scan the batches also if the time index is empty. In a sealed or closed segment this means that no batch has a
+        # timestamp, or that the index was lost.
         if scan or (latest[0] < 0 and self.size):
             _, position = self._offsets(wait).lookup(latest[1], wait)
             latest = self._latest(latest, position, self.size, wait=wait)

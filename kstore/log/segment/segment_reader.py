@@ -68,7 +68,7 @@ def _find_batch(
         reason = error
     if segment._rebuilt:
         raise segment.corruption_error(reason)
-    # Either the index or the log is damaged.
+    # Rebuild the indexes and search again. The rebuild raises if the log is damaged and not the index.
     segment.rebuild_suspect_indexes(reason, wait=wait)
     _, position = segment._offsets(wait).lookup(offset, wait)
     return segment.records.search_for_offset(offset, max(position, start_position), wait=wait)
@@ -109,7 +109,8 @@ def read_end(segment: SegmentFiles) -> tuple[int, int]:
     entry_offset, position = segment.offset_index.lookup(LONG_MAX)
     end = _read_end_from(segment, position)
     if position > 0 and end[0] <= entry_offset:
-        end = _read_end_from(segment, 0)  # The entry is wrong, or its batch is damaged.
+        # Read from the segment's start, because the index entry is wrong or its batch is damaged.
+        end = _read_end_from(segment, 0)
     return end
 
 
@@ -118,7 +119,8 @@ def _read_end_from(segment: SegmentFiles, position: int) -> tuple[int, int]:
     try:
         for header in segment.records.batch_headers(position, segment.size):
             if not next_offset <= header.base_offset <= header.last_offset <= segment._last_possible_offset:
-                # With a log end below the log start, loading would delete the whole log.
+                # Refuse invalid offsets, because with a log end below the log start, loading would delete the whole
+                # log.
                 raise segment.corruption_error(
                     f"batch has invalid offsets {header.base_offset} to {header.last_offset}", position
                 )

@@ -128,7 +128,7 @@ class TransactionIndex:
                 raise CorruptIndexError(f"{txn} in {self.name} does not follow offset {previous}")
             previous = txn.last_offset
         if self._torn_bytes:
-            # Without the entry, readers would take the records of an aborted transaction for committed.
+            # Treat a torn entry as damage, because without it readers would take aborted records for committed.
             raise CorruptIndexError(f"the last entry of {self.name} is torn: {self._torn_bytes} bytes")
 
     @property

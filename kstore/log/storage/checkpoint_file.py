@@ -19,7 +19,7 @@ from kstore.model import TopicPartition
 VERSION = 0
 INT_MAX = 2**31 - 1
 READ_SIZE = 64 * 1024
-# Most files are smaller. A start reads thousands, and a large buffer costs more than the read.
+# Size of the first read, enough for most files. A start reads thousands, and a large buffer costs more than the read.
 SMALL_FILE_SIZE = 1024
 LONG_MAX = 2**63 - 1
 
@@ -110,7 +110,7 @@ def replace_file(path: str, content: bytes, *, sync: bool = True) -> None:
 def read_file(path: str) -> bytes | None:
     """The content of a file, or None if it does not exist."""
     try:
-        # A start reads three small files of each partition. `open` would need twice as many system calls.
+        # Use `os.open`, because `open` needs twice as many system calls and a start reads three files per partition.
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     except FileNotFoundError:
         return None

@@ -83,7 +83,8 @@ class DiskDirectory:
         return (os.stat(path).st_mtime_ns if wait else modified_ns(path)) // 1_000_000
 
     def set_modified_ms(self, name: str, modified_ms: int) -> None:
-        # Some network file systems refuse this. Then retention keeps records without timestamps longer.
+        # Ignore that some network file systems refuse to set the time. Retention then keeps records without timestamps
+        # longer.
         with suppress(PermissionError):
             os.utime(f"{self.path}/{name}", ns=(modified_ms * 1_000_000, modified_ms * 1_000_000))
 
@@ -186,10 +187,10 @@ class DiskDirectory:
                 os.close(descriptor)
 
     def rename_self(self, new_name: str) -> None:
-        """Renames the directory, without fsync.
+        """Renames the directory within its log directory, without fsync: for a deletion, a log move or a stray.
 
-        If a power loss brings the old name back, the next start renames it to `-stray`, because the metadata says that
-        the partition is deleted.
+        A power loss may bring the old name back, unless the caller uses `sync_parent`. The next start then renames a
+        deleted partition to `-stray`, because the metadata says that it is deleted.
         """
         new_path = os.path.join(self.parent, new_name)
         os.rename(self.path, new_path)
@@ -207,7 +208,10 @@ def partition_dir_name(topic_partition: TopicPartition) -> str:
 
 
 def delete_dir_name(topic_partition: TopicPartition, suffix: str = DELETE_DIR_SUFFIX) -> str:
-    """`topic-partition.<unique>-delete`. The topic is shortened if the name would exceed 255 characters."""
+    """`topic-partition.<unique>` with the suffix `-delete`, `-future` or `-stray`.
+
+    The topic is shortened if the name would exceed 255 characters.
+    """
     tail = f"-{topic_partition.partition}.{uuid.uuid4().hex}{suffix}"
     return topic_partition.topic[: MAX_NAME - len(tail)] + tail
 

@@ -158,7 +158,7 @@ class LogDir(LogDirFields):
         return True
 
     def sync_error(self, doing: str, error: OSError) -> KafkaStorageError:
-        """As `io_error`, for an fsync. The directory stays online only if the file could not be opened."""
+        """The error to raise for a failed fsync. Takes the directory offline, unless no file descriptor was free."""
         if error.errno in OUT_OF_DESCRIPTORS:
             return self.io_error(doing, error)
         return self.fail(doing, error)

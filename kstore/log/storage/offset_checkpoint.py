@@ -64,7 +64,7 @@ class OffsetCheckpoint:
 
     def has_entry(self, topic_partition: TopicPartition) -> bool:
         """True if the file has an entry for a partition, or will have one after a pending replacement."""
-        # With the lock, a replacement that was being written is in `offsets`.
+        # Take the lock to wait for a replacement that is being written. Its entries are in `offsets` then.
         with self._lock:
             return topic_partition in self.offsets or topic_partition in self._pending
 
