@@ -187,7 +187,7 @@ class MessageType(type):
             namespace["min_version"], namespace["max_version"] = valid
             namespace["flexible_from"] = parse_versions(flexible)[0]
             namespace["_programs"] = {}
-            # Requests come from any client. Responses and records come from our own brokers and disks.
+            # Trust responses and records, which come from our own brokers and disks. Requests come from any client.
             namespace["_trusted"] = not name.endswith("Request")
         return super().__new__(mcs, name, bases, namespace)
 
