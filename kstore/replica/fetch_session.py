@@ -51,7 +51,7 @@ class FetchSession:
         known = self.partitions.get(key)
         if known == wanted:
             return False, None
-        # A topic that was deleted and created again has another id. For the leader it is another partition.
+        # Make the leader forget the old partition if the topic was deleted and created again with another id.
         forgotten = known if known is not None and known.topic_id != wanted.topic_id else None
         self.partitions[key] = wanted
         return True, forgotten
@@ -70,7 +70,10 @@ class FetchSession:
             self.epoch = 1 if self.epoch == MAX_EPOCH else self.epoch + 1
 
     def on_error(self, error_code: int = -1) -> None:
-        """The request failed as a whole. The next one is full, and closes the session at the leader."""
+        """Resets the session after a failed or cancelled request, or when no partition is left to fetch.
+
+        The next request is full, and closes the session at the leader.
+        """
         if error_code == FETCH_SESSION_ID_NOT_FOUND:
             self.id = NO_SESSION
         self.epoch = FULL

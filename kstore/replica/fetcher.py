@@ -178,7 +178,7 @@ class Fetcher:
             self._requested[key] = state
             self._add_to_request(key, state, partition, topics, forgotten)
         if not session.partitions:
-            # The leader may still have the session. The next full request closes it.
+            # Reset the empty session. The leader may still have it, and the next full request closes it.
             session.on_error()
             return None
         return FetchRequest(
@@ -300,7 +300,7 @@ class Fetcher:
         elif data.error_code == OffsetOutOfRangeError.code:
             state.needs_bounds = True
         elif data.error_code == FencedLeaderEpochError.code:
-            # There is a newer leader. The controller will send its name (rule no-later-epoch).
+            # Stop fetching the partition until the controller names its newer leader (rule no-later-epoch).
             logger.info("%s: fetch fenced, leader=%d leader_epoch=%d", key, self.leader_id, state.leader_epoch)
             self.mark_failed(key)
         else:
@@ -309,8 +309,8 @@ class Fetcher:
         return NO_EFFECTS
 
     def _retry_later(self, partition: Partition, state: PartitionFetchState, monotonic_ms: int) -> None:
-        # A failed append may have moved the log end: an empty log starts at the first batch (rule
-        # log-start-inside-batch).
+        # Retry from the current log end, which a failed append may have moved: an empty log starts at the first batch
+        # (rule log-start-inside-batch).
         state.offset = partition.log.log_end_offset
         state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
 
@@ -320,7 +320,7 @@ class Fetcher:
         log = partition.log
         diverging = data.diverging_epoch
         if diverging.epoch >= 0 and diverging.end_offset >= 0:
-            # Nothing else in this response counts (rule divergence-check).
+            # Truncate to the diverging epoch and ignore the rest of this partition's response (rule divergence-check).
             leader_end = EpochEndOffset(diverging.epoch, diverging.end_offset)
             state.offset = partition.truncate_to_diverging(leader_end, now_ms=now_ms)
             return NO_EFFECTS
@@ -359,12 +359,13 @@ class Fetcher:
         self._delay_requested(monotonic_ms)
         for state in self.fetch_states.values():
             if state.needs_bounds:
-                # The next fetch finds again that the offset is out of range, and the bounds are requested after it.
+                # Go back to fetching after the backoff. That fetch finds again that the offset is out of range, and the
+                # leader's log start and end are requested after it.
                 state.needs_bounds = False
                 state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
 
     def on_request_cancelled(self) -> None:
-        """Called after the request in flight was closed, so that the next one can fetch added partitions too."""
+        """Resets the session after the request in flight was cancelled to let the next one fetch added partitions."""
         self._session.on_error()
 
     def _delay_requested(self, monotonic_ms: int) -> None:

@@ -171,7 +171,7 @@ class Leader(LeaderFields):
         previous_leader_may_hold_batches = self.previous_leader_may_hold_batches()
         has_followers = bool(self.remote_end_offsets)
         info = None
-        # Without followers, `OrdinaryProduces` has already tried this for Produce requests.
+        # Try the fast append, unless `OrdinaryProduces` has already tried it: for Produce requests without followers.
         is_untried = has_followers or origin == COORDINATOR
         if is_untried and checked is None and not previous_leader_may_hold_batches:
             is_committed = not has_followers and log.flushes_by_time_only

@@ -43,7 +43,7 @@ def append_to_copy(copy: PartitionLog, records: memoryview, *, max_bytes: int, h
 
     Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError.
     """
-    # One append goes to one segment, and segment.bytes may have been lowered.
+    # Limit the size to segment.bytes, which may have been lowered, because one append goes to one segment.
     size = min(max_bytes, copy.config.segment_bytes)
     if len(records) >= LENGTH_END:
         size = max(size, LENGTH_END + int.from_bytes(records[LENGTH_AT:LENGTH_END], "big"))
@@ -80,7 +80,7 @@ def truncate_copy(source: PartitionLog, copy: PartitionLog, *, now_ms: int) -> N
         return
     end = source.epoch_end_offset(epoch)
     if end.epoch < 0:
-        # The source was truncated fully and does not know the epoch any more.
+        # Restart the copy, because the source was truncated fully and does not know the epoch any more.
         copy.truncate_fully_and_start_at(source.log_start_offset, now_ms=now_ms)
     elif end.epoch < epoch or end.end_offset < copy.log_end_offset:
         offset = truncation_offset(end, copy.epoch_end_offset(end.epoch), copy.log_end_offset)

@@ -127,13 +127,13 @@ class Partition(PartitionFields):
         if leader_id < 0:
             return ended
         if self.log.latest_epoch < 0 and self.log.log_end_offset > self.log.high_watermark:
-            # A log from before leader epochs can only be compared by its high watermark (rule truncate-on-fetch;
-            # ReplicaManager.initialFetchOffset).
+            # Truncate a log from before leader epochs to its high watermark, because nothing else can be compared
+            # (rule truncate-on-fetch; ReplicaManager.initialFetchOffset).
             self.log.truncate_to(self.log.high_watermark, now_ms=0)
         return (*ended, FollowingBegan(self.topic_partition, leader_id, epoch))
 
     def resign(self) -> tuple[Effect, ...]:
-        """Ends the role, because the partition is deleted or its disk has failed."""
+        """Stops leading or following, because the replica is stopped, deleted or offline."""
         ended = self._end_role()
         self.leader = None
         self.leader_id = NO_LEADER
@@ -171,7 +171,7 @@ class Partition(PartitionFields):
             log.maybe_increment_log_start_offset(log_start_offset)
         if log.high_watermark == old_high_watermark:
             return NO_EFFECTS
-        # Consumers may wait here too, because they can fetch from followers (KIP-392).
+        # Report the new high watermark on a follower too, because consumers may wait here (KIP-392).
         return (HighWatermarkAdvanced(self.topic_partition, log.high_watermark),)
 
     def truncate_to_diverging(self, leader_end: EpochEndOffset, *, now_ms: int) -> int:
@@ -352,8 +352,8 @@ class Partition(PartitionFields):
             leader.check_replica(replica_id, current_leader_epoch=current_leader_epoch)
         if replica_id == CONSUMER:
             last_fetchable = self.last_fetchable_offset(isolation_level)
-            # Until the high watermark reaches the start of this epoch, the latest offset could go back (rule
-            # new-leader-watermark).
+            # Withhold the latest offset until the high watermark reaches the start of this epoch, because it could go
+            # back (rule new-leader-watermark).
             is_end_known = leader is None or self.log.high_watermark >= leader.epoch_start_offset
         if timestamp == LATEST_TIMESTAMP:
             if not is_end_known:
