@@ -28,7 +28,7 @@ def enable_dhe(context: ssl.SSLContext) -> bool:
 
 
 def disable_session_cache(context: ssl.SSLContext) -> bool:
-    """OpenSSL would keep up to 20,480 sessions of TLS 1.2 after their connections."""
+    """Turns off OpenSSL's session cache, which would keep up to 20,480 sessions of TLS 1.2 after their connections."""
     library = _library()
     if library is not None:
         library.SSL_CTX_ctrl(_pointer(context), SSL_CTRL_SET_SESS_CACHE_MODE, ctypes.c_long(0), None)

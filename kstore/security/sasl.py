@@ -24,7 +24,7 @@ from kstore.security.scram_credential import HASHES, MIN_ITERATIONS, ScramCreden
 PLAIN = "PLAIN"
 MECHANISMS = (PLAIN, *HASHES)
 NONCE_BYTES = 18
-# A server must not be able to keep a client busy for minutes.
+# Limit on the SCRAM iterations that a client accepts, so that a server cannot keep it busy for minutes.
 MAX_CLIENT_ITERATIONS = 1_000_000
 OTHER_IDENTITY = "Authentication failed: Client requested an authorization id that is different from username"
 
@@ -37,13 +37,13 @@ CLIENT_FIRST = re.compile(
 )
 SERVER_FIRST = re.compile(rb"%b,s=(?P<salt>%b),i=(?P<iterations>[0-9]{1,9})%b" % (_NONCE, _BASE64, _EXTENSIONS))
 CLIENT_FINAL = re.compile(rb"(?P<signed>c=%b,%b%b),p=(?P<proof>%b)" % (_BASE64, _NONCE, _EXTENSIONS, _BASE64))
-# The server keeps the first message until the login ends.
+# Size limit of a SCRAM message, because the server keeps the first one until the login ends.
 MAX_SCRAM_BYTES = 4096
 
 # (user name, mechanism) -> the stored credential, or None.
 FindCredential = Callable[[str, str], ScramCredential | None]
 
-# The hashing takes milliseconds, and all connections of a broker need the same result.
+# Cache salted passwords, because hashing takes milliseconds and all connections of a broker need the same result.
 _salt_password_once = lru_cache(maxsize=4)(salt_password)
 
 

@@ -98,7 +98,8 @@ def read_trust_store(settings: Mapping[str, str]) -> TrustStore | None:
         with _reading(TRUSTED):
             return TrustStore(TRUSTED, _pem_certificates(text))
     if not path:
-        # A lost value must not lead to trust in all public authorities.
+        # Refuse trust store keys without a store, because a lost value must not lead to trust in all public
+        # authorities.
         if key := next((key for key in (TRUSTSTORE, TRUSTED, TRUSTSTORE_PASSWORD) if key in settings), None):
             raise ConfigError(f"{key} is set, but no trust store is named; name one or leave the key out")
         return None
@@ -146,7 +147,7 @@ def _read_file(path: str) -> bytes:
 
 
 def _pem_blocks(text: str, kind: str) -> Iterator[tuple[str, bytes]]:
-    """Labels and contents. In a properties file the lines of a block are joined."""
+    """Yields label and content of each PEM block of this kind. Accepts joined lines, as in a properties file."""
     for begin in PEM_BEGIN.finditer(text):
         if begin[1].endswith(kind):
             body = PEM_BODY.match(text, begin.end())
@@ -193,7 +194,7 @@ def _pkcs12(data: bytes, settings: Mapping[str, str], password_key: str) -> _Pkc
     if "\0" in password:
         raise ValueError(f"{password_key} has a character of value 0")
     try:
-        # The warnings are about encodings that Java accepts.
+        # Ignore the parser's warnings, because they are about encodings that Java accepts.
         with warnings.catch_warnings(action="ignore"):
             store = pkcs12.load_pkcs12(data, password.encode() or None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
@@ -207,7 +208,7 @@ def _pkcs12(data: bytes, settings: Mapping[str, str], password_key: str) -> _Pkc
         _key_to_pem(store.key) if store.key else None,
         [parse(store.cert)] if store.cert else [],
         [parse(entry) for entry in others],
-        # keytool names the members of a chain by their subjects.
+        # Keep only certificates with an alias of their own. keytool names the members of a chain by their subjects.
         [parse(entry) for entry in others if entry.friendly_name not in (None, parse(entry).subject.encode())],
     )
 

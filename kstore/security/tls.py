@@ -19,7 +19,8 @@ log = logging.getLogger(__name__)
 
 CLIENT_AUTH = {"none": ssl.CERT_NONE, "requested": ssl.CERT_OPTIONAL, "required": ssl.CERT_REQUIRED}
 IDENTIFICATION = "ssl.endpoint.identification.algorithm"
-# Java refuses a handshake message above 32 KB (jdk.tls.maxHandshakeMessageSize).
+# A server that trusts more authorities announces none, because Java refuses a handshake message above 32 KB
+# (jdk.tls.maxHandshakeMessageSize).
 MAX_ANNOUNCED_AUTHORITIES = 100
 HANDSHAKE_ROUNDS = 4
 
@@ -70,7 +71,7 @@ class TlsConfig:
         if self.trust_store is None:
             context.set_default_verify_paths()
             return
-        # Java trusts every certificate in the store, also one that is not a root.
+        # Trust every certificate in the store, also one that is not a root, as Java does.
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         try:
             context.load_verify_locations(cadata=self.trust_store.pem)
