@@ -79,7 +79,8 @@ async def change_configs(context: Context, wishes: Sequence[Wish], *, validate_o
         }
         unchanged = accepted - {(record.resource_type, record.resource_name) for record in records}
         if context.secured_listeners is not None and (BROKER_RESOURCE, str(context.node_id)) in unchanged:
-            # The same location is set again after a store has been replaced on the disk.
+            # Reload the TLS stores although no value changed, because operators set the same location again after
+            # replacing a store on the disk.
             context.secured_listeners.reload(context.config)
     return refusals
 

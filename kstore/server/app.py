@@ -256,7 +256,7 @@ class App:
         if self.listeners.authenticator is not None:
             await self.listeners.authenticator.wait_closed()
         if cluster is not None:
-            # The cluster need not wait for this broker's disks to elect another controller.
+            # Close the ZooKeeper session before the logs, so that a controller election need not wait for these disks.
             await cluster.close()
         self.context.transactions.stop()
         self.context.groups.stop()
@@ -270,7 +270,7 @@ class App:
             if self.context.metadata is not None:
                 self.context.metadata.close(now_ms=self.clock.now_ms())
         except (KstoreError, OSError) as error:
-            # The partitions' logs are closed all the same.
+            # Only log the error, so that the partitions' logs are still closed.
             log.error("the metadata log is not closed cleanly: %s", error)
         self.logs.close(self.clock.now_ms())
 
@@ -335,7 +335,8 @@ def handle_signals(app: App, loop: asyncio.AbstractEventLoop) -> None:
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, app.ask_to_stop)
     if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:
-        # A shell and the kernel may both send one, so a second SIGHUP does not end the process.
+        # Stop cleanly on SIGHUP. A second one does not end the process, because a shell and the kernel may both send
+        # one.
         loop.add_signal_handler(signal.SIGHUP, app.stopping.set)
     if sys.stderr is not None:  # None when it was closed before the start
         faulthandler.register(signal.SIGQUIT, all_threads=True)

@@ -98,7 +98,7 @@ class Tasks:
             self._context.deliver(replicas.take_offline(topic_partitions, f"log directory {path} has failed"))
             if self._context.cluster is not None:
                 self._context.cluster.on_log_dir_failure()
-                # Do not wait, because a failed disk may hang.
+                # End the incarnation in a thread and do not wait for it, because a failed disk may hang.
                 self._context.loop.run_in_executor(None, end_incarnation, list(replicas.logs.dirs))
         self._context.log_dir_moves.resume()
         self._context.deliver.end_turn()
@@ -206,6 +206,6 @@ class Tasks:
                 await task()
                 said = ""
             except Exception as error:
-                if repr(error) != said:  # the same error was already logged
+                if repr(error) != said:  # log a repeated error only once
                     said = repr(error)
                     log.exception("%s failed", task.__name__)

@@ -26,6 +26,6 @@ class Context(CoreContext):
     users: UserStore
 
     def require_cluster(self) -> "ClusterMember":
-        """Returns the cluster member. For requests between brokers, which a single broker does not support."""
+        """Returns the cluster member. Only for code that never runs on a single broker."""
         assert self.cluster is not None
         return self.cluster

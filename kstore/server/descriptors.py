@@ -23,9 +23,10 @@ def limits() -> tuple[int, int]:
 
 
 def is_kept(descriptor: int, clients: int) -> bool:
-    """True if a client's new descriptor is one of the last. The system assigns the lowest free number.
+    """True if a client's new descriptor is in the reserve below the limit, so that the client must be refused.
 
-    If files alone come near the limit, clients get half of the remaining descriptors.
+    The system assigns the lowest free number. If files alone come near the limit, clients get half of the remaining
+    descriptors.
     """
     limit, kept = limits()
     if descriptor < limit - kept:

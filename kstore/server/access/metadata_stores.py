@@ -21,7 +21,8 @@ class MetadataAcls:
         self.rules = rules
         self._catalog = catalog
         self._changing = asyncio.Lock()
-        # Kafka writes an ACL twice if one request has it twice.
+        # ACL -> the ids of its records. There may be several, because Kafka writes an ACL twice if a request has it
+        # twice.
         self._record_ids: dict[Acl, list[bytes]] = {}
         for record_id, acl in stored_acls(catalog.image):
             self._record_ids.setdefault(acl, []).append(record_id)

@@ -119,7 +119,7 @@ class ZnodeMirror(ABC, Generic[Key, Value]):
         self._watched[directory] = self._session.connects
         try:
             if not await self._session.exists(directory):
-                await self._session.create(directory)  # a missing znode gets no watch
+                await self._session.create(directory)  # create it, because a missing znode gets no watch
             return await self._session.children(directory, watcher=partial(self._on_notification, directory))
         except BaseException:
             self._watched.pop(directory, None)

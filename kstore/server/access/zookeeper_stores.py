@@ -56,7 +56,7 @@ class ZooKeeperAcls(ZnodeMirror[Pattern, frozenset[Acl]]):
             try:
                 await self._change_pattern(pattern, changed, combine)
             except RequestTimedOutError:
-                raise  # each further pattern would wait as long
+                raise  # give up, because each further pattern would wait as long
             except KafkaError as error:
                 failures[pattern] = error
         await self.refresh()

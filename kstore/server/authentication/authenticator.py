@@ -90,7 +90,7 @@ class Authenticator:
         self._find_credential = find_credential
         self._budget = MemoryBudget(LOGIN_MEMORY_BYTES)
         self._handshakes = Handshakes(loop)
-        # Clients of other listeners must not keep brokers from connecting.
+        # Brokers have their own places for handshakes, so that clients of other listeners cannot keep them out.
         self._client_places, self._broker_places = Places(), Places()
         self._tasks: set[asyncio.Task[bool]] = set()
         self._logins: dict[Connection, _Login] = {}

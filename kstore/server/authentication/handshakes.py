@@ -78,7 +78,8 @@ class Handshakes:
             if step.error is not None:
                 with suppress(OSError):
                     client.send(outgoing.read(), socket.MSG_NOSIGNAL)  # the alert with the reason
-                # The error refers to this frame, which would keep OpenSSL's memory until a garbage collection.
+                # Free OpenSSL's memory now. The error refers to this frame, which would keep it until a garbage
+                # collection.
                 del session
                 raise step.error
             if outgoing.pending:

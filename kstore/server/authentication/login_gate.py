@@ -22,7 +22,7 @@ from kstore.security.sasl import FindCredential, SaslServer
 from kstore.server.authentication.secured_listener import SecuredListener
 
 HANDSHAKE_VERSIONS, AUTHENTICATE_VERSIONS = range(2), range(3)
-# A client repeats ApiVersions if the broker does not know its version.
+# ApiVersions requests allowed before the login. A client repeats it if the broker does not know its version.
 MAX_API_VERSIONS_REQUESTS = 4
 NO_MECHANISM = "none"
 LOGGED_CHARACTERS = 20

@@ -25,7 +25,7 @@ class Place:
         await self.granted.wait()
 
     def release(self) -> None:
-        """May be called in any state."""
+        """Gives up the place, or the wait for it, and lets the next client in. May be called in any state."""
         self.evict = lambda: None
         self._places.waiting.pop(self, None)
         self._places.taken_at.pop(self, None)

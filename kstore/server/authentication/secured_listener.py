@@ -81,7 +81,8 @@ class SecuredListener:
         if self.tls is None or earlier.tls is None:
             return
         self.tls.check_replaces(earlier.tls)
-        # An expired certificate fails every handshake, and must still be replaceable.
+        # Check that old and new stores accept each other, unless the old certificate has expired: it fails every
+        # handshake, and must still be replaceable.
         if self.source.is_for_brokers and earlier.tls.key_store.chain[0].expiry_ms > now_ms:
             self.tls.check_accepts(earlier.tls, "a broker with the old stores cannot connect")
             earlier.tls.check_accepts(self.tls, "a broker with the new stores cannot connect")

@@ -26,7 +26,7 @@ class SecuredListeners:
             raise ConfigError(f"KAFKA_OPTS: {CHECK_REVOCATION}: kstore cannot check whether a certificate is revoked")
         self._properties = properties
         self._clock = clock
-        # As in Kafka, a changed JAAS file needs a restart.
+        # Read each JAAS section only once. As in Kafka, a changed file needs a restart.
         self._read_section = cache(partial(read_section, properties))
         self.by_name: dict[str, SecuredListener] = {}
         for name, protocol in config.protocols.items():

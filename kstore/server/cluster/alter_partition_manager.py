@@ -47,7 +47,7 @@ class AlterPartitionManager:
         retry_ms = RETRY_MS
         try:
             while self._waiting and not self._broker.is_stopping:
-                # Proposals of the same turn of the event loop go into one request.
+                # Yield once, so that proposals of the same turn of the event loop go into one request.
                 await asyncio.sleep(0)
                 proposals = {key: each for key, each in self._waiting.items() if self._is_current(each)}
                 self._waiting = {}

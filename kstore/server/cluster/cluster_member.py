@@ -154,7 +154,7 @@ class ClusterMember:
             BrokerEndpoint(each.listener, each.host, each.port, self._config.protocols[each.listener])
             for each in self._context.advertised.values()
         ]
-        # The znode of a killed process stays until its session expires.
+        # Retry for two session timeouts, because the znode of a killed process stays until its session expires.
         loop = self._context.loop
         deadline = loop.time() + 2 * self._config.zookeeper_session_timeout_ms / 1000
         while True:
@@ -255,7 +255,7 @@ class ClusterMember:
                 await self.config_listener.update()
                 await self.controller.check(reconnected=True)
             except (SessionLostError, CorruptMetadataError) as error:
-                # No other event would register this broker while the connection lasts.
+                # Retry here, because no other event would register this broker while the connection lasts.
                 log.warning("rejoining the cluster failed, retrying: %s", error)
                 await asyncio.sleep(REGISTER_RETRY_S)
             else:

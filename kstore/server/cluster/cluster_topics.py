@@ -71,7 +71,8 @@ class ClusterTopics(Catalog):
         stored = await self._broker.configs.read(resources)
         image = self._with({resource: found.configs for resource, found in stored.items()})
         for kind, name in resources:
-            # The topic may be so new that this broker has no metadata of it yet.
+            # Look up an unknown topic in ZooKeeper, because it may be so new that this broker has no metadata of it
+            # yet.
             if kind == TOPIC_RESOURCE and name not in image.topics and await self._broker.configs.topic_exists(name):
                 image = image._replace(topics={**image.topics, name: TopicImage(name, ZERO_UUID, {})})
         changes = TopicChangeSet(image, decide(image))

@@ -106,7 +106,7 @@ class ConfigListener:
             if len(wanted) == 1:
                 log.error("%s", error)
             else:
-                # One damaged znode must not keep the others from being read.
+                # Read the znodes one by one, so that a damaged one does not keep the others from being read.
                 for resource in wanted:
                     await self._read([resource])
 
@@ -135,7 +135,7 @@ class ConfigListener:
                 wanted = log_config(self._context.config, image.topic_config(topic))
                 if partition.log.config != wanted:
                     partition.log.update_config(wanted)
-                    # Without flush.messages the high watermark no longer waits for a flush.
+                    # Advance the high watermark, which no longer waits for a flush if flush.messages was removed.
                     self._context.deliver(partition.on_flush())
         shown = without_secrets(config) if kind == BROKER_RESOURCE else dict(config)
         log.info("configuration changed, resource=%s config=%s", name or "all brokers", shown)

@@ -76,7 +76,8 @@ class ControllerRequestHandler:
         replicas = context.replicas
         held = replicas.partitions.get(key)
         if held is None:
-            # The name becomes part of a path, and any client may have written this request or the topic's znode.
+            # Validate the topic name, because it becomes part of a path, and any client may have written this request
+            # or the topic's znode.
             validate_topic_name(key.topic)
             if key.partition < 0:
                 raise InvalidTopicError(f"there is no partition {key}")

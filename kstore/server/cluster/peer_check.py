@@ -31,7 +31,7 @@ VERSION, LISTENER, PROTOCOL = (
 async def check_peers(brokers: Iterable[BrokerImage], config: ServerConfig, security: FindSecurity) -> None:
     """Raises ConfigError with the broker and its setting that does not fit."""
     listener = config.inter_broker_listener
-    # With an authorizer, brokers can move to another listener one after the other.
+    # With an authorizer, accept peers that use another of our listeners, so that brokers can move to it one by one.
     alternatives = config.protocols if config.authorizer else ()
     others = [broker for broker in brokers if broker.id != config.node_id]
     for broker in others:

@@ -51,7 +51,8 @@ class ReplicaFetchers:
 
     def add(self, topic_partition: TopicPartition, leader_id: int) -> None:
         if self._is_stopped:
-            return  # the controller's last request may be handled after `stop`, and the broker would never end
+            # Start no fetcher for a controller request that is handled after `stop`, or the broker would never end.
+            return
         self.remove(topic_partition)
         partition = self._context.replicas.partitions[topic_partition]
         key = FetcherKey(leader_id, fetcher_number(topic_partition, self._count))
@@ -167,7 +168,7 @@ class FetchTask:
                 try:
                     await self._fetch_once()
                 except Exception:
-                    # No other task fetches these partitions, so this one has to go on.
+                    # Log the unexpected error and go on, because no other task fetches these partitions.
                     log.exception("fetch failed, leader=%d", self._key.leader_id)
                     self._close()
                     self.fetcher.on_request_failed(self._context.clock.monotonic_ms())

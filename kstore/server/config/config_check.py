@@ -79,7 +79,7 @@ def _fault_of(name: str, text: str, *, may_be_plugins: bool) -> str | None:
     key = broker_key(name)
     if key is None:
         if name in GONE:
-            # With a plugin's class configured the key may be the plugin's own: notes_on names the successor.
+            # Accept a removed key if a plugin class is configured, which may own it. `notes_on` names the successor.
             return None if may_be_plugins else f"{name}: {_successor(name, text)}"
         return None if is_plugin_key(name) or name in FOREIGN_SECURITY_KEYS else _unknown(name, may_be_plugins)
     try:
@@ -94,7 +94,7 @@ def _successor(name: str, text: str) -> str:
 
 
 def _unknown(name: str, may_be_plugins: bool) -> str | None:
-    # With a plugin's class configured the key may be the plugin's own, unless it is nearly one of Kafka's.
+    # Accept an unknown key if a plugin class is configured, which may own it, unless it is nearly one of Kafka's.
     closest = closest_key(name, cutoff=0.9 if may_be_plugins else 0.6)
     if may_be_plugins and closest is None:
         return None

@@ -135,7 +135,7 @@ def _layers(name: str, config: ServerConfig) -> Iterator[Synonym]:
 
 
 def _entry(key: ConfigKey, value: str | None, synonyms: list[Synonym], *, read_only: bool) -> ConfigEntry:
-    # A key of unknown type may hold a secret (KafkaConfig.maybeSensitive).
+    # Also hide the value of a key of unknown type, because it may be a secret (KafkaConfig.maybeSensitive).
     hidden = key.is_sensitive or key.type not in TYPE_IDS
     if hidden:
         value, synonyms = None, [synonym._replace(value=None) for synonym in synonyms]

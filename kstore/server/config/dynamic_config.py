@@ -154,7 +154,7 @@ def check_broker(configs: Mapping[str, str], config: ServerConfig, *, per_broker
 def _broker_fault(name: str, text: str, *, per_broker: bool) -> str | None:
     key = find_broker_key(name)
     if key is None:
-        # A plugin or a tool may read it; Kafka stores it, too.
+        # Accept an unknown key, as Kafka does, because a plugin or a tool may read it.
         is_of_listener = split_listener_prefix(name) is not None
         return f"{name}: has to be set for each broker" if is_of_listener and not per_broker else None
     is_of_listener = name != key.name and is_security_key(name)
@@ -200,7 +200,7 @@ def effective_config(started_with: ServerConfig, image: ClusterImage, broker_id:
     try:
         return started_with.with_dynamic(cluster, broker)
     except ConfigError as error:
-        # Each value was right when it was set; the file has changed since.
+        # Ignore the dynamic values, except for security keys. Each was valid when it was set, but the file has changed.
         log.warning("the configuration changed at run time does not fit the one of the file: %s", error)
     security = {name: text for name, text in broker.items() if is_security_key(name)}
     return started_with.with_dynamic({}, security) if security else started_with

@@ -24,7 +24,7 @@ class Property(NamedTuple):
 
 def read_properties(path: str, encoding: str = "latin-1") -> list[Property]:
     """The keys and values of the file at `path`, in order. Raises ConfigError."""
-    # A start without a file does not need it.
+    # Imported here, because a start without a configuration file does not need it.
     from kstore.text_file import EncodingError, decode_text
 
     reading = _javaproperties_reading()
@@ -74,5 +74,5 @@ def _javaproperties_reading() -> ModuleType:
     try:
         return import_module("javaproperties.reading")
     finally:
-        # A later import loads the whole package.
+        # Remove the stub of the package, so that a later import loads all of it.
         del sys.modules["javaproperties"]

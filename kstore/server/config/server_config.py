@@ -238,7 +238,7 @@ class ServerConfig:
 
     def default_of(self, key: ConfigKey) -> str | None:
         if key.name == "queued.max.request.bytes" and int(self.static.get("socket.request.max.bytes", 0)):
-            # The largest request must fit, or it would wait for ever.
+            # Raise the default to the size of the largest request, which would otherwise wait for ever.
             return str(max(int(key.default or 0), int(self.static["socket.request.max.bytes"])))
         return self.defaults.get(key.name, key.default)
 
@@ -334,7 +334,7 @@ class ServerConfig:
 
     def _check_security(self) -> None:
         if self.has_secured_listener or any(map(is_security_key, self.given)):
-            # A broker without such keys does not import it.
+            # Imported here, because a broker without TLS or SASL keys does not need it.
             from kstore.server.config.listener_security import check_security
 
             self.warnings += check_security(self.given, self.protocols, self._fault)

@@ -16,7 +16,7 @@ from kstore.errors import ConfigError
 
 PREFIX = "zookeeper.ssl."
 OFFERED = {"TLSv1.2", "TLSv1.3"}
-# ZooKeeper takes name and password from any of them.
+# The JAAS login modules from which ZooKeeper takes name and password.
 LOGIN_MODULES = ("DigestLoginModule", "PlainLoginModule", "ScramLoginModule")
 
 Fault = Callable[[str, str], None]

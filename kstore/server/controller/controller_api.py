@@ -105,7 +105,8 @@ class ControllerApi:
         expanded: dict[str, TopicImage] = {}
         for name, topic in changes.expanded.items():
             if name in decisions.deleting:
-                # Its deletion would wait for replicas that do not exist (KafkaApis.handleCreatePartitionsRequest).
+                # Add no partitions to a topic that is being deleted, because the deletion would wait for replicas that
+                # do not exist (KafkaApis.handleCreatePartitionsRequest).
                 refusals[name] = InvalidTopicError(f"topic {name!r} is being deleted")
                 continue
             new = {
@@ -163,7 +164,8 @@ class ControllerApi:
                     results[key] = conflict(key)
             reassigning = [key for key in writes if key in decisions.reassignments()] if writes else []
             if reassigning:
-                # In a later event, because it raises the leader epoch. The leader first needs the response to this one.
+                # Complete the reassignments in a later event, because that raises the leader epoch, and the leader
+                # first needs this AlterPartition response.
                 self._context.start_task(self._complete_reassignments(reassigning, term=decisions))
             return results
 

@@ -67,8 +67,8 @@ class ControllerElection:
         store, me = self._broker.store, self._context.node_id
         self.known_id = await store.controller_id(watcher=self._on_controller_changed)
         if self.known_id == me and not self.is_active:
-            # The znode is left from a term that failed, from an election whose response was lost, or from an earlier
-            # session of this broker, which will expire.
+            # Give up /controller, which names this broker although it is not active. The znode is left from a failed
+            # term, from an election whose response was lost, or from an earlier session, which will expire.
             await store.step_down()
             self._check_later()
             return
@@ -120,7 +120,7 @@ class ControllerElection:
         with suppress(TimeoutError):
             async with asyncio.timeout(LAST_RESPONSES_S):
                 async with self.term.lock:
-                    pass  # The current event ends first.
+                    pass  # wait for the end of the current event
                 await self.executor.wait_for_last_responses()
 
     def stop(self) -> None:

@@ -70,7 +70,7 @@ class PlanExecutor:
         if conflicts:
             responses += await self._refresh(conflicts)
         if plan.reassigned:
-            self.start_log_comparison()  # It may have to wait for other replicas now.
+            self.start_log_comparison()  # restart the comparison, which may have to wait for other replicas now
             await self._broker.admin_znodes.remove_reassignment(plan.ending, controller_epoch)
         return responses
 
@@ -139,7 +139,7 @@ class PlanExecutor:
                 replies = await self.query_log_ends(decisions.log_end_queries())
                 await self._term.run(partial(self._elect_by_log_end, replies=replies), only_for=decisions)
             except Exception:
-                # A malformed response must not leave all these partitions without a leader.
+                # Retry after any error, so that a malformed response does not leave these partitions without a leader.
                 log.exception("the comparison of logs failed and is repeated")
             else:
                 if not decisions.has_silent_replicas():

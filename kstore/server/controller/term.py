@@ -108,7 +108,8 @@ class ControllerTerm:
         except refusals:
             raise
         except Exception as error:
-            # Also unexpected errors: otherwise this broker would stay the controller, but decide nothing.
+            # End the term on unexpected errors too. Otherwise this broker would stay the controller, but decide
+            # nothing.
             is_expected = isinstance(error, KstoreError)
             shown = error if is_expected else repr(error)
             log.error("this broker cannot be the controller: %s", shown, exc_info=not is_expected)

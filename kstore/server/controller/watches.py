@@ -48,7 +48,7 @@ class ControllerWatches:
         self._decisions = decisions
         self._pending.clear()
         self._changed_topics.clear()
-        # These reports are obsolete, because everything is read below.
+        # Delete old log directory and ISR notifications, because the whole state is read below.
         reports = await znodes.log_dir_events(watcher=self._watcher(decisions, self.on_log_dir_events))
         await znodes.delete_notifications(reports, controller_epoch)
         changes = await znodes.isr_changes(watcher=self._watcher(decisions, self.on_isr_changes))
@@ -125,7 +125,7 @@ class ControllerWatches:
         known = [name for name in changed if name in decisions.image.topics]
         await self._add_partitions(decisions, known)
         if len(known) < len(changed):
-            await self.on_topics(decisions)  # A damaged znode may have been repaired.
+            await self.on_topics(decisions)  # look for new topics, because a damaged znode may have been repaired
 
     async def _add_partitions(self, decisions: ControllerDecisions, names: Sequence[str]) -> None:
         expanded = {}
@@ -144,7 +144,7 @@ class ControllerWatches:
         store, controller_epoch = self._broker.store, self._term.controller_epoch
         for name in await store.topics_to_delete(watcher=self._watcher(decisions, self.on_deletions)):
             if name not in decisions.image.topics:
-                await self.on_topics(decisions)  # It may have just been created.
+                await self.on_topics(decisions)  # look for new topics, because it may have just been created
             if name not in decisions.image.topics and await self._broker.configs.topic_exists(name):
                 log.warning("topic %s: not deleted, because its znode is damaged", name)
             elif name not in decisions.image.topics:

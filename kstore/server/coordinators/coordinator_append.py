@@ -106,8 +106,7 @@ class CoordinatorAppend:
                 self.error = RequestTimedOutError(f"{key}: a write was not committed in time")
             elif not self._has_same_leader(key):
                 self.error = NotLeaderOrFollowerError(f"{key} has had another leader since the write")
-            # Other requests are being completed now, and `on_done` may append new records. So it waits for the next
-            # turn.
+            # Finish in the next turn, because other requests are being completed now and `on_done` may append records.
             self._context.loop.call_soon(self._finish)
 
         waiting = DelayedRequest({key: self._end_offset}, on_event)

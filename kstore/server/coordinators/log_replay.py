@@ -92,7 +92,7 @@ class LastRecords:
             self._transactional.append((self.read, batch.base_offset, batch.producer_id, control[0] == COMMIT))
 
     def replay_previous(self, shard: Replayable, key: bytes | None) -> None:
-        """The state before a damaged record stays, so that an open transaction still times out."""
+        """Replays the previous record of a key whose last one is damaged, so that an open transaction times out."""
         if key is not None and key in self._previous:
             _, base_offset, value = self._previous[key]
             with suppress(CorruptRecordError):
@@ -118,7 +118,7 @@ async def load(shard: Replayable, partition: Partition, *, max_bytes: int, is_gi
         found = partition.log.read(offset, max_bytes=max_bytes, upper_bound=LOG_END, min_one_message=True)
         reached = await loop.run_in_executor(None, last.take, found.records, offset, end_offset)
         if reached == offset:
-            # Compaction may have removed all batches up to the end.
+            # Stop when a read makes no progress, because compaction may have removed all batches up to the end.
             break
         offset = reached
     for base_offset in last.damaged_batches:

@@ -56,7 +56,7 @@ def refuse_other_counts(
         partition = topic.partitions.get(key.partition) if topic is not None else None
         is_sound = target and len({*target}) == len(target) and brokers >= {*target}
         if target is None or partition is None or not is_sound:
-            # This is a cancellation, or another error takes precedence.
+            # Skip a cancellation, and an invalid reassignment, whose own error takes precedence.
             continue
         count = len({*partition.replicas, *partition.adding_replicas} - {*partition.removing_replicas})
         if len(target) != count:

@@ -46,7 +46,7 @@ async def alter(
         except KafkaError as error:
             result.error_code, result.error_message = error.code, str(error)
             if isinstance(error, RequestTimedOutError):
-                refusal = error  # each further user would wait as long
+                refusal = error  # refuse the remaining users too, because each would wait as long
         results.append(result)
     return AlterUserScramCredentialsResponse(results=results)
 

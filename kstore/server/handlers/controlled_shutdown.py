@@ -21,7 +21,7 @@ async def answer(context: Context, asked: ControlledShutdownRequest) -> Controll
     try:
         left = await context.require_cluster().controller.api.controlled_shutdown(asked.broker_id, asked.broker_epoch)
     except NotControllerError:
-        # The response of a Kafka broker that is not the controller.
+        # Respond with STALE_CONTROLLER_EPOCH, like a Kafka broker that is not the controller.
         return ControlledShutdownResponse(error_code=StaleControllerEpochError.code)
     except KafkaError as error:
         return ControlledShutdownResponse(error_code=error.code)

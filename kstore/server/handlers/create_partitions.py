@@ -61,8 +61,8 @@ def grow(placement: Placement, image: ClusterImage, topic: MessageStruct) -> lis
     if known is None:
         raise UnknownTopicOrPartitionError(f"there is no topic {topic.name!r}")
     if topic.name == GROUPS_TOPIC:
-        # Kafka's brokers count this topic's partitions only at their start. After a restart they would look for groups
-        # in other partitions.
+        # Refuse to grow the offsets topic. Kafka's brokers count its partitions only at their start, and after a
+        # restart they would look for groups in other partitions.
         raise InvalidRequestError(
             f"{GROUPS_TOPIC} cannot grow: a group and its offsets lie in the partition that its name hashes to"
         )

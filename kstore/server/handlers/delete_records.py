@@ -55,7 +55,7 @@ def handle(context: Context, request: Request) -> object:
 
 
 def begin(context: Context, request: Request, key: TopicPartition, offset: int) -> Deletion:
-    """Moves the start of this broker's log."""
+    """Authorizes DeleteRecords for one partition, and moves the start of this broker's log."""
     try:
         context.authorizer.require(request, DELETE_TOPIC, key.topic)
         known = context.topics.image.topics.get(key.topic)

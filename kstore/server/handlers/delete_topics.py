@@ -77,7 +77,8 @@ async def delete(context: Context, request: Request, mentions: list[Mention]) ->
     try:
         await context.topics.change(decide)
     except KafkaError as error:
-        # If another broker is the controller, the topics were not looked up yet.
+        # Refuse the topics that were to be deleted, or all requested ones if none was looked up yet, as when another
+        # broker is the controller.
         asked = [Mention(topic.name, topic.id) for topic in doomed.values()] if doomed or results else Counter(mentions)
         results += [refused(mention, error) for mention in asked]
     else:

@@ -125,7 +125,8 @@ def entries(context: Context, image: ClusterImage, resource: MessageStruct) -> l
         check_broker_name(name, context.node_id)
         return describe_loggers(keys)
     if resource.resource_type in (CLIENT_METRICS_RESOURCE, GROUP_RESOURCE) and name and context.cluster is None:
-        # None of these can be configured, and tools ask for each group: there is no entry, as in Kafka without one.
+        # Return no entries for groups and client metrics, as Kafka does if none is set. kstore cannot configure them,
+        # but tools ask for each group.
         return []
     raise InvalidRequestError(
         f"topics (2), brokers (4) and their loggers (8) have a configuration, not {resource.resource_type} {name!r}"

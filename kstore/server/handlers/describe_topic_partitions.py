@@ -106,7 +106,7 @@ def describe(context: Context, topic: TopicImage, indexes: range) -> MessageStru
     partitions = []
     for index in indexes:
         partition = topic.partitions[index]
-        # As in Kafka, only the leader id shows that there is no leader.
+        # Set no error code for a partition without a leader. As in Kafka, only the leader id shows it.
         state = partition_state(context, topic.name, index, partition)
         partitions.append(
             DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponsePartition(

@@ -28,7 +28,7 @@ def handle(context: Context, request: Request) -> object:
 
 
 async def describe(context: Context, request: Request, names: list[str]) -> DescribeUserScramCredentialsResponse:
-    """Describes all users if `names` is empty."""
+    """Describes the SCRAM credentials of the users in `names`, or of all users if it is empty."""
     try:
         context.authorizer.require(request, DESCRIBE_CLUSTER)
         users = await context.users.read_all()

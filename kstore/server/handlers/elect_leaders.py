@@ -49,7 +49,7 @@ async def elect(context: Context, request: Request, asked: ElectLeadersRequest) 
         else:
             results = await context.cluster.controller.api.elect_leaders(asked.election_type, keys)
     except KafkaError as error:
-        # Kafka's clients read the errors of the partitions. Version 0 has no other error field.
+        # Give each partition the error, because Kafka's clients read it there. Version 0 has no other error field.
         results = dict.fromkeys(keys or (), error)
         error_code = error.code if request.api_version >= 1 else NONE
     if keys is None:

@@ -353,13 +353,13 @@ class FetchOperation(DelayedFetch):
         try:
             data = self._read_log(partition, wanted, wanted.max_bytes, min_one_message=True, wait=False)
         except NotCachedError:
-            # There are records, but a thread has to read them.
+            # Stop waiting, because there are records, although a thread has to read them.
             return self.min_bytes
         except KafkaError:
-            # The response reports the error.
+            # Stop waiting, so that the response reports the error.
             return self.min_bytes
         if data.is_old_segment:
-            # The log has a new segment since the fetch was received.
+            # Stop waiting, because the log has a new segment since the fetch was received.
             return self.min_bytes
         return size_of(data.records)
 
@@ -455,8 +455,8 @@ def has_nothing_new(partition: Partition, wanted: FetchPartition, payload: Any) 
     state = leader.followers[replica_id]
     if state.broker_epoch != payload.replica_epoch or state.log_start_offset != wanted.log_start_offset:
         return False
-    # Not compared with the epoch of the follower's last record: that one is older until something is appended in the
-    # current epoch.
+    # Compare the log's epoch with `compared_epoch`. The epoch of the follower's last record would not do, because it is
+    # older until something is appended in the current epoch.
     return wanted.compared_epoch == log.latest_epoch and wanted.topic_id == log.topic_id and log.log_dir.failure is None
 
 
@@ -517,7 +517,8 @@ def refuse_if_replaced(context: Context, partition: Partition, error: OffsetOutO
     """Raises NotLeaderOrFollowerError if another broker may be the leader without our knowledge. The consumer may have
     read beyond our log end there. After OFFSET_OUT_OF_RANGE it would reset its position, unless it compares leader
     epochs (KIP-320)."""
-    # An idle follower fetches once per wait time, and each such fetch is recorded at the next full check.
+    # Allow time for two fetches. An idle follower fetches once per wait time, and each such fetch is recorded at the
+    # next full check.
     fetch_ms = context.config.replica_fetch_wait_max_ms + FULL_CHECK_MS
     earliest_ms = context.clock.monotonic_ms() - 2 * fetch_ms - FETCH_SLACK_MS
     if partition.leader is not None and not partition.leader.is_followed(earliest_ms):

@@ -66,7 +66,7 @@ def answer(result: JoinResult | KafkaError, member_id: str, version: int) -> Joi
         protocol_type=result.protocol_type,
         protocol_name=no_protocol if result.protocol_name is None else result.protocol_name,
         leader=result.leader,
-        # Older versions do not have the field.
+        # Set skip_assignment only in the versions that have the field.
         skip_assignment=result.skip_assignment and version >= SKIP_ASSIGNMENT_FROM,
         member_id=result.member_id,
         members=[

@@ -21,7 +21,7 @@ def handle(context: Context, request: Request) -> object:
     may_see_all = context.authorizer.allows(request, DESCRIBE_CLUSTER)
     for group in context.groups.listed(asked.states_filter, asked.types_filter):
         if isinstance(group, KafkaError):
-            # The groups of the other shards are still listed.
+            # Report the shard's error, and still list the groups of the other shards.
             error_code = group.code
             continue
         if not (may_see_all or context.authorizer.allows(request, DESCRIBE_GROUP, group.group_id)):

@@ -63,7 +63,7 @@ def handle(context: Context, request: Request) -> object:
         is_from_broker=may_be_from_broker(context, request),
         version=version,
     )
-    # The controller compares the logs of replicas with this request (rule last-replica-standing).
+    # Skip the topic ACLs for the controller, which compares logs with this request (rule last-replica-standing).
     is_controller = asked.replica_id == DEBUGGING_CONSUMER and search.is_from_broker
     for topic in asked.topics:
         denial = None if is_controller else context.authorizer.denial(request, DESCRIBE_TOPIC, topic.name)

@@ -505,7 +505,7 @@ class ProduceOperation:
             }
             return respond(context, request, self._with_errors(errors) if errors else self.topics)
 
-        # During a flush some records may have been committed already, or lost. No event follows for these.
+        # Wait only for records that are still undecided. No event follows for those committed or lost during a flush.
         waits = {
             key: append.end_offset
             for key, append in self.uncommitted.items()

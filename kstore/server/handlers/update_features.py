@@ -76,7 +76,8 @@ async def on_transaction_version(context: Context) -> None:
     if level:
         log.warning("Apache Kafka 3.9 does not start on this directory while transaction.version is %d", level)
     elif context.metadata is not None:
-        # Kafka 3.9 also refuses a metadata log with an earlier level. It reads only what follows the last snapshot.
+        # Write a snapshot to hide earlier levels of transaction.version. Kafka 3.9 refuses them too, but reads only
+        # what follows the last snapshot.
         while context.metadata.is_writing_snapshot:
             await asyncio.sleep(SNAPSHOT_CHECK_S)
         await write_snapshot(context.metadata, context.clock)

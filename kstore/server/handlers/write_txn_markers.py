@@ -20,7 +20,7 @@ from kstore.server.transactions.marker_append import append_marker
 
 def handle(context: Context, request: Request) -> object:
     asked = WriteTxnMarkersRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    # Administrators abort hanging transactions with this request (KIP-1037).
+    # Also accept Alter on the cluster, because administrators abort hanging transactions with this request (KIP-1037).
     is_admin = context.authorizer.allows(request, ALTER_CLUSTER)
     denial = None if is_admin else context.authorizer.denial(request, CLUSTER_ACTION)
     appends = MarkerAppends(context, request, asked)

@@ -20,7 +20,7 @@ class CopyPace:
         config = context.config
         self._context = context
         self.stopping = False
-        # As many at a time as Kafka has threads for it (num.replica.alter.log.dirs.threads).
+        # Limit simultaneous moves to one per log directory, like Kafka's threads (num.replica.alter.log.dirs.threads).
         self.copiers = asyncio.Semaphore(len(context.replicas.logs.dirs))
         self.quota = ReplicationQuota(
             windows=config.alter_log_dirs_replication_quota_window_num,

@@ -190,13 +190,13 @@ class ReplicaMove:
             return False
         job = copy.begin_initial_sync()
         if job is not None:
-            # No append has synced the copy's topic id and epochs yet, but those of the replica may be durable.
+            # Sync the copy's topic id and epochs. No append has done so yet, but those of the replica may be durable.
             await self._context.loop.run_in_executor(None, job.run)
             copy.complete_initial_sync(job)
             return False
         if behind:
             await self._pace.allowance()
-        # Producers that wait for flushes of the replica wait for at most one flush of the copy now.
+        # Hold back flushes of the replica during the switch. Its producers wait for at most one flush of the copy.
         async with self._context.flusher.held(source):
             is_busy = self._is_busy(source)
             if not is_busy and await self._take_place(source, copy):
@@ -231,7 +231,8 @@ class ReplicaMove:
             return False
         now_ms = self._context.clock.now_ms()
         truncate_copy(source, copy, now_ms=now_ms)
-        # Not repeated for ever, because some kernels cannot tell what is in the page cache.
+        # Once the allowed tail is at its maximum, wait for the disk instead of retrying for ever, because some kernels
+        # cannot tell what is in the page cache.
         wait = self._tail == MOST_TAIL
         try:
             if bytes_behind(source, copy, wait=wait) > self._tail:

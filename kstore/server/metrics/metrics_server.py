@@ -49,7 +49,7 @@ class _Server(socketserver.ThreadingMixIn, WSGIServer):
     block_on_close = False
 
     def __init__(self, listening: socket.socket, free: threading.BoundedSemaphore, app: WSGIApplication) -> None:
-        # Not HTTPServer's, which looks the host's name up: that may wait for a name server.
+        # Skip HTTPServer's constructor, which looks up the host's name and may wait for a name server.
         socketserver.BaseServer.__init__(self, listening.getsockname(), _Handler)
         self._free = free
         listening.setblocking(True)
@@ -127,7 +127,7 @@ class MetricsServer(Collector):
 
     def close(self) -> None:
         """Stops the server within half a second; a page that is being sent is broken off at the end of the process."""
-        # Each server takes up to half a second to notice.
+        # Stop the servers in parallel, because each takes up to half a second to notice.
         stops = [threading.Thread(target=server.shutdown) for server in self._servers]
         for stop in stops:
             stop.start()

@@ -204,7 +204,7 @@ class Listeners:
                 return
             except OSError as error:
                 if error.errno in EXHAUSTED:
-                    # The listener stays readable, so that looking again at once would keep the loop busy.
+                    # Pause accepting, because the listener stays readable and would keep the loop busy.
                     self._rarely.log("exhausted", logging.WARNING, "cannot accept on %s: %s", endpoint, error)
                     self._loop.remove_reader(listening)
                     self._loop.call_later(ACCEPT_PAUSE_S, self._resume, listening, endpoint)

@@ -79,7 +79,8 @@ class EffectDispatcher(TurnChanges):
             self.fetches.on_leader_change(key)
             self.deletes.on_leader_change(key)
         elif type(effect) is LeadershipBegan:
-            # Consumers that fetched from this broker as a follower have to learn the new epoch.
+            # Complete the waiting fetches, so that consumers that read from this broker as a follower learn the new
+            # epoch.
             self.fetches.on_leader_change(key)
             if coordinator is not None:
                 coordinator.on_elected(key.partition, effect.leader_epoch)
@@ -89,7 +90,8 @@ class EffectDispatcher(TurnChanges):
             if coordinator is not None:
                 coordinator.on_new_epoch(key.partition, effect.leader_epoch)
         elif type(effect) is LogStartAdvanced:
-            # No fetch waits for this, but the next response has to contain it (rule offset-order).
+            # Mark the partition as changed in fetch sessions. No fetch waits for a new log start, but the next response
+            # has to contain it (rule offset-order).
             self.fetches.activate(key)
         elif type(effect) is LowWatermarkMoved:
             self.deletes.on_low_watermark(key)

@@ -28,13 +28,14 @@ from kstore.model import TopicPartition
 # A session younger than this is not evicted for a larger one. A session unused for longer is evicted for any other
 # (FetchSession.scala).
 EVICTION_MS = 120_000
-# Consumers without a session ask for one with every fetch. A search through a full cache takes about 0.1 ms.
+# Pause between searches for room in a full session cache. One takes about 0.1 ms, and consumers without a session ask
+# for one with every fetch.
 SEARCH_PAUSE_MS = 1_000
 # A follower fetches at least every replica.fetch.wait.max.ms. Its sessions that were unused for this long are closed.
 FOLLOWER_SESSION_TIMEOUT_MS = 30_000
 
-# As long as a fetch without data waits by default (replica.fetch.wait.max.ms). So a change without an event reaches a
-# follower as fast as it would if every fetch read all partitions.
+# Interval in which a follower's fetch checks all partitions of its session: the default of replica.fetch.wait.max.ms.
+# So a change without an event reaches a follower as fast as it would if every fetch read all partitions.
 FULL_CHECK_MS = 500
 
 # (broker id, broker epoch) of a follower that fetches.
@@ -129,7 +130,7 @@ class FollowerSession(Session):
     def _unsubscribe(self, key: PartitionKey, partition: FetchPartition) -> None:
         topic_partition = _topic_partition(partition)
         sessions = self._subscriptions.get(topic_partition, {})
-        # A topic that was created again has another key, and may have replaced this subscription.
+        # Remove the subscription only if it still has this key, because a recreated topic may have replaced it.
         if partition.is_subscribed and sessions.get(self) == key:
             del sessions[self]
             if not sessions:

@@ -36,7 +36,7 @@ class Flusher:
 
         Raises KafkaStorageError, and NotLeaderOrFollowerError when the partition is deleted or cut back meanwhile.
         """
-        # The partition may move to another log meanwhile.
+        # Look up the log in each round, because the partition may move to another log meanwhile.
         while (log := partition.log).recovery_point < end_offset:
             if partition.leader is None or log.log_end_offset < end_offset:
                 raise NotLeaderOrFollowerError(f"{partition.topic_partition} was lost before it was flushed")
@@ -52,8 +52,10 @@ class Flusher:
 
     @asynccontextmanager
     async def held(self, log: PartitionLog) -> AsyncIterator[None]:
-        """Within this context, no flush runs that a producer waits for. Under constant writes with flush.messages there
-        would always be one."""
+        """Waits for the running flush of `log`, and holds back the flushes of producers within this context.
+
+        Under constant writes with flush.messages one would always be running.
+        """
         assert log not in self._held
         over = self._held[log] = asyncio.Event()
         try:
@@ -71,13 +73,13 @@ class Flusher:
             await held.wait()
             return
         running = self._running.get(log)
-        # A finished flush is removed only in the next turn of the event loop. Awaiting it would not yield, so that turn
-        # would never come.
+        # Start a new flush also if the last one is done. That one is removed only in the next turn of the event loop,
+        # which would never come, because awaiting it does not yield.
         if running is None or running.done():
             running = asyncio.ensure_future(self._flush(log))
             self._running[log] = running
             running.add_done_callback(partial(self._ended, log))
-        # The cancellation of one producer's wait must not cancel the flush of the others.
+        # Shield the shared flush, so that the cancellation of one producer's wait does not cancel it for the others.
         await asyncio.shield(running)
 
     def _ended(self, log: PartitionLog, ended: "asyncio.Future[None]") -> None:

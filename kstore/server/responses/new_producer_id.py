@@ -10,7 +10,7 @@ from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, run_for
 
-# A refused producer asks again ten times a second.
+# Rate-limit the log of refusals, because a refused producer asks again ten times a second.
 refusals = RateLimitedLogger(logging.getLogger(__name__))
 
 
@@ -27,7 +27,7 @@ async def _claim_and_answer(context: Context, request: Request, answer: Callable
         while context.producer_ids.is_empty:
             await context.producer_ids.refill()
     except KafkaError as error:
-        # The producer retries after this error, whatever is wrong with the disk.
+        # Respond with COORDINATOR_LOAD_IN_PROGRESS whatever the cause is, because the producer retries after it.
         refusals.log("claim", logging.ERROR, "no block of producer ids could be claimed: %s", error)
         refusal = schema(request.api_key)[1](error_code=CoordinatorLoadInProgressError.code)
         request.complete(respond(request, refusal))

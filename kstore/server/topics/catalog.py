@@ -328,5 +328,5 @@ class Topics(Catalog):
                     partition = self._replicas.partitions.get((name, index))
                     if partition is not None and partition.log.config != config:
                         partition.log.update_config(config)
-                        # Without flush.messages the high watermark no longer waits for a flush.
+                        # Advance the high watermark, which no longer waits for a flush if flush.messages was removed.
                         self._deliver(partition.on_flush())

@@ -96,6 +96,7 @@ class Addition:
         failed = {code for code in codes.values() if code != NONE}
         if not failed:
             return None
-        # The partitions that could be added are "not attempted". The producer needs the reason, which it may retry.
+        # Prefer the real error, which the producer may retry, to OPERATION_NOT_ATTEMPTED of the partitions that could
+        # be added.
         code = min(failed - {OperationNotAttemptedError.code} or failed)
         return error_of(code, f"{self._transactional_id!r}: partitions could not be added")

@@ -32,7 +32,7 @@ def append_marker(
         done(InvalidProducerEpochError(f"{key}: a late marker with the epoch of an open transaction"))
         return
     if key.topic == GROUPS_TOPIC:
-        # The group coordinator also commits or drops the offsets.
+        # Let the group coordinator write this marker, because it also commits or drops the offsets.
         groups.end_transaction(key.partition, marker, GroupCoordinatorResponse(done))
         return
     append = CoordinatorAppend(context, ALL_REPLICAS, TIMEOUT_MS, on_done=lambda: done(append.error))

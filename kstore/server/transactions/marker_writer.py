@@ -40,12 +40,12 @@ repeated = RateLimitedLogger(log)
 RETRY_S = 0.1
 RETRY_AFTER_EXCEPTION_S = 10.0
 WRITE_TXN_MARKERS_VERSION = 1
-# A transaction may have thousands of partitions, and other clients should not wait for all of them.
+# Partitions that get their markers in one step, so that other clients do not wait for thousands of them.
 PARTITIONS_AT_ONCE = 20
 LONGEST_TURN_MS = 10
 PARTITIONS_PER_REQUEST = 200
 
-# The producer or the coordinator was replaced, and its successor writes the markers.
+# Errors that mean that the producer or the coordinator was replaced. Its successor writes the markers.
 FENCED = frozenset({InvalidProducerEpochError.code, TransactionCoordinatorFencedError.code})
 
 
@@ -81,7 +81,7 @@ class MarkerWriter:
 
     def _write_soon(self, ended: EndedTransaction) -> None:
         self._schedule()
-        keys = sorted(ended.partitions)  # the order of a set differs from process to process
+        keys = sorted(ended.partitions)  # sort, because the order of a set differs from process to process
         for start in range(0, len(keys), PARTITIONS_AT_ONCE):
             self._ended.append(ended._replace(partitions=keys[start : start + PARTITIONS_AT_ONCE]))
 

@@ -58,7 +58,10 @@ class OtherBrokers:
         *,
         verify_only: bool,
     ) -> dict[TopicPartition, int]:
-        """Error codes of the partitions from the leader of `coordinator`. Raises KafkaError."""
+        """Sends AddPartitionsToTxn to the leader of `coordinator`, to add the partitions or only to verify them.
+
+        Returns their error codes. Raises KafkaError.
+        """
         topics: dict[str, list[int]] = {}
         for topic, index in partitions:
             topics.setdefault(topic, []).append(index)

@@ -118,7 +118,7 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
 
     def stop(self) -> None:
         super().stop()
-        # Unloading ends the waiting requests. They are tasks, and the broker's shutdown waits for them.
+        # Unload the shards to end their waiting requests, which are tasks that the broker's shutdown waits for.
         for runner in self._runners.values():
             runner.unload()
         if self.other_brokers is not None:

@@ -61,8 +61,11 @@ class TransactionRunner(ShardRunner[TransactionShard]):
         )
 
     def finish_loading(self) -> None:
-        """Waits until the loaded records are committed. The last one may be a decision that the next leader does not
-        have, and that leader would decide again (rule transaction-decision). Kafka does not wait."""
+        """Finishes the loading only when the loaded records are committed.
+
+        The last one may be a decision that the next leader does not have, and that leader would decide again
+        (rule transaction-decision). Kafka does not wait.
+        """
         context, key = self._context, self.topic_partition
         partition = context.replicas.partitions.get(key)
         if self.is_gone or partition is None:

@@ -112,7 +112,7 @@ async def ask(others: "OtherBrokers", coordinator: TopicPartition, verifications
     for group in by_producer.values():
         while group:
             await _ask_about(others, coordinator, group)
-            # If one partition is unknown there, the others have to be asked about again.
+            # Ask again about the partitions that the coordinator did not attempt because another one was unknown.
             not_attempted = [each for each in group if each.response == OperationNotAttemptedError.code]
             group = not_attempted if len(not_attempted) < len(group) else []
 
