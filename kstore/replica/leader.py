@@ -378,7 +378,8 @@ class Leader(LeaderFields):
             )
         )
         if not lagging:
-            return NO_EFFECTS
+            # A follower that was about to join may lag now, and no longer holds back the high watermark.
+            return self.advance_high_watermark()
         self.isr_state = PendingShrink(state.isr, lagging)
         for replica in sorted(lagging):
             logger.info(
@@ -423,7 +424,7 @@ class Leader(LeaderFields):
             return NO_EFFECTS
         if error_code in NOT_APPLIED:
             self.isr_state = Committed(self.isr_state.isr)
-            return NO_EFFECTS
+            return self.advance_high_watermark()
         if error_code in AWAIT_METADATA:
             return NO_EFFECTS
         return self._propose_isr(proposal.topic_id or ZERO_UUID)

@@ -115,9 +115,9 @@ class AlterPartitionManager:
             isr = [broker_id for broker_id, _ in proposal.isr]
             error = error_name(result.error_code)
             log.warning("%s: ISR change refused, isr=%s error=%s", proposal.topic_partition, isr, error)
-            retry = partition.on_isr_refused(result.error_code, proposal)
-            self._has_undecided = self._has_undecided or bool(retry)
-            self._context.deliver(retry)
+            effects = partition.on_isr_refused(result.error_code, proposal)
+            self._has_undecided |= any(isinstance(effect, IsrProposed) for effect in effects)
+            self._context.deliver(effects)
         else:
             log.info("%s: ISR changed, isr=%s", proposal.topic_partition, result.isr)
             before = len(partition.leader.isr) if partition.leader is not None else len(result.isr)

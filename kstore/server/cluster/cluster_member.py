@@ -70,6 +70,7 @@ class ClusterMember:
         self.image = ClusterImage()
         self.broker_epoch = -1
         self.is_stopping = False
+        self._is_handing_over = False
         self.is_registered = False
         # True after the first LeaderAndIsr for the current registration. Until then another broker may lead the
         # partitions that this one led before its session expired (rule session-expiry).
@@ -186,6 +187,7 @@ class ClusterMember:
         config = self._config
         if not config.controlled_shutdown_enable:
             return
+        self._is_handing_over = True
         for left in reversed(range(config.controlled_shutdown_max_retries)):
             if await self._request_shutdown():
                 return
@@ -317,7 +319,11 @@ class ClusterMember:
     # --- effects of the replica layer ---
 
     def start_fetching(self, topic_partition: TopicPartition, leader_id: int) -> None:
-        self.fetchers.add(topic_partition, leader_id)
+        if self._is_handing_over:
+            # Do not fetch, or the new leader would wait for this broker to join the ISR again.
+            self.fetchers.remove(topic_partition)
+        else:
+            self.fetchers.add(topic_partition, leader_id)
 
     def stop_fetching(self, topic_partition: TopicPartition) -> None:
         self.fetchers.remove(topic_partition)

@@ -148,6 +148,10 @@ class ControllerRequestHandler:
         alive.update(image.brokers)
         if failed := before.brokers.keys() - image.brokers.keys():
             self.on_brokers_failed(failed)
+            # A follower that was about to join an ISR no longer holds back the high watermark.
+            for partition in list(context.replicas.partitions.values()):
+                if partition.leader is not None:
+                    context.deliver(partition.leader.advance_high_watermark())
         self._stop_removed_replicas(request)
         deleted = [name for name in before.topics if name not in image.topics]
         if deleted:
