@@ -83,6 +83,23 @@ chaos: $(VENV)/.test
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/python -m tests.chaos --minutes $(or $(MINUTES),60) $(if $(SEED),--seed $(SEED)) $(if $(BESIDE_KAFKA),--kafka)
 
+.PHONY: chaos-version-2 transaction-test security-test
+
+# One broker at transaction version 2, with kills and late EndTxn requests, for MINUTES.
+chaos-version-2: $(VENV)/.test
+	@$(PYTHON) tests/setup/prepare.py packages jars
+	KSTORE_CHAOS_MINUTES=$(or $(MINUTES),60) $(BIN)/pytest -q -s tests/chaos/test_transactions.py -k version_2
+
+# Transactions with all clients and faults, and in 10,000 partitions. Needs Go.
+transaction-test: $(VENV)/.test
+	@$(PYTHON) tests/setup/prepare.py packages jars
+	$(BIN)/pytest -q tests/server/transactions tests/interop/test_transactions.py tests/zk/test_transactions.py
+
+# TLS, logins and ACLs with all clients, beside Kafka and in clusters. Needs Node.js with npm.
+security-test: $(VENV)/.test
+	@$(PYTHON) tests/setup/prepare.py packages jars
+	$(BIN)/pytest -q tests/security
+
 # Whole clusters in virtual time, one seed after the other, on all cores: SEEDS=20000:30000. It goes on where it was
 # stopped (build/sim); `make sim-story SEED=20017` tells one, `make sim-mutants` breaks the rules in turn.
 SEEDS ?= 20000:20400
@@ -129,7 +146,8 @@ fuzz:
 
 # Whatever reads bytes above C, with RUNS=n mutations for each version of each request and each kind of file and record.
 fuzz-python: $(VENV)/.test
-	KSTORE_FUZZ_RUNS=$(or $(RUNS),200000) $(BIN)/pytest -q -n 2 tests/fuzz/test_parsers.py
+	KSTORE_FUZZ_RUNS=$(or $(RUNS),200000) $(BIN)/pytest -q -n 2 tests/fuzz/test_parsers.py \
+	    tests/fuzz/test_handshakes.py tests/fuzz/test_access_parsers.py
 
 # 2,000 idle connections, 200 that never read, 200 that send a byte a second: on a machine that does nothing else.
 crowd: $(VENV)/.test
