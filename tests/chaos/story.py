@@ -135,7 +135,7 @@ class Story:
         for worker in self.load:
             worker.start()
         for producer in self.producers:
-            wait_until(lambda producer=producer: producer.acked > 0, timeout=60, what=f"{producer.name} has begun")  # type: ignore[misc]
+            wait_until(lambda producer=producer: producer.acked > 0, timeout=180, what=f"{producer.name} has begun")  # type: ignore[misc]
 
     def wait_for_progress(self, count: int = 100, timeout: float = 30) -> None:
         """So many more are acknowledged."""

@@ -157,6 +157,20 @@ def test_isr_proposal_after_each_kind_of_error(
     assert leader.isr == {1}
 
 
+@pytest.mark.parametrize("is_alive", [True, False])
+def test_high_watermark_stops_waiting_for_a_refused_follower(one: Broker, two: Broker, is_alive: bool) -> None:
+    one.lead(0, isr=(1,))
+    two.follow(one, 0)
+    (proposed,) = two.fetch(one)
+    one.append(b"a")
+    assert one.log.high_watermark == 0
+    if not is_alive:
+        one.partition.leader.alive = {1}
+    after_refusal = one.partition.on_isr_refused(107, proposed)
+    after_lag = one.partition.maybe_shrink_isr(START + 2 * LAG)
+    assert (after_lag if is_alive else after_refusal) == (HighWatermarkAdvanced(KEY, 1),)
+
+
 def test_high_watermark_does_not_advance_below_min_insync_replicas(one: Broker, two: Broker) -> None:
     one.log.update_config(LogConfig(min_insync_replicas=2))
     one.lead(0, isr=(1,))

@@ -157,6 +157,7 @@ class TransactionEnd(ShardWrite):
 
 
 def end_transaction(state: ShardState, producer_id: int, *, commit: bool) -> None:
+    """Commits or drops the offsets of a producer's transaction, in all groups (rule transaction-offsets)."""
     for group_id in state.open_transactions.pop(producer_id, ()):
         group = state.groups.get(group_id)
         if group is not None and producer_id in group.offsets.transactional:

@@ -394,6 +394,7 @@ class TransactionShard:
         self._ongoing[transaction.transactional_id] = transaction
 
     def _abort_timed_out(self, call: "Call") -> None:
+        """Aborts open transactions that are past their deadline (rule transaction-timeout)."""
         timed_out = [
             transaction
             for transaction in self._ongoing.values()

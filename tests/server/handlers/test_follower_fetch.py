@@ -20,6 +20,7 @@ from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.replica.manager import ReplicaManager
 from kstore.replica.partition import Partition
 from kstore.replica.read_replica import RACK_AWARE_SELECTOR
+from kstore.server.access.authorizer import Authorizer
 from kstore.server.background_tasks import Tasks
 from kstore.server.handlers import fetch
 from kstore.server.requests.effect_dispatcher import EffectDispatcher
@@ -83,6 +84,7 @@ class Leader:
                 replica_selector_class=None,
             ),
             deliver=self.deliver,
+            authorizer=Authorizer(),
             fetch_sessions=self.sessions,
             node_id=1,
             replicas=self.replicas,

@@ -3,6 +3,7 @@ these is there, and each says so."""
 
 import pytest
 
+from kstore.errors import UnsupportedSaslMechanismError
 from kstore.protocol.messages import schema
 
 ILLEGAL_SASL_STATE, SECURITY_DISABLED, NO_TOKENS = 34, 54, 64
@@ -40,7 +41,7 @@ def test_each_list_of_a_request_is_refused(client, version):
     assert [each.error_code for each in answer.filter_results] == [SECURITY_DISABLED] * 2
 
 
-def test_quotas_and_credentials_without_effect_are_refused(client):
+def test_quotas_and_credentials_without_a_mechanism_are_refused(client):
     quotas, credentials = schema(49)[0], schema(51)[0]
     entity = [quotas.EntityData(entity_type="user", entity_name="ada")]
     for version in range(2):
@@ -51,7 +52,9 @@ def test_quotas_and_credentials_without_effect_are_refused(client):
         upsertions=[credentials.ScramCredentialUpsertion(name=name) for name in ("ada", "bob")],
     )
     results = client.ask(changes, 0).results
-    assert [(each.user, each.error_code) for each in results] == [("ada", UNSUPPORTED), ("bob", UNSUPPORTED)]
+    assert [(each.user, each.error_code) for each in results] == [
+        (name, UnsupportedSaslMechanismError.code) for name in ("ada", "bob")
+    ]
 
 
 def test_groups_have_the_classic_protocol_alone(client):
