@@ -160,10 +160,10 @@ lab:
 lab-down:
 	@$(PYTHON) -m deploy.lab down
 
-# The playbooks under load and with faults, in a new lab. A failure leaves the lab running.
+# The playbooks under load and with faults, in a new lab. A failure leaves the lab running, for CONTINUE=1.
 lab-test: $(VENV)/.test
 	@$(PYTHON) tests/setup/prepare.py jars
-	$(BIN)/pytest -v -x -s --durations=0 tests/lab/story.py
+	$(BIN)/pytest -v -s --durations=0 --stepwise $(if $(CONTINUE),,--stepwise-reset) tests/lab/story.py
 
 # Memory, CPU and disk of each machine under load, with kstore and with Kafka, in a new lab.
 lab-figures: $(VENV)/.test

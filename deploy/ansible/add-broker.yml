@@ -5,9 +5,6 @@
   become: true
   gather_facts: false
   any_errors_fatal: true
-  vars:
-    # A full disk of another broker must not keep this one from taking its load.
-    machine_needs_space: "{{ inventory_hostname == broker }}"
   tasks:
     - name: Check the name of the broker
       ansible.builtin.assert:
@@ -21,13 +18,27 @@
         tasks_from: check
 
     - name: Set up the broker
-      ansible.builtin.include_role:
-        name: kstore
-        tasks_from: "{{ step }}"
-      loop: [main, wait, rebalance, elect]
-      loop_control:
-        loop_var: step
       when: inventory_hostname == broker
+      block:
+        - name: Install and start
+          ansible.builtin.include_role:
+            name: kstore
+            tasks_from: main
+
+        - name: Wait for the replicas
+          ansible.builtin.include_role:
+            name: kstore
+            tasks_from: wait
+
+        - name: Move partitions to the broker
+          ansible.builtin.include_role:
+            name: kstore
+            tasks_from: rebalance
+
+        - name: Let the broker lead its partitions
+          ansible.builtin.include_role:
+            name: kstore
+            tasks_from: elect
 
 - name: Set up monitoring
   ansible.builtin.import_playbook: monitoring.yml

@@ -51,7 +51,7 @@
         name: kstore
 
 - name: Apply changes to one broker
-  hosts: restart_first:restart_last
+  hosts: restart_first:restart_next:restart_last
   serial: 1
   become: true
   gather_facts: false

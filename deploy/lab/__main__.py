@@ -5,7 +5,7 @@ import subprocess
 import sys
 
 from deploy.lab.bundles import current_bundles
-from deploy.lab.host import LabError, check_host, say
+from deploy.lab.host import LabError, check_host, check_root, say
 from deploy.lab.lab import ADDRESSES, SEVEN, Lab, remove_lab
 from deploy.wheels import BuildError
 
@@ -35,7 +35,8 @@ def build_cluster(lab: Lab) -> None:
 def main() -> int:
     options = parse_arguments()
     try:
-        check_host()
+        check = check_host if options.command in ("up", "start") else check_root
+        check()
         match options.command:
             case "up":
                 build_cluster(Lab())

@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 from deploy import bundle, wheels
-from deploy.lab.host import CACHE, ROOT, run, say
+from deploy.lab.host import CACHE, ROOT, lock, run, say
 from deploy.target import Target
 
 PACKAGED = ("kstore", "src", "setup.py", "pyproject.toml")  # as in setup.py
@@ -42,14 +42,16 @@ def current_bundles(pythons: list[str]) -> list[Path]:
 def earlier_bundle(commit: str, python: str) -> Path:
     """Built with the present tools, because the commit may have none. It stays in the cache."""
     directory = CACHE / f"kstore-{commit}"
-    if cached := list(directory.glob(name_pattern(python))):
-        return cached[0]
+    with lock(directory):
+        return next(directory.glob(name_pattern(python)), None) or build_commit(commit, python, directory)
+
+
+def build_commit(commit: str, python: str, directory: Path) -> Path:
     say(f"building commit {commit} for Python {python}")
     target = Target(platform.machine())
     (interpreter,) = wheels.choose_interpreters([python])
     wheels.prepare_tools([target])
     builder = wheels.python_of(wheels.prepare_python(interpreter))
-    directory.mkdir(parents=True, exist_ok=True)
     run("git", "archive", "--prefix=source/", "--output", directory / "source.tar", commit)
     run("tar", "--extract", "--file", "source.tar", directory=directory)
     variables = target.build_variables(interpreter, wheels.TOOLS, wheels.WORK)

@@ -18,7 +18,7 @@ MEMORY_TOP_FILE = STATE / "memory-cgroup"
 
 
 def memory_top() -> Path:
-    return Path(MEMORY_TOP_FILE.read_text()) if MEMORY_TOP_FILE.exists() else TOP
+    return Path(MEMORY_TOP_FILE.read_text() or TOP) if MEMORY_TOP_FILE.exists() else TOP
 
 
 def create_top() -> None:
@@ -30,7 +30,7 @@ def create_top() -> None:
         raise LabError("the lab needs Linux 5.14 or newer")
     if IS_UNIFIED:
         write(TOP / "cgroup.subtree_control", "+memory")
-    elif not MEMORY_TOP_FILE.exists():
+    elif memory_top() == TOP:
         own = dict(line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines())
         write(MEMORY_TOP_FILE, f"{MOUNTS}/memory{own['memory']}/{TOP.name}")
 
@@ -83,6 +83,5 @@ class Cgroup:
             write(self.path / "cgroup.kill", "1")
             wait_until(lambda: not self.has_processes(), f"the processes in {self.path} end")
         for top in (self.path, self.memory_path):
-            if TOP.name in top.parts:  # not so if an interruption left MEMORY_TOP_FILE empty
-                for member_list in sorted(top.glob("**/cgroup.procs"), key=lambda path: -len(path.parts)):
-                    member_list.parent.rmdir()
+            for member_list in sorted(top.glob("**/cgroup.procs"), key=lambda path: -len(path.parts)):
+                member_list.parent.rmdir()

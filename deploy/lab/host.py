@@ -1,10 +1,12 @@
 """The developer's machine: the directories of the lab, and commands that run outside of it."""
 
+import fcntl
 import os
 import shutil
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -53,8 +55,21 @@ def write(path: Path, text: str) -> None:
     path.write_text(text)
 
 
-def check_host() -> None:
+@contextmanager
+def lock(directory: Path) -> Iterator[None]:
+    """Waits for other processes, because several clones may share the cache."""
+    directory.mkdir(parents=True, exist_ok=True)
+    with (directory / "lock").open("w") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        yield
+
+
+def check_root() -> None:
     if os.geteuid() != 0:
         raise LabError("only root can make the namespaces and cgroups of the machines")
+
+
+def check_host() -> None:
+    check_root()
     if missing := [package for command, package in PACKAGE_OF_COMMAND.items() if shutil.which(command) is None]:
         raise LabError(f"commands are missing: apt-get install {' '.join(missing)}")

@@ -11,7 +11,7 @@ import zlib
 from dataclasses import dataclass
 from pathlib import Path
 
-from deploy.lab.host import CACHE, LabError, run, say, write
+from deploy.lab.host import CACHE, LabError, lock, run, say, write
 
 # As on a cloud image. systemd-container has the systemd-nspawn that starts the machines.
 INSTALLED = "systemd,systemd-sysv,systemd-container,dbus,iproute2,procps,openssh-server,sudo,python3,python3-apt"
@@ -96,10 +96,10 @@ def build_repository(release: Release, work: Path) -> None:
 
 
 def prepare(release: Release) -> None:
-    release.directory.mkdir(parents=True, exist_ok=True)
-    for interrupted in release.directory.glob("work-*"):
-        shutil.rmtree(interrupted)
-    for result, build in ((release.image, build_image), (release.repository, build_repository)):
-        if not result.exists():
-            with tempfile.TemporaryDirectory(prefix="work-", dir=release.directory) as work:
-                build(release, Path(work))
+    with lock(release.directory):
+        for interrupted in release.directory.glob("work-*"):
+            shutil.rmtree(interrupted)
+        for result, build in ((release.image, build_image), (release.repository, build_repository)):
+            if not result.exists():
+                with tempfile.TemporaryDirectory(prefix="work-", dir=release.directory) as work:
+                    build(release, Path(work))

@@ -81,7 +81,10 @@ class Lab:
         if not machine.succeeds("test -e .ssh/id_ed25519"):
             machine.install("ansible-core")
             machine.upload(KEY, ".ssh")
+        has_inventory = machine.succeeds(f"cp {PLAYBOOKS}/inventory.yml .kept-inventory")
         machine.upload(ROOT / "deploy", "kstore")
+        if has_inventory:
+            machine.run(f"mv .kept-inventory {PLAYBOOKS}/inventory.yml")
         for bundle in bundles:
             machine.upload(bundle, "kstore/dist")
 

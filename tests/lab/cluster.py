@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-from deploy.lab.host import STATE, wait_until
+from deploy.lab.host import STATE, LabError, wait_until
 from deploy.lab.lab import BOOTSTRAP, PLAYBOOKS, Lab
 from tests.judge import home
 from tests.judge.java import compiled_tool_server
@@ -48,6 +48,11 @@ class Load:
 
 
 class Cluster(Lab):
+    def __init__(self) -> None:
+        if reason := home.why_kafka_cannot_run():
+            raise LabError(f"Kafka's Java clients are needed: {reason}")
+        super().__init__()
+
     def install_java(self, name: str) -> None:
         self[name].install("default-jre-headless")
         for path in (home.jar_directory(KAFKA), compiled_tool_server(KAFKA), home.JUDGE / "log4j.properties"):
@@ -62,6 +67,7 @@ class Cluster(Lab):
 
     def play(self, arguments: str, *, fails: bool = False) -> str:
         """Returns the output with single spaces, because Ansible wraps lines."""
+        arguments = f"-e kstore_wait_s=180 {arguments}"
         with LOG.open("w") as output:
             done = subprocess.run(self.playbook_command(arguments), stdin=subprocess.DEVNULL, stdout=output)
         assert (done.returncode != 0) == fails, LOG.read_text()[-6000:]

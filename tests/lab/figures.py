@@ -186,13 +186,11 @@ def main() -> None:
     if STATE.exists():
         sys.exit("a lab exists, and the measurement needs empty machines: make lab-down")
     page = introduction(options.seconds)
-    try:
-        lab = build()
-        page += measure(lab, "kstore", options.seconds)
-        switch_to_kafka(lab)
-        page += measure(lab, f"Apache Kafka {KAFKA}", options.seconds)
-    finally:
-        remove_lab()
+    lab = build()
+    page += measure(lab, "kstore", options.seconds)
+    switch_to_kafka(lab)
+    page += measure(lab, f"Apache Kafka {KAFKA}", options.seconds)
+    remove_lab()
     options.output.write_text(page)
 
 

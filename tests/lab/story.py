@@ -144,9 +144,14 @@ def test_wrong_settings_stop_no_broker(lab: Cluster) -> None:
     before = lab.start_times("kstore", BROKERS)
     output = lab.play("""upgrade.yml -e '{"kstore_properties": {"log.retention.hour": 1}}'""", fails=True)
     assert re.search(r"\[kafka\d\]: FAILED.*did you mean log.retention.hours", output)
-    assert count_changes(output) == 0
+    assert not any(lab[name].succeeds("sudo grep retention.hour /etc/kstore/server.properties") for name in BROKERS)
     output = lab.play("""upgrade.yml -e '{"kstore_log_dirs": ["/data/other"]}'""", fails=True)
     assert "kafka2: /data/kafka-logs has partitions, but is not in kstore_log_dirs" in output
+    lab["ansible"].run(f"cd {PLAYBOOKS} && sed 's/broker_id: 3/broker_id: 9/' inventory.yml > ~/other.yml")
+    lab["ansible"].run(f"mkdir -p older/kstore-{OLD_VERSION}-cp311-x86_64")
+    output = lab.play("upgrade.yml -i ~/other.yml -e kstore_bundles=$HOME/older", fails=True)
+    assert "its logs belong to broker 3, but kstore_broker_id is 9" in output
+    assert "the newest bundle is older than its version" in output
     assert lab.start_times("kstore", BROKERS) == before
 
 
@@ -209,6 +214,15 @@ def test_clients_do_not_notice_the_loss_of_the_zookeeper_leader(lab: Cluster) ->
     assert max(load.result["ack_gap_s"], load.result["read_gap_s"]) <= 1
     leader.start()
     lab["ansible"].run(f"ssh-keygen -R {leader.address}")
+
+
+def test_empty_members_of_zookeeper_do_not_outvote_the_last_one(lab: Cluster) -> None:
+    """One member is empty after the previous test, and the client machine takes the place of a second one."""
+    second = next(lab[name] for name in ZOOKEEPERS if (lab[name].data / "zookeeper").exists())
+    lab["ansible"].run(f"sed s/{second.address}/{lab['client'].address}/ {PLAYBOOKS}/inventory.yml > other.yml")
+    output = lab.play("site.yml -i ~/other.yml", fails=True)
+    assert f"{second.name}: most members of ZooKeeper are empty" in output
+    assert count_changes(output) == 0
 
 
 def test_site_rebuilds_a_member_and_applies_changes_under_load(lab: Cluster) -> None:

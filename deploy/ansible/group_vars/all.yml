@@ -1,5 +1,5 @@
 # Values that follow from the inventory. Settings belong in the inventory.
 machine_address: "{{ private_address | default(ansible_host) | default(inventory_hostname) }}"
-zookeeper_addresses: "{{ groups.zookeeper | map('extract', hostvars, 'machine_address') | list }}"
+zookeeper_addresses: "{{ groups.zookeeper | sort | map('extract', hostvars, 'machine_address') | list }}"
 broker_addresses: "{{ groups.kafka | map('extract', hostvars, 'machine_address') | list }}"
 broker_ids: "{{ groups.kafka | map('extract', hostvars, 'kstore_broker_id') | map('int') | list }}"

@@ -3,6 +3,7 @@
 import json
 import platform
 import re
+import subprocess
 import sys
 from pathlib import Path
 
@@ -15,12 +16,15 @@ def read_property(path: Path, key: str) -> list[str]:
 current = Path("/opt/kstore/current")
 wanted = [Path(each) for each in sys.argv[1:]]
 configured = [Path(each) for each in read_property(Path("/etc/kstore/server.properties"), "log.dirs")]
+used = [each for each in wanted if each in configured] or wanted
 description = {
     "python": f"3.{sys.version_info.minor}",
     "platform": f"cp3{sys.version_info.minor}-{platform.machine()}",
     "version": current.readlink().name.split("-")[1] if current.is_symlink() else "",
     "releases": [marker.parent.name for marker in Path("/opt/kstore/releases").glob("*/installed")],
-    "broker_ids": [int(found) for each in wanted for found in read_property(each / "meta.properties", "broker.id")],
+    "ids_on_disk": [int(found) for each in wanted for found in read_property(each / "meta.properties", "broker.id")],
+    "has_empty_disk": not all((each / "meta.properties").exists() for each in used),
+    "is_active": subprocess.run(["systemctl", "is-active", "--quiet", "kstore"]).returncode == 0,
     "dropped_dirs": [str(each) for each in configured if each not in wanted and any(each.glob("*/*.log"))],
 }
 print(json.dumps(description))

@@ -1,37 +1,61 @@
-"""Waits until all brokers are live and all replicas are in sync: COMMAND BOOTSTRAP SECONDS NAME=ID...
+"""Waits until brokers are live and their replicas are in sync.
 
-`kstore cluster status --wait` is not enough, because it knows no broker without replicas, and waits long for one that
-is down.
+`kstore cluster status --wait` is not enough, because it knows no broker without replicas, cannot leave a broker out,
+and waits long for one that is down.
 """
 
+import argparse
 import json
 import subprocess
 import sys
 import time
+from typing import Any
 
 MISSING_BROKER_S = 60
+MISSING = "the broker is not in the cluster"
 
-command, bootstrap, seconds, *pairs = sys.argv[1:]
-names = {int(number): name for name, number in (pair.split("=") for pair in pairs)}
-status_command = [command, "cluster", "status", "-b", bootstrap]
-started = last_complete = time.monotonic()
-while True:
-    done = subprocess.run([*status_command, "--json"], capture_output=True, text=True)
-    brokers = json.loads(done.stdout)["brokers"] if done.stdout else []
-    known = names.keys() | {each["broker"] for each in brokers}
-    missing = known - {each["broker"] for each in brokers if each["alive"]}
-    now = time.monotonic()
-    if not missing:
-        last_complete = now
-        if done.returncode == 0 and any(each["controls"] for each in brokers):
-            sys.exit(0)
-    if now - started > float(seconds) or now - last_complete > MISSING_BROKER_S:
-        break
-    time.sleep(1)
 
-faults = {each["broker"]: f"{each['out_of_sync']} replicas are out of sync" for each in brokers if each["out_of_sync"]}
-faults |= dict.fromkeys(missing, "the broker is not in the cluster")
-for number, fault in sorted(faults.items()):
-    print(f"{names.get(number, f'broker {number}')}: {fault}", file=sys.stderr)
-subprocess.run(status_command)
-sys.exit(f"the cluster is not in sync after {now - started:.0f} s")
+def find_faults(brokers: list[dict[str, Any]], expected: set[int], scope: str, own_id: int) -> dict[int, str]:
+    """The fault of each broker in the scope. `brokers` are the rows of `kstore cluster status`."""
+    faults = dict.fromkeys(expected - {row["broker"] for row in brokers}, MISSING)
+    for row in brokers:
+        if not row["alive"]:
+            faults[row["broker"]] = MISSING
+        elif row["out_of_sync"]:
+            faults[row["broker"]] = f"{row['out_of_sync']} replicas are out of sync"
+    return {key: fault for key, fault in faults.items() if scope in ("all", "own" if key == own_id else "others")}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser()
+    parser.add_argument("command")
+    parser.add_argument("bootstrap")
+    parser.add_argument("seconds", type=float)
+    parser.add_argument("scope", choices=("all", "own", "others"))
+    parser.add_argument("own_id", type=int)
+    parser.add_argument("brokers", nargs="+", metavar="NAME=ID")
+    options = parser.parse_args()
+    names = {int(number): name for name, number in (pair.split("=") for pair in options.brokers)}
+    status = [options.command, "cluster", "status", "-b", options.bootstrap]
+    started = last_complete = time.monotonic()
+    while True:
+        done = subprocess.run([*status, "--json"], capture_output=True, text=True)
+        brokers = json.loads(done.stdout)["brokers"] if done.stdout else []
+        faults = find_faults(brokers, set(names), options.scope, options.own_id)
+        has_controller = any(row["controls"] for row in brokers)
+        if not faults and has_controller and (options.scope != "all" or done.returncode == 0):
+            return
+        now = time.monotonic()
+        if MISSING not in faults.values():
+            last_complete = now
+        if now - started > options.seconds or now - last_complete > MISSING_BROKER_S:
+            break
+        time.sleep(1)
+    for number, fault in sorted(faults.items()):
+        print(f"{names.get(number, f'broker {number}')}: {fault}", file=sys.stderr)
+    subprocess.run(status)
+    sys.exit(f"the cluster is not in sync after {now - started:.0f} s")
+
+
+if __name__ == "__main__":
+    main()

@@ -29,12 +29,9 @@
   ansible.builtin.set_fact:
     kstore_chosen_version: >-
       {{ kstore_version or (kstore_newest if kstore_is_upgrade | default(false)
-                            else kstore_machine.version or kstore_of_others or kstore_newest) }}
+                            else kstore_machine.version or kstore_version_of_others or kstore_newest) }}
   vars:
     kstore_newest: "{{ kstore_bundle_names[-1].split('-')[1] if kstore_bundle_names else '' }}"
-    kstore_of_others: >-
-      {{ groups.kafka | map('extract', hostvars) | selectattr('kstore_machine', 'defined')
-         | map(attribute='kstore_machine.version') | select | list | last | default('') }}
 
 - name: Check the bundle, the id and the log directories
   ansible.builtin.assert:

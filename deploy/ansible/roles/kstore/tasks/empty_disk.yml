@@ -1,9 +1,11 @@
-# No broker answers in a new cluster.
-- name: Ask the other brokers for offline partitions
+- name: Ask the other brokers what the empty disk has lost (kstore_accept_data_loss skips this)
   ansible.builtin.command: "{{ kstore_release }}/bin/kstore cluster status --json -b {{ kstore_bootstrap }}"
   register: kstore_status
   changed_when: false
-  failed_when: false
+  failed_when: kstore_status.stdout == '' or (kstore_status.stdout | from_json).controller is none
+  until: kstore_status is not failed
+  retries: 10
+  delay: 3
   check_mode: false
 
 - name: Check that other brokers have all records of the lost disk
@@ -17,4 +19,3 @@
   vars:
     kstore_endangered: >-
       {{ (kstore_status.stdout | from_json).partitions | selectattr('isr', '==', [kstore_broker_id | int]) | list }}
-  when: kstore_status.stdout != ''

@@ -11,6 +11,14 @@
 - name: Install a missing or incomplete release
   when: kstore_trial.rc != 0
   block:
+    - name: Check that no broker runs from this release
+      ansible.builtin.assert:
+        that: not kstore_machine.is_active or kstore_machine.version != kstore_chosen_version
+        fail_msg: >-
+          {{ inventory_hostname }}: {{ kstore_release }} is damaged and in use. Run `systemctl stop kstore` there, and
+          then this playbook again. {{ kstore_trial.stderr }}
+        quiet: true
+
     - name: Copy the bundle
       ansible.builtin.copy:
         src: "{{ kstore_bundles | realpath }}/{{ kstore_bundle_name }}"
@@ -31,6 +39,7 @@
         bin/python -I -c 'import kstore.server.app'
         sync --file-system .
         echo {{ kstore_bundle_name }} > installed
+        sync installed .
       changed_when: true
 
     - name: Remove the copy of the bundle

@@ -35,20 +35,23 @@
 - name: Install the release
   ansible.builtin.import_tasks: install.yml
 
-- name: Ask whether the broker runs
-  ansible.builtin.systemd:
-    name: kstore
-  register: kstore_service
+# Brokers with data start first, because they know what an empty disk has lost.
+- name: Start the broker with its data
+  ansible.builtin.include_tasks: "{{ kstore_step }}"
+  loop: [compare.yml, start.yml]
+  loop_control:
+    loop_var: kstore_step
+  when: not kstore_machine.is_active and not kstore_machine.has_empty_disk
 
-- name: Start the broker
-  when: kstore_service.status.ActiveState != 'active'
+- name: Start the broker with an empty disk
+  when: not kstore_machine.is_active and kstore_machine.has_empty_disk
   block:
     - name: Protect partitions from an empty disk
       ansible.builtin.import_tasks: empty_disk.yml
-      when: kstore_machine.broker_ids | length == 0 and not kstore_accept_data_loss | bool
+      when: not kstore_is_new_cluster | bool and not kstore_accept_data_loss | bool
 
-    - name: Configure
-      ansible.builtin.import_tasks: configure.yml
+    - name: Compare
+      ansible.builtin.import_tasks: compare.yml
 
     - name: Start
       ansible.builtin.import_tasks: start.yml
@@ -60,8 +63,12 @@
   failed_when: false
   check_mode: false
 
-# Then the controller changes only once while all brokers restart.
-- name: Put the controller last in the order of restarts
+# A broker that is out of sync is first, because the others wait for it. The controller is last, so that it changes once.
+- name: Choose the place in the order of restarts
   ansible.builtin.group_by:
-    key: restart_{{ 'last' if (kstore_status.stdout | default('{}', true) | from_json).get('controller') == kstore_broker_id | int else 'first' }}
+    key: restart_{{ 'first' if not kstore_row.alive or kstore_row.out_of_sync else 'last' if kstore_row.controls else 'next' }}
+  vars:
+    kstore_row: >-
+      {{ (kstore_status.stdout | default('{}', true) | from_json).get('brokers', [])
+         | selectattr('broker', '==', kstore_broker_id | int) | list | first | default({'alive': false}) }}
   changed_when: false

@@ -1,7 +1,23 @@
-- name: Check that the release accepts the configuration
-  ansible.builtin.command: "{{ kstore_release }}/bin/kstore-server --check /etc/kstore/server.properties"
+# Gives the broker its new files and starts it with them. Needs compare.yml.
+
+- name: Write the configuration
+  ansible.builtin.template:
+    src: server.properties.j2
+    dest: /etc/kstore/server.properties
+    group: kstore
+    mode: "0640"
+    validate: "{{ kstore_run_as ~ 'root ' ~ kstore_check ~ ' %s' if kstore_has_check | bool else omit }}"
+
+- name: Write the unit
+  ansible.builtin.template:
+    src: kstore.service.j2
+    dest: /etc/systemd/system/kstore.service
+    mode: "0644"
+
+- name: Check the configuration as the user of the service
+  ansible.builtin.command: "{{ kstore_run_as }}kstore {{ kstore_check }} /etc/kstore/server.properties"
   changed_when: false
-  when: kstore_chosen_version != '0.1.0'
+  when: kstore_has_check | bool
 
 - name: Make the release the current one
   ansible.builtin.file:
@@ -16,6 +32,8 @@
     - name: Start kstore
       ansible.builtin.systemd:
         name: kstore
+        enabled: true
+        daemon_reload: true
         state: "{{ 'restarted' if kstore_is_outdated | bool else 'started' }}"
       timeout: "{{ kstore_wait_s | int + 120 }}"
   rescue:

@@ -1,13 +1,15 @@
 # For one broker at a time.
 
-- name: Configure the broker
-  ansible.builtin.import_tasks: configure.yml
+- name: Find out whether a restart is needed
+  ansible.builtin.import_tasks: compare.yml
 
 - name: Restart the broker
   when: kstore_is_outdated | bool
   block:
     - name: Wait until the cluster can do without this broker
       ansible.builtin.import_tasks: wait.yml
+      vars:
+        kstore_wait_scope: others
 
     - name: Start again
       ansible.builtin.import_tasks: start.yml
@@ -17,3 +19,8 @@
 
     - name: Give the broker its partitions back
       ansible.builtin.import_tasks: elect.yml
+
+- name: Start kstore with the machine
+  ansible.builtin.systemd:
+    name: kstore
+    enabled: true

@@ -21,5 +21,13 @@ kstore_default_properties:
   transaction.state.log.replication.factor: "{{ kstore_replicas }}"
   transaction.state.log.min.isr: "{{ 2 if kstore_replicas | int == 3 else 1 }}"
 
-# Known after configure.yml.
-kstore_is_outdated: "{{ machine_comparison.rc != 0 or kstore_link.stat.lnk_target | default('') != kstore_release }}"
+kstore_has_check: "{{ kstore_chosen_version != '0.1.0' }}"
+kstore_check: "{{ kstore_release }}/bin/kstore-server --check"
+kstore_run_as: systemd-run --quiet --wait --pipe --collect --property=EnvironmentFile=-/etc/kstore/environment --uid=
+
+# Known after check.yml. Machines outside of --limit are not inspected.
+kstore_inspected: >-
+  {{ groups.kafka | map('extract', hostvars) | selectattr('kstore_machine', 'defined') | map(attribute='kstore_machine') | list }}
+kstore_knows_all: "{{ kstore_inspected | length == groups.kafka | length }}"
+kstore_version_of_others: "{{ kstore_inspected | map(attribute='version') | select | list | last | default('') }}"
+kstore_is_new_cluster: "{{ kstore_knows_all | bool and kstore_inspected | selectattr('ids_on_disk') | list | length == 0 }}"

@@ -23,3 +23,37 @@
       {{ inventory_hostname }}: zookeeper_data_dir and zookeeper_id must stay
       {{ zookeeper_present.stdout_lines | join(' and ') }} as long as that directory has data
     quiet: true
+
+- name: Look for data and for the present members
+  ansible.builtin.shell: |
+    data={{ zookeeper_data_dir | quote }}/version-2
+    if [ ! -d "$data" ]; then echo empty; elif ls "$data"/log.* >&2; then echo metadata; else echo unused; fi
+    grep -s ^server /etc/zookeeper/zoo.cfg
+  register: zookeeper_data
+  changed_when: false
+  failed_when: false
+  check_mode: false
+
+- name: Check that the members stay the same
+  ansible.builtin.assert:
+    that: zookeeper_data.stdout_lines[0] != 'metadata' or zookeeper_old_ids in [[], zookeeper_new_ids]
+    fail_msg: "{{ inventory_hostname }}: ZooKeeper has the members {{ zookeeper_old_ids }}, and no playbook can change them"
+    quiet: true
+  vars:
+    zookeeper_old_ids: "{{ zookeeper_data.stdout | regex_findall('server.([0-9]+)=') | map('int') | sort }}"
+    zookeeper_new_ids: "{{ groups.zookeeper | map('extract', hostvars, 'zookeeper_id') | map('int') | sort }}"
+
+- name: Check that empty members cannot outvote the metadata
+  ansible.builtin.assert:
+    that: >-
+      zookeeper_states | select('==', 'empty') | list | length * 2 <= groups.zookeeper | length
+      or (zookeeper_states | length == groups.zookeeper | length and 'metadata' not in zookeeper_states)
+    fail_msg: >-
+      {{ inventory_hostname }}: most members of ZooKeeper are empty, and would replace the data of the others.
+      Copy {{ zookeeper_data_dir }}/version-2 from a member that has it to this machine first
+    quiet: true
+  vars:
+    zookeeper_states: >-
+      {{ groups.zookeeper | map('extract', hostvars) | selectattr('zookeeper_data', 'defined')
+         | map(attribute='zookeeper_data.stdout_lines') | map('first') | list }}
+  when: zookeeper_data.stdout_lines[0] == 'empty'

@@ -12,7 +12,9 @@
     state: directory
     owner: zookeeper
     group: zookeeper
-    mode: "0755"
+    # The operator may have copied data here.
+    recurse: "{{ zookeeper_present.rc != 0 }}"
+    mode: u+rwX
 
 - name: Ask whether the member serves
   ansible.builtin.command: "{{ zookeeper_ask }} {{ machine_address }}"
