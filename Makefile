@@ -7,6 +7,10 @@ DATA ?= ./data
 # A plain path entry: the default editable finder costs every start 15 ms.
 EDITABLE := $(BIN)/pip install --quiet --no-build-isolation --config-settings editable_mode=compat --editable
 
+# Installs only the packages of an extra. With ".[test]" pip would compile kstore again.
+install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
+    'import tomllib; print(*tomllib.load(open("pyproject.toml", "rb"))["project"]["optional-dependencies"]["$(1)"])')
+
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.pyx kstore/_native/*.pxd kstore/_native/_os_build.py) setup.py pyproject.toml
 
 .PHONY: build run test test-fast docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-figures clean
@@ -23,11 +27,11 @@ $(VENV)/.built: $(VENV)/.created $(SOURCES)
 	touch $@
 
 $(VENV)/.test: $(VENV)/.built
-	$(EDITABLE) ".[test]"
+	$(call install_extra,test)
 	touch $@
 
 $(VENV)/.lint: $(VENV)/.built
-	$(EDITABLE) ".[lint]"
+	$(call install_extra,lint)
 	touch $@
 
 # The second line only writes the version: a commit that changes no SOURCES builds nothing.
