@@ -20,7 +20,7 @@ from kstore.server.topics.metadata_dir import FIRST_NODE_ID
 
 
 def partitions_without_metadata(directory: str) -> list[TopicPartition]:
-    """The partitions of a directory that belongs to no cluster yet."""
+    """The partitions in `directory`, except the metadata log. Empty if it already has a meta.properties."""
     if os.path.exists(os.path.join(directory, META_PROPERTIES)):
         return []
     with os.scandir(directory) as entries:

@@ -107,8 +107,8 @@ class DirectoriesCheck:
     def is_compacted(self, path: str, partition: TopicPartition) -> bool | None:
         """True if compaction may have removed offsets from the log; None if unknown.
 
-        The cleaner's checkpoint has the cleaned partitions. A topic that had cleanup.policy=compact in the past may be
-        missing there.
+        That is the case if the cleaner's checkpoint lists the partition, or if its topic is compacted now. A topic that
+        was compacted only in the past may be missed.
         """
         if path not in self._cleaned:
             self._cleaned[path] = set(self.read_offsets(path, CLEANER_CHECKPOINT))

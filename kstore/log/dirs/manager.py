@@ -271,7 +271,8 @@ class LogManager(LogTable):
 
         def flush(work: FlushWork) -> None:
             work.run()
-            # Complete the flush in this thread, because that may delete a file. The owner of the logs waits meanwhile.
+            # Complete the flush in the worker too, so that files are deleted in parallel. This is safe because the
+            # thread that owns the logs waits in `run_all`.
             work.complete(now_ms)
 
         run_all([partial(flush, work) for work in closing], CLOSING_THREADS, "flushed")

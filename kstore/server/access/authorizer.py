@@ -36,7 +36,8 @@ DENIED = (
     " with resourceRefCount = 1"
 )
 LOGGED_CHARACTERS = 255
-# A client chooses the names, and must not fill the disk. Its denials share this many subjects of the rate limit.
+# A client's denials are hashed into this many subjects of the rate limit, so that it cannot flood the log by varying
+# the resource names.
 SUBJECTS_PER_CLIENT = 61
 
 OPERATIONS_NOT_ASKED = -(2**31)

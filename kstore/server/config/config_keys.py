@@ -62,7 +62,7 @@ class ListenerKey(NamedTuple):
 
 @lru_cache(maxsize=1)
 def _lines() -> dict[str, tuple[str, str]]:
-    """Key name -> its line in the table and the section that the line stands in."""
+    """Key name -> (text of its definition in SECTIONS, name of its section)."""
     return {
         line.partition(" ")[0]: (line, section)
         for section, text in SECTIONS.items()

@@ -33,7 +33,7 @@ DELETE = 1
 APPEND = 2
 SUBTRACT = 3
 
-# Kafka moves a number of threads by no more than this factor at once (DynamicThreadPool).
+# Thread counts that one change may at most halve or double (DynamicThreadPool).
 THREAD_KEYS = {
     "background.threads",
     "log.cleaner.threads",

@@ -47,7 +47,7 @@ class LastRecords:
         self._last: dict[bytes | None, tuple[int, int, bytes | None]] = {}
         # The record before the last one, in case that the last one is damaged.
         self._previous: dict[bytes | None, tuple[int, int, bytes | None]] = {}
-        self.damaged_batches: list[int] = []  # their base offsets
+        self.damaged_batches: list[int] = []  # base offsets of batches with a wrong CRC
         self._transactional: list[LogEntry] = []
         self._open: set[int] = set()  # producers with an open transaction
 

@@ -79,8 +79,8 @@ class EffectDispatcher(TurnChanges):
             self.fetches.on_leader_change(key)
             self.deletes.on_leader_change(key)
         elif type(effect) is LeadershipBegan:
-            # Complete the waiting fetches, so that consumers that read from this broker as a follower learn the new
-            # epoch.
+            # This broker has just become the leader. Complete the fetches that began while it was a follower, so that
+            # their consumers learn the new epoch.
             self.fetches.on_leader_change(key)
             if coordinator is not None:
                 coordinator.on_elected(key.partition, effect.leader_epoch)

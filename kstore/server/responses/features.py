@@ -14,8 +14,9 @@ from kstore.coordinator.transaction.metadata import EPOCH_PER_TRANSACTION
 from kstore.server.context import Context
 
 KRAFT_VERSION = "kraft.version"
-# 3.3-IV3 is the oldest level that the tools of 3.9 and 4.3 have a name for. KRaftVersion.java has two levels.
+# metadata.version 7 (3.3-IV3) is the oldest that the tools of Kafka 3.9 and 4.3 can name.
 OLDEST_METADATA_VERSION = 7
+# kraft.version is 0 or 1 (KRaftVersion.java).
 NEWEST_KRAFT_VERSION = 1
 
 
