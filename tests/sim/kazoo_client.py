@@ -95,6 +95,8 @@ class SimKazooClient:
         self._listeners: list[Callable[[str], Any]] = []
         self._session: Session | None = None
         # Requests under way, and those that wait for a connection.
+        # Connection -> answers and events on their way to this client.
+        self._coming: dict[int, deque[Callable[[], None]]] = {}
         self._pending: deque[Request] = deque()
         self._queue: deque[Request] = deque()
         self._watchers: dict[tuple[str, str], dict[Callable[[Any], None], None]] = {}
@@ -297,13 +299,16 @@ class SimKazooClient:
         delay = self._wiring.network.delay(ZooKeeper.NAME, self._process.name)
         self._last_came = max(self._last_came, self._loop.now + delay)
 
+        coming = self._coming.setdefault(connection, deque())
+        coming.append(lambda: take(*what))
+
         def come() -> None:
             if self._connection == connection:
                 if self._is_cut():
                     self._loop.call_later(0.2, come)
                     self._last_came = max(self._last_came, self._loop.now + 0.2)
                 else:
-                    take(*what)
+                    coming.popleft()()  # the oldest, because a cut may have postponed its own callback
 
         self._loop.call_at(self._last_came, come, context=self._process.context)
 
@@ -325,18 +330,19 @@ class SimKazooClient:
         self._pending.append(request)
         delay = self._wiring.network.delay(self._process.name, ZooKeeper.NAME)
         self._last_sent = max(self._last_sent, self._loop.now + delay)
-        self._loop.call_at(self._last_sent, self._reach, request, self._connection, context=NOBODY)
+        self._loop.call_at(self._last_sent, self._reach, self._connection, context=NOBODY)
 
-    def _reach(self, request: Request, connection: int) -> None:
-        """A request has come to ZooKeeper."""
+    def _reach(self, connection: int) -> None:
+        """The oldest request on its way has come to ZooKeeper."""
         if self._connection != connection:
             return
         if self._is_cut():
             self._last_sent = max(self._last_sent, self._loop.now + 0.2)
-            self._loop.call_at(self._last_sent, self._reach, request, connection, context=NOBODY)
+            self._loop.call_at(self._last_sent, self._reach, connection, context=NOBODY)
             return
         session = self._session
         assert session is not None
+        request = next(each for each in self._pending if not each.is_at_server)
         request.is_at_server = True
         value, error = None, None
         try:
