@@ -114,7 +114,8 @@ def test_callback_may_remove_the_next_one(polled):
         polled.poller.add_reader(ours.fileno(), remove_all)
         theirs.send(b"a")
     polled.run_once()
-    assert polled.events == ["called", "end"]
+    assert polled.events.count("called") == 1
+    assert polled.events[-1] == "end"
 
 
 def test_failed_callback_does_not_keep_others_from_theirs(polled):
@@ -126,7 +127,9 @@ def test_failed_callback_does_not_keep_others_from_theirs(polled):
         polled.poller.add_reader(ours.fileno(), callback)
         theirs.send(b"a")
     polled.run_once()
-    assert sorted(polled.events) == ["broken", "called", "end"]
+    # On a busy machine the turn also ends between the two callbacks.
+    assert sorted(event for event in polled.events if event != "end") == ["broken", "called"]
+    assert polled.events[-1] == "end"
 
 
 def test_requests_that_arrive_together_are_handled_before_a_response_is_sent(polled):

@@ -183,6 +183,7 @@ def test_aiokafka(ports: Ports, pki: Pki, caplog: pytest.LogCaptureFixture) -> N
         finally:
             await producer.stop()
 
+    caplog.set_level("ERROR", "aiokafka")  # tests/chaos silences this logger
     assert asyncio.run(produce(PASSWORD)).offset >= 0
     with pytest.raises(aiokafka.errors.KafkaError):
         asyncio.run(produce("wrong"))
