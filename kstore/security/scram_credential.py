@@ -1,7 +1,8 @@
-"""The values that a broker stores instead of a SCRAM user's password (RFC 5802; ScramCredential.java)."""
+"""The values that a broker stores instead of a SCRAM user's password (RFC 5802; ScramCredential.java).
 
-import hashlib
-import hmac
+Every broker imports this module. hashlib is imported on first use, because it initializes OpenSSL, which takes memory.
+"""
+
 import os
 from typing import NamedTuple, Self
 
@@ -14,6 +15,8 @@ SALT_BYTES = 32
 
 def salt_password(mechanism: str, password: str, salt: bytes, iterations: int) -> bytes:
     """Computes SCRAM's salted password with PBKDF2. As in Kafka, the password is not normalized."""
+    import hashlib
+
     return hashlib.pbkdf2_hmac(HASHES[mechanism], password.encode(), salt, iterations)
 
 
@@ -31,6 +34,9 @@ class ScramCredential(NamedTuple):
 
     @classmethod
     def from_salted_password(cls, mechanism: str, salted_password: bytes, salt: bytes, iterations: int) -> Self:
+        import hashlib
+        import hmac
+
         digest = HASHES[mechanism]
         stored_key = hashlib.new(digest, hmac.digest(salted_password, b"Client Key", digest)).digest()
         return cls(salt, stored_key, hmac.digest(salted_password, b"Server Key", digest), iterations)
