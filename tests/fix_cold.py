@@ -8,6 +8,7 @@ bytes_read_in_thread(look_up)      what another thread had to read from the disk
 
 import os
 import platform
+import resource
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -68,11 +69,20 @@ def bytes_read() -> int:
         return next(int(line.split()[1]) for line in counters if line.startswith("read_bytes:"))
 
 
+def major_page_faults() -> int:
+    return resource.getrusage(resource.RUSAGE_THREAD).ru_majflt
+
+
 @contextmanager
 def nothing_read_by_this_thread() -> Iterator[None]:
+    """Fails if the thread reads from a disk, unless the kernel had to reload program code meanwhile.
+
+    That counts as reading. It shows as a major page fault, which log files cannot cause: kstore reads no mapping.
+    """
+    faults = major_page_faults()
     before = bytes_read()
     yield
-    assert bytes_read() == before, "this thread has waited for a disk"
+    assert bytes_read() == before or major_page_faults() > faults, "this thread has waited for a disk"
 
 
 def bytes_read_in_thread(do: Callable[[], object]) -> int:

@@ -110,6 +110,7 @@ def test_requests_are_read_as_the_tables_read_them(request_class: type[Message],
 
 
 @every_request
+@pytest.mark.full
 def test_refusals_are_those_of_the_tables(request_class: type[Message], version: int) -> None:
     rng = random.Random(f"{request_class.__name__}{version}")
     verdicts = set()

@@ -130,6 +130,7 @@ def assert_same(ours: Any, theirs: Any, where: str) -> None:
 
 @pytest.mark.parametrize(("api_key", "version"), CASES)
 @pytest.mark.parametrize("direction", ["Request", "Response"])
+@pytest.mark.full
 def test_kafka_python_reads_and_writes_the_same_bytes(api_key: int, version: int, direction: str) -> None:
     message = messages.schema(api_key)[direction == "Response"]
     theirs_class = their_class(api_name(api_key) + direction)

@@ -134,6 +134,7 @@ def assert_same(ours: Any, theirs: Any, where: str) -> None:
 
 @pytest.mark.parametrize(("api_key", "version"), CASES)
 @pytest.mark.parametrize("direction", ["request", "response"])
+@pytest.mark.full
 def test_kio_reads_and_writes_the_same_bytes(api_key: int, version: int, direction: str) -> None:
     message = messages.schema(api_key)[direction == "response"]
     schema = (load_response_schema if direction == "response" else load_request_schema)(api_key, version)
