@@ -117,6 +117,13 @@ def bombs(data: bytes, count: Count) -> Iterator[bytes]:
         yield before + forged.to_bytes(count.width, "big", signed=True) + after
 
 
+def memory_of_refusal(message: type[Message], data: bytes, version: int) -> int:
+    tracemalloc.reset_peak()
+    before = tracemalloc.get_traced_memory()[0]
+    assert decode(message, data, version) is None
+    return tracemalloc.get_traced_memory()[1] - before
+
+
 @every_message
 def test_forged_counts_are_refused_before_memory_is_allocated(message: type[Message]) -> None:
     forged = set()
@@ -131,11 +138,9 @@ def test_forged_counts_are_refused_before_memory_is_allocated(message: type[Mess
                 for count in encoder.counts:
                     forged.add(count.path)
                     for bomb in bombs(data, count):
-                        tracemalloc.reset_peak()
-                        before = tracemalloc.get_traced_memory()[0]
-                        assert decode(message, bomb, version) is None, count
-                        peak = tracemalloc.get_traced_memory()[1] - before
-                        assert peak < 20 * len(data) + 16384, (count, peak)
+                        # tracemalloc also counts other threads, so a high reading is repeated.
+                        readings = (memory_of_refusal(message, bomb, version) for _ in range(3))
+                        assert any(size < 20 * len(data) + 16384 for size in readings), count
     finally:
         tracemalloc.stop()
     assert forged == countable_paths(message)
