@@ -108,8 +108,12 @@ def test_late_requests_end_the_next_transaction_at_version_0(start_kstore: Start
     """So the test above would notice it."""
     with Network(pids=dict) as network:
         scene = Scene(start_kstore, network, transaction_version=0, java="3.9.1")
-        history = scene.run(
-            lambda: wait_until(lambda: scene.late.error_codes[0] > 20, timeout=180, what="late requests")
-        )
+
+        def has_aborted_read() -> bool:
+            # Most late requests do no harm, because the producer ends the transaction in the same way. Other kinds of
+            # anomalies may disappear when the reader catches up.
+            return any(each.kind == "aborted-read" for each in exposed_anomalies(scene.history))
+
+        history = scene.run(lambda: wait_until(has_aborted_read, timeout=240, what="a late commit", interval=0.2))
     assert anomalies(history) == []
-    assert exposed_anomalies(history) != []
+    assert has_aborted_read()

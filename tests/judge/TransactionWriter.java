@@ -94,6 +94,8 @@ public final class TransactionWriter {
                 repeat(producer::commitTransaction);
                 outcome = "committed";
             } else {
+                if (transaction % 4 != 0)
+                    producer.flush(); // an abort drops the records that are not sent yet
                 repeat(producer::abortTransaction);
             }
         } catch (KafkaException error) {
