@@ -13,7 +13,7 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.pyx kstore/_native/*.pxd kstore/_native/_os_build.py) setup.py pyproject.toml
 
-.PHONY: build run test test-fast docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-figures clean
+.PHONY: build run test test-fast docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-figures clean
 
 $(VENV)/.created: pyproject.toml
 	@$(PYTHON) tests/setup/prepare.py compiler
@@ -140,7 +140,7 @@ sanitize: $(VENV)/.test
 	env LD_PRELOAD="$$(gcc -print-file-name=libasan.so) $$(gcc -print-file-name=libstdc++.so)" \
 	    ASAN_OPTIONS=detect_leaks=0:allocator_may_return_null=1 UBSAN_OPTIONS=print_stacktrace=1 \
 	    PYTHONMALLOC=malloc KSTORE_SANITIZED=$(SANITIZED) \
-	    $(BIN)/python -m pytest -n 2 -m "not kafka and not kcat" -p no:cacheprovider \
+	    $(BIN)/python -m pytest -n 2 -m "not kafka and not kcat" -p no:cacheprovider -p no:kstore \
 	    -o "pythonpath=$(SANITIZED) ." tests/_native
 
 # libFuzzer over the C core: MINUTES=n for all targets together, or RUNS=n inputs for each.
@@ -163,6 +163,10 @@ bench: $(VENV)/.test
 	$(BIN)/pytest benchmarks -o python_files='bench_*.py' -p no:cacheprovider --benchmark-only --benchmark-autosave \
 	    --benchmark-group-by=group --benchmark-sort=name --benchmark-columns=min,median,iqr,rounds \
 	    $(if $(COMPARE),--benchmark-compare=$(COMPARE)) $(if $(TABLE),--table $(TABLE))
+
+# The table of docs/fixtures.md.
+bench-fixtures: $(VENV)/.test
+	$(BIN)/python -m benchmarks.fixtures
 
 # Wheels in dist, for x86-64 and arm64 and every CPython of this machine: ONLY="--python 3.12 --architecture x86_64".
 wheels:

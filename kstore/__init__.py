@@ -15,7 +15,11 @@ The layers, lowest first. A layer imports only lower layers (`tests/test_layerin
 4. replica, coordinator, cluster      leader and high watermark; groups; metadata image and metadata log
 5. client                             requests to other brokers
 6. server                             sockets, tasks, timers, request handlers
-7. embedded, cli                      the library in this process; the command line
+7. embedded                           the library in this process
+8. testing                            brokers and clusters for the tests of other programs
+9. cli                                the command line
+
+PYTEST_DONT_REWRITE: without this word pytest warns if a package with a plugin was imported before it.
 """
 
 TYPE_CHECKING = False

@@ -12,6 +12,8 @@ cdef class Request:
     cdef readonly Py_ssize_t limit
     # Called if the connection closes before the response is sent.
     cdef public object on_gone
+    # Gets the response instead of the connection (see `with_body`).
+    cdef object on_response
     cdef object answer
     cdef Py_ssize_t answer_size
     cdef bint answered

@@ -92,9 +92,26 @@ cdef class Request:
         if self.answered:
             return
         self.on_gone = None
+        if self.on_response is not None:
+            self.answered = True
+            self.on_response(answer)
+            return
         self.connection.keep(self, answer)
         self.connection.observe_duration(self.api_key, now_ns() - self.started_ns)
         self.connection.answer_in_order()
+
+    def with_body(self, bytes body not None, on_response not None):
+        cdef Request copy = Request.__new__(Request)
+        copy.connection = self.connection
+        copy.api_key = self.api_key
+        copy.api_version = self.api_version
+        copy.correlation_id = self.correlation_id
+        copy.client_id = self.client_id
+        copy.started_ns = now_ns()
+        copy.buffer = bytearray(body)
+        copy.limit = len(body)
+        copy.on_response = on_response
+        return copy
 
 
 @cython.final

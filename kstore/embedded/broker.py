@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, cast
 
 import uvloop
 
-from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize, delete_topics
@@ -35,7 +34,6 @@ from kstore.model import TopicPartition
 from kstore.protocol.schema import Message
 from kstore.replica.partition import Partition
 from kstore.server.app import App
-from kstore.server.config.server_config import ServerConfig
 from kstore.server.requests.purgatory import DelayedFetch
 
 if TYPE_CHECKING:
@@ -77,13 +75,13 @@ class _Call(Generic[Result]):
 class BrokerHost(Guard):
     """The broker, its event loop and its thread."""
 
-    def __init__(self, name: str, config: ServerConfig, clock: Clock) -> None:
+    def __init__(self, name: str, app: App) -> None:
         """Starts the broker's thread, and returns when the broker accepts connections.
 
         Raises the error if it cannot start.
         """
         super().__init__(name)
-        self.clock = clock
+        self.clock = app.clock
         self.app: App
         self._loop = uvloop.new_event_loop()
         self._waiting: set[DelayedFetch] = set()
@@ -92,7 +90,7 @@ class BrokerHost(Guard):
         started = threading.Lock()
         started.acquire()
         self._thread = threading.Thread(
-            target=self._run, args=(config, started.release), name="kstore-broker", daemon=True
+            target=self._run, args=(app, started.release), name="kstore-broker", daemon=True
         )
         self._thread.start()
         started.acquire()
@@ -103,10 +101,10 @@ class BrokerHost(Guard):
 
     # --- the broker's thread ---
 
-    def _run(self, config: ServerConfig, started: Callable[[], None]) -> None:
+    def _run(self, app: App, started: Callable[[], None]) -> None:
         asyncio.set_event_loop(self._loop)
         try:
-            self._loop.run_until_complete(self._serve(config, started))
+            self._loop.run_until_complete(self._serve(app, started))
         except BaseException as error:
             self._error = error
         self._stopped(self._error)
@@ -117,8 +115,7 @@ class BrokerHost(Guard):
         if not hasattr(self, "app"):
             started()
 
-    async def _serve(self, config: ServerConfig, started: Callable[[], None]) -> None:
-        app = App(config, clock=self.clock)
+    async def _serve(self, app: App, started: Callable[[], None]) -> None:
         await app.start()
         await app.tasks.tend_logs()  # starts the intervals of the background work
         self.app = app
@@ -335,11 +332,8 @@ class Broker:
         path = memory_directory() if directory is None else os.fspath(directory)
         overrides = [f"{key}={value}" for key, value in (config or {}).items()]
         try:
-            self._host = BrokerHost(
-                f"the broker over {path}",
-                config_of(path, overrides, host=host, port=port),
-                clock or SystemClock(),
-            )
+            app = App(config_of(path, overrides, host=host, port=port), clock=clock)
+            self._host = BrokerHost(f"the broker over {path}", app)
         except BaseException:
             if directory is None:
                 discard(path)

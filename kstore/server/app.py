@@ -14,10 +14,11 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Coroutine, Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import uvloop
 
+from kstore._native.connection import Request
 from kstore._native.purgatory import Timers
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
@@ -52,16 +53,32 @@ from kstore.server.topics.metadata_dir import open_metadata, stray_check
 from kstore.server.topics.producer_ids import ProducerIds, claim_from
 from kstore.server.transactions.transaction_coordinator import TransactionCoordinator
 
+if TYPE_CHECKING:
+    from kazoo.client import KazooClient
+
 log = logging.getLogger(__name__)
 
 
 class App:
     """One broker in one event loop."""
 
-    def __init__(self, config: ServerConfig, *, clock: Clock | None = None, boot_id: str | None = None) -> None:
-        """Creates a broker that is not started yet. `boot_id` identifies the current start of the machine."""
+    def __init__(
+        self,
+        config: ServerConfig,
+        *,
+        clock: Clock | None = None,
+        boot_id: str | None = None,
+        zookeeper: "KazooClient | None" = None,
+        new_dispatcher: Callable[[Context], Callable[[Request], object]] = Dispatcher,
+    ) -> None:
+        """Creates a broker that is not started yet. `boot_id` identifies the current start of the machine.
+
+        `kstore.testing` passes `zookeeper` for its znodes in memory, and `new_dispatcher` for its faults.
+        """
         self.config = config
         self._boot_id = boot_id
+        self._zookeeper = zookeeper
+        self._new_dispatcher = new_dispatcher
         self.clock: Clock = clock or SystemClock()
         self.context = Context()
         self.stopping = asyncio.Event()
@@ -93,7 +110,7 @@ class App:
                 # Imported only in a cluster.
                 from kstore.server.cluster.cluster_member import ClusterMember
 
-                context.cluster = ClusterMember(context, self.config, boot_id=self._boot_id)
+                context.cluster = ClusterMember(context, self.config, boot_id=self._boot_id, zookeeper=self._zookeeper)
                 undo.callback(context.cluster.session.give_up)
                 await context.cluster.connect(self.logs)
             with loading or contextlib.nullcontext():
@@ -102,7 +119,7 @@ class App:
             self.listeners = Listeners(
                 context.config,
                 loop=loop,
-                dispatch=Dispatcher(context),
+                dispatch=self._new_dispatcher(context),
                 end_turn=context.deliver.end_turn,
                 readers=context.cold_reads,
             )

@@ -1,4 +1,7 @@
-"""The command `kstore-server`: reads the configuration, runs the broker until SIGTERM or SIGINT."""
+"""The command `kstore-server`: reads the configuration, runs the broker until SIGTERM or SIGINT.
+
+`kstore/cli/server.py` adds the options of `--ephemeral`, which needs higher layers.
+"""
 
 import argparse
 import os
@@ -10,7 +13,7 @@ from kstore.errors import ConfigError, KstoreError
 from kstore.server.config.server_config import ServerConfig
 
 
-def parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
+def new_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="kstore-server",
         description="A broker that speaks Apache Kafka's protocol over its own log files.",
@@ -27,6 +30,13 @@ def parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     )
     parser.add_argument("--check", action="store_true", help="only check the configuration; no log or port is opened")
     parser.add_argument("--version", action="version", version=f"kstore-server {__version__}")
+    return parser
+
+
+def parse_arguments(
+    arguments: Sequence[str] | None, parser: argparse.ArgumentParser | None = None
+) -> argparse.Namespace:
+    parser = parser or new_parser()
     options = parser.parse_args(arguments)
     if (options.properties is None) == (options.data_dir is None):
         parser.error("give either a server.properties or --data-dir")
@@ -61,8 +71,12 @@ def open_standard_streams() -> None:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
+    return run_broker(parse_arguments(arguments))
+
+
+def run_broker(options: argparse.Namespace) -> int:
+    """Returns the exit status."""
     open_standard_streams()
-    options = parse_arguments(arguments)
     try:
         config = load_config(options)
     except (ConfigError, OSError) as error:

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from kstore.errors import KafkaStorageError
+from kstore.testing.znodes.tree import Operation
 from tests.sim.broker import SimBroker
 from tests.sim.plan import Event
 from tests.sim.zookeeper import ZooKeeper
@@ -288,8 +289,7 @@ class Faults:
         if "/controller" not in zookeeper.nodes:
             return None
         session = zookeeper.sessions[zookeeper.nodes["/controller"].owner]
-        zookeeper.zxid += 1
-        zookeeper._remove("/controller", session)
+        zookeeper.do(session, Operation("delete", "/controller"))
         return "the controller is deposed"
 
     # --- clocks and disks ---

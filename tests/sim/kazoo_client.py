@@ -16,39 +16,14 @@ from kazoo import exceptions
 from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.protocol.states import EventType, KazooState, KeeperState, WatchedEvent
 
+from kstore.testing.znodes.kazoo_calls import KazooCalls, Result
+from kstore.testing.znodes.tree import CHILDREN, DATA, Operation
 from tests.sim.loop import NOBODY, PROCESS, Process
 from tests.sim.network import Network
-from tests.sim.zookeeper import CHILDREN, DATA, Operation, Session, ZooKeeper
+from tests.sim.zookeeper import SimSession, ZooKeeper
 
 RETRY_S = 0.1
 LONGEST_RETRY_S = 1.0
-
-
-class Result:
-    """As kazoo's AsyncResult."""
-
-    __slots__ = ("_links", "exception", "is_done", "value")
-
-    def __init__(self) -> None:
-        self.is_done = False
-        self.value: Any = None
-        self.exception: Exception | None = None
-        self._links: list[Callable[[Result], None]] = []
-
-    def rawlink(self, callback: Callable[["Result"], None]) -> None:
-        if self.is_done:
-            callback(self)
-        else:
-            self._links.append(callback)
-
-    def settle(self, value: Any, exception: Exception | None = None) -> None:
-        if self.is_done:
-            return
-        self.is_done = True
-        self.value, self.exception = value, exception
-        links, self._links = self._links, []
-        for link in links:
-            link(self)
 
 
 class Request:
@@ -78,7 +53,7 @@ class Wiring:
 wiring: Wiring | None = None
 
 
-class SimKazooClient:
+class SimKazooClient(KazooCalls):
     def __init__(self, hosts: str, timeout: float = 10.0, **_options: Any) -> None:
         assert wiring is not None
         process = PROCESS.get()
@@ -89,11 +64,10 @@ class SimKazooClient:
         wiring.clients[process] = self
         self._zookeeper = wiring.zookeeper
         self._timeout_s = timeout
-        self.chroot = hosts[hosts.index("/") :].rstrip("/") if "/" in hosts else ""
         self.state = KeeperState.CLOSED
         self._told = KazooState.LOST
         self._listeners: list[Callable[[str], Any]] = []
-        self._session: Session | None = None
+        self._session: SimSession | None = None
         # Requests under way, and those that wait for a connection.
         # Connection -> answers and events on their way to this client.
         self._coming: dict[int, deque[Callable[[], None]]] = {}
@@ -364,86 +338,3 @@ class SimKazooClient:
             kind = CHILDREN if operation.kind == "children" else DATA
             self._watchers.setdefault((kind, operation.path), {})[request.watcher] = None
         request.result.settle(value, error)
-
-    def _path(self, path: str) -> str:
-        return (self.chroot + path).rstrip("/") or "/"
-
-    def get_async(self, path: str, watch: Callable[[Any], None] | None = None) -> Result:
-        return self._call(Operation("get", self._path(path), watched=watch is not None), watch)
-
-    def exists_async(self, path: str, watch: Callable[[Any], None] | None = None) -> Result:
-        return self._call(Operation("exists", self._path(path), watched=watch is not None), watch)
-
-    def get_children_async(self, path: str, watch: Callable[[Any], None] | None = None) -> Result:
-        return self._call(Operation("children", self._path(path), watched=watch is not None), watch)
-
-    def set_async(self, path: str, value: bytes | None, version: int = -1) -> Result:
-        return self._call(Operation("set", self._path(path), value or b"", version))
-
-    def delete_async(self, path: str, version: int = -1) -> Result:
-        return self._call(Operation("delete", self._path(path), version=version))
-
-    def sync_async(self, path: str) -> Result:
-        return self._call(Operation("sync", self._path(path)))
-
-    def create_async(
-        self,
-        path: str,
-        value: bytes = b"",
-        acl: Any = None,
-        ephemeral: bool = False,
-        sequence: bool = False,
-        makepath: bool = False,
-    ) -> Result:
-        """With `makepath` what is above comes first, one request after the other."""
-        whole = Result()
-        operation = Operation("create", self._path(path), value, ephemeral=ephemeral, sequential=sequence)
-
-        def attempt() -> None:
-            self._call(operation).rawlink(answered)
-
-        def answered(result: Result) -> None:
-            if makepath and isinstance(result.exception, exceptions.NoNodeError):
-                parent = path.rpartition("/")[0]
-                self.create_async(parent, b"", makepath=True).rawlink(parent_made)
-            else:
-                value = result.value
-                if isinstance(value, str) and self.chroot:
-                    value = value.removeprefix(self.chroot)
-                whole.settle(value, result.exception)
-
-        def parent_made(result: Result) -> None:
-            if result.exception is None or isinstance(result.exception, exceptions.NodeExistsError):
-                attempt()
-            else:
-                whole.settle(None, result.exception)
-
-        attempt()
-        return whole
-
-    def transaction(self) -> "Transaction":
-        return Transaction(self)
-
-
-class Transaction:
-    def __init__(self, client: SimKazooClient) -> None:
-        self._client = client
-        self._operations: list[Operation] = []
-
-    def create(
-        self, path: str, value: bytes = b"", acl: Any = None, ephemeral: bool = False, sequence: bool = False
-    ) -> None:
-        path = self._client._path(path)
-        self._operations.append(Operation("create", path, value, ephemeral=ephemeral, sequential=sequence))
-
-    def set_data(self, path: str, value: bytes, version: int = -1) -> None:
-        self._operations.append(Operation("set", self._client._path(path), value, version))
-
-    def delete(self, path: str, version: int = -1) -> None:
-        self._operations.append(Operation("delete", self._client._path(path), version=version))
-
-    def check(self, path: str, version: int) -> None:
-        self._operations.append(Operation("check", self._client._path(path), version=version))
-
-    def commit_async(self) -> Result:
-        return self._client._call(Operation("multi", "/", operations=tuple(self._operations)))

@@ -11,10 +11,11 @@ import pytest
 from kazoo import exceptions
 from kazoo.protocol.states import EventType
 
+from kstore.testing.znodes.tree import Operation
 from tests.sim.disk import Disks
 from tests.sim.loop import NOBODY, Process, SimClock, SimLoop
 from tests.sim.network import Link, Network
-from tests.sim.zookeeper import Operation, Session, ZooKeeper
+from tests.sim.zookeeper import SimSession, ZooKeeper
 
 # --- the loop ---
 
@@ -182,7 +183,7 @@ def zookeeper() -> ZooKeeper:
     return found
 
 
-def news(zookeeper: ZooKeeper, session: Session) -> list[tuple[str, ...]]:
+def news(zookeeper: ZooKeeper, session: SimSession) -> list[tuple[str, ...]]:
     told: list[tuple[str, ...]] = []
     zookeeper.connected(session, lambda *what: told.append(what))
     return told

@@ -25,7 +25,7 @@ from tests.sim.network import Network
 from tests.sim.plan import PATIENCE_S, Event, Plan
 from tests.sim.transactional_producer import TransactionalProducer
 from tests.sim.transactions import Transactions
-from tests.sim.zookeeper import Session, ZooKeeper
+from tests.sim.zookeeper import SimSession, ZooKeeper
 
 TOPIC = "orders"
 # Exists only where there are transactions, which write to both topics.
@@ -78,7 +78,7 @@ class World:
         self.loop.executor_delay = lambda: (0.0003 * delays.random(), 0.003 * delays.random())
         self.loop.failed = self._failed
         self.loop.looked_at = self._look
-        self.zookeeper.written = self._written
+        self.zookeeper.on_write = self._written
 
     # --- what others ask ---
 
@@ -162,7 +162,7 @@ class World:
     def _owner(self, log: PartitionLog) -> str:
         return log.log_dir.path[len(self.disks.root) + 1 :].partition("/")[0]
 
-    def _written(self, path: str, data: bytes | None, session: Session | None) -> None:
+    def _written(self, path: str, data: bytes | None, session: SimSession | None) -> None:
         self.trace_only("zk", path, data, None if session is None else session.owner)
         try:
             self.judge.written(path, data)

@@ -108,8 +108,9 @@ class Session:
         connection_timeout_ms: int,
         changed: Callable[[str], None],
         security: Security = NO_SECURITY,
+        client: KazooClient | None = None,
     ) -> None:
-        """Prepares the session without connecting.
+        """Prepares the session without connecting. `client` replaces the connection to the servers in `connect`.
 
         Raises ConfigError if a login is configured and its library is not installed.
         """
@@ -118,7 +119,7 @@ class Session:
         self._loop = loop
         self._connection_timeout_ms = connection_timeout_ms
         self._changed = changed
-        self._client = KazooClient(
+        self._client = client or KazooClient(
             hosts=normalize(connect),
             timeout=timeout_ms / 1000,
             # Reconnect at least every second. kazoo's default delay doubles up to a minute, longer than a session

@@ -178,17 +178,18 @@ def run_expiry_step(context: DecisionContext) -> None:
         group = state.groups.get(state.expiry_queue.pop())
         if group is not None:
             budget -= 1 + len(group.offsets)
-            _expire(group, context)
+            expire(group, context, context.wall_ms)
     if state.expiry_queue:
         context.timers.set((EXPIRY,), context.monotonic_ms + 1)
     else:
         schedule_expiry(context)
 
 
-def _expire(group: Group, context: DecisionContext) -> None:
+def expire(group: Group, context: DecisionContext, wall_ms: int) -> None:
+    """Deletes the offsets that have expired at `wall_ms`, and the group if nothing is left of it."""
     if group.tombstone_write is not None:
         return
-    expired = group.expired_offsets(wall_ms=context.wall_ms, retention_ms=context.config.offsets_retention_ms)
+    expired = group.expired_offsets(wall_ms=wall_ms, retention_ms=context.config.offsets_retention_ms)
     deletes_group = (
         group.state is EMPTY
         and not group.pending_members

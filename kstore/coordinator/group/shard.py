@@ -33,7 +33,7 @@ from kstore.coordinator.group.results import (
     LeftMember,
     ListedGroup,
 )
-from kstore.coordinator.group.state import DEAD
+from kstore.coordinator.group.state import COMPLETING_REBALANCE, DEAD, STABLE
 from kstore.coordinator.timers import Key
 from kstore.coordinator.writes import Marker, Ticket, Write, is_too_long
 from kstore.errors import (
@@ -54,6 +54,8 @@ UNIQUE_PART_BYTES = 64
 # Maximum number of protocols (assignors) of one member. Clients have two or three. The coordinator compares those of
 # all members.
 MAX_PROTOCOLS = 1000
+# Wall time is computed from readings of two clocks, so it may seem to go back a little.
+CLOCK_ROUNDING_MS = 1000
 
 
 def random_id() -> str:
@@ -206,6 +208,29 @@ class GroupShard:
             rebalance.on_join_timeout(group, context)
         elif kind == SYNC:
             rebalance.on_sync_timeout(group, context)
+
+    # --- single events before their time, for kstore.testing; the group must exist ---
+
+    def expire_member(self, group_id: str, member_id: str, monotonic_ms: int) -> Decision:
+        """Ends the session of a member. A member that waits for a response stays."""
+        context = DecisionContext(self._state, monotonic_ms)
+        rebalance.on_session_timeout(self._known_group(group_id), member_id, context)
+        return self._decision(context)
+
+    def expire_offsets(self, group_id: str, monotonic_ms: int) -> Decision:
+        """Checks one group as if the retention time of offsets had passed."""
+        context = DecisionContext(self._state, monotonic_ms)
+        later_ms = context.wall_ms + self.config.offsets_retention_ms + CLOCK_ROUNDING_MS
+        cleanup.expire(self._known_group(group_id), context, later_ms)
+        return self._decision(context)
+
+    def force_rebalance(self, group_id: str, monotonic_ms: int) -> Decision:
+        """Makes all members join again, unless they are doing so."""
+        context = DecisionContext(self._state, monotonic_ms)
+        group = self._known_group(group_id)
+        if group.state in (STABLE, COMPLETING_REBALANCE):
+            rebalance.prepare_rebalance(group, context, "forced by a test")
+        return self._decision(context)
 
     # --- members ---
 

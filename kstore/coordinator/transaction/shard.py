@@ -383,6 +383,14 @@ class TransactionShard:
                 call.complete_if_marked(transaction)
         return call.decision()
 
+    def time_out(self, transactional_id: str, monotonic_ms: int) -> Decision:
+        """Lets the deadline of an open transaction pass now, for kstore.testing."""
+        call = Call(self, monotonic_ms)
+        if transactional_id in self._ongoing:
+            self._ongoing[transactional_id].deadline_ms = monotonic_ms - 1
+        self._abort_timed_out(call)
+        return call.decision()
+
     def _start_timeout(self, transaction: Transaction, call: "Call") -> None:
         """Sets the deadline of an open transaction.
 

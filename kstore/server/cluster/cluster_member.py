@@ -44,6 +44,8 @@ from kstore.server.config.stored_passwords import with_new_secret
 from kstore.server.controller.controller_election import ControllerElection
 
 if TYPE_CHECKING:
+    from kazoo.client import KazooClient
+
     from kstore.server.core_context import CoreContext
 
 log = logging.getLogger(__name__)
@@ -60,7 +62,14 @@ class ControllerAddress(NamedTuple):
 
 
 class ClusterMember:
-    def __init__(self, context: "CoreContext", config: ServerConfig, *, boot_id: str | None = None) -> None:
+    def __init__(
+        self,
+        context: "CoreContext",
+        config: ServerConfig,
+        *,
+        boot_id: str | None = None,
+        zookeeper: "KazooClient | None" = None,
+    ) -> None:
         assert config.zookeeper_connect is not None
         self._boot_id = boot_id or read_boot_id()
         # Id of the data on the disks: it changes when unflushed records may have been lost.
@@ -87,6 +96,7 @@ class ClusterMember:
             connection_timeout_ms=config.zookeeper_connection_timeout_ms,
             changed=self._on_session_state,
             security=config.zookeeper_security,
+            client=zookeeper,
         )
         self.store = ClusterStore(self.session)
         self.configs = ConfigStore(self.session)

@@ -1,0 +1,47 @@
+"""The command `kstore-server`: the broker of `server/main.py`, or with `--ephemeral` brokers for tests."""
+
+import os
+import sys
+from collections.abc import Sequence
+
+from kstore.server.main import new_parser, parse_arguments, run_broker
+
+EPHEMERAL_ONLY = ("as_version", "brokers", "control_port")
+NOT_EPHEMERAL = {
+    "properties": "server.properties",
+    "data_dir": "--data-dir",
+    "metrics_port": "--metrics-port",
+    "check": "--check",
+}
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    parent_pid = os.getppid()  # first, because the parent may end during the start
+    parser = new_parser()
+    group = parser.add_argument_group("for tests")
+    group.add_argument(
+        "--ephemeral",
+        action="store_true",
+        help="keep the data in memory, print the addresses as JSON, and end with the parent process",
+    )
+    group.add_argument("--as-version", metavar="RELEASE", help="offer the API versions of this Kafka, such as 2.8")
+    group.add_argument("--brokers", type=int, metavar="N", help="a cluster of so many brokers; needs --port 0")
+    group.add_argument(
+        "--control-port", type=int, metavar="PORT", help="of the control API on 127.0.0.1 (default: any)"
+    )
+    options = parser.parse_args(arguments)
+    if not options.ephemeral:
+        for name in EPHEMERAL_ONLY:
+            if getattr(options, name) is not None:
+                parser.error(f"--{name.replace('_', '-')} needs --ephemeral")
+        return run_broker(parse_arguments(arguments, parser))
+    for name, spelling in NOT_EPHEMERAL.items():
+        if getattr(options, name):
+            parser.error(f"{spelling} cannot be used with --ephemeral")
+    from kstore.cli.ephemeral_server import run_ephemeral
+
+    return run_ephemeral(options, parent_pid)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

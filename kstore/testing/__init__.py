@@ -1,0 +1,35 @@
+"""Real brokers for the tests of other programs (`docs/fixtures.md`).
+
+    with EphemeralBroker() as broker:
+        broker.fill("orders", [{"id": 1}])
+
+pytest imports this package at every start, so it loads no name before its first use.
+
+The files, in dependency order: waiting, releases, records, record_files, difference, znodes, node, node_config, nodes,
+topics, coordinators, expiry, snapshot, faults, ephemeral, control_api, pytest_plugin.
+"""
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kstore.testing.ephemeral import EphemeralBroker, EphemeralCluster
+    from kstore.testing.faults.fault import Fault
+    from kstore.testing.records import TopicRecord
+    from kstore.testing.snapshot import Snapshot
+
+__all__ = ["EphemeralBroker", "EphemeralCluster", "Fault", "Snapshot", "TopicRecord"]
+
+_MODULES = {
+    "EphemeralBroker": "ephemeral",
+    "EphemeralCluster": "ephemeral",
+    "Fault": "faults.fault",
+    "Snapshot": "snapshot",
+    "TopicRecord": "records",
+}
+
+
+def __getattr__(name: str) -> object:
+    if name not in _MODULES:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    from importlib import import_module
+
+    return getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)

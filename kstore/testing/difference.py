@@ -1,0 +1,65 @@
+"""Compares the records of a topic with the expected ones, and describes the difference.
+
+Both sides become one line for each record, and the lines are compared. A line has the value, and each field that any
+expected record sets. If any expected value is JSON, spaces and the order of names in JSON values do not count. The
+same holds for keys.
+"""
+
+import contextlib
+import difflib
+import json
+from collections.abc import Sequence
+
+from kstore.testing.records import TopicRecord, header_bytes, is_json, to_bytes
+
+MAX_LINES = 60
+CONTEXT_LINES = 2
+
+
+def difference(expected: Sequence[TopicRecord], found: Sequence[TopicRecord], *, ordered: bool) -> str:
+    """Empty if the records are equal."""
+    line_of = LineFormat(expected)
+    arrange = list[str] if ordered else sorted
+    expected_lines, found_lines = arrange(map(line_of, expected)), arrange(map(line_of, found))
+    if expected_lines == found_lines:
+        return ""
+    lines = list(difflib.unified_diff(expected_lines, found_lines, "expected", "found", n=CONTEXT_LINES, lineterm=""))
+    if len(lines) > MAX_LINES:
+        lines[MAX_LINES:] = [f"and {len(lines) - MAX_LINES} more lines"]
+    if sorted(expected_lines) == sorted(found_lines):
+        lines.append("Only the order differs. Pass ordered=False if it does not matter.")
+    return "\n".join(lines)
+
+
+class LineFormat:
+    def __init__(self, expected: Sequence[TopicRecord]) -> None:
+        optional = [name for name in TopicRecord._fields if name != "value"]
+        self._fields = [name for name in optional if any(getattr(each, name) is not None for each in expected)]
+        self._has_json_values = any(is_json(each.value) for each in expected)
+        self._has_json_keys = any(is_json(each.key) for each in expected)
+
+    def __call__(self, record: TopicRecord) -> str:
+        value = _text(to_bytes(record.value), as_json=self._has_json_values)
+        shown = record._replace(
+            key=_text(to_bytes(record.key), as_json=self._has_json_keys), headers=header_bytes(record)
+        )
+        return "  ".join([value, *(f"{name}={getattr(shown, name)}" for name in self._fields)])
+
+
+def _text(data: bytes | None, *, as_json: bool) -> str:
+    if data is None:
+        return "None"
+    try:
+        text = data.decode()
+    except UnicodeDecodeError:
+        return repr(data)
+    if as_json:
+        with contextlib.suppress(ValueError):
+            return json.dumps(json.loads(text, parse_float=_number), sort_keys=True, ensure_ascii=False)
+    return repr(text)
+
+
+def _number(text: str) -> float:
+    """Makes 1.0 equal to 1, as in Python."""
+    number = float(text)
+    return int(number) if number.is_integer() else number

@@ -1,0 +1,167 @@
+"""A broker and a cluster for tests: the production code in threads of this process, with their files in memory."""
+
+import threading
+from collections.abc import Mapping
+from types import TracebackType
+from typing import TYPE_CHECKING, Self
+
+from kstore._native.system_clock import SystemClock
+from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
+from kstore.cluster.topic_changes import delete_topics
+from kstore.embedded.closing import close_all
+from kstore.model import TopicPartition
+from kstore.server.config.endpoints import parse_endpoints
+from kstore.testing import coordinators
+from kstore.testing.expiry import Expiry
+from kstore.testing.faults.controls import Faults
+from kstore.testing.faults.dispatcher import FaultDispatcher
+from kstore.testing.faults.fault import FaultList
+from kstore.testing.node import WILDCARDS
+from kstore.testing.node_config import Config, broker_config, cluster_config
+from kstore.testing.nodes import Nodes
+from kstore.testing.releases import api_versions
+from kstore.testing.snapshot import Snapshot, restore_snapshot, take_snapshot
+from kstore.testing.topics import TopicHelpers
+from kstore.testing.waiting import CLIENT_TIMEOUT_S
+
+if TYPE_CHECKING:
+    from kstore.testing.znodes.tree import ZnodeTree
+
+
+class Ephemeral(TopicHelpers):
+    """The common part of a broker and a cluster. They accept connections when the constructor returns."""
+
+    def __init__(
+        self, size: int, config: Mapping[str, str], as_version: str | None, znodes: "ZnodeTree | None"
+    ) -> None:
+        release = None if as_version is None else api_versions(as_version)
+        fault_list = FaultList()
+        self._empty = Snapshot([{}] * size, znodes and znodes.copy())
+        super().__init__(Nodes(size, config, znodes, lambda context: FaultDispatcher(context, fault_list, release)))
+        self.faults = Faults(self._nodes, fault_list)
+        self.time = Expiry(self._nodes)
+        _open.add(self)
+
+    # --- addresses ---
+
+    @property
+    def brokers(self) -> dict[int, str]:
+        """Broker id -> host:port."""
+        return {node.id: node.address for node in self._nodes.all}
+
+    @property
+    def bootstrap_servers(self) -> str:
+        return ",".join(self.brokers.values())
+
+    def advertise(self, host: str, port: int, *, broker: int | None = None) -> None:
+        """Restarts a broker so that it sends clients to another address, such as a mapped port or a proxy."""
+        node = self._nodes.get(broker)
+        if host in WILDCARDS or not port:
+            raise ValueError(f"clients cannot connect to {host=} {port=}")
+        (node.advertised[0],) = parse_endpoints(str(node.advertised[0]._replace(host=host, port=port)))
+        self._nodes.stop(node)
+        self._nodes.start(node)
+
+    def leader(self, topic: str, partition: int = 0) -> int:
+        return self._nodes.leader(TopicPartition(topic, partition))[0].id
+
+    def coordinator(self, group: str | None = None, *, transactional_id: str | None = None) -> int:
+        return self.leader(*coordinators.coordinator_partition(self._nodes, group, transactional_id))
+
+    # --- groups ---
+
+    def committed_offsets(self, group: str) -> dict[tuple[str, int], int]:
+        """(topic, partition) -> the offset that the group reads next."""
+        return coordinators.committed_offsets(self._nodes, group)
+
+    def wait_for_group(self, group: str, members: int = 1, *, timeout_s: float = CLIENT_TIMEOUT_S) -> list[str]:
+        """Waits until the group is stable with so many members, and returns their ids. Raises AssertionError."""
+        return [each.member_id for each in coordinators.stable_group(self._nodes, group, timeout_s, members).members]
+
+    # --- state ---
+
+    def snapshot(self) -> Snapshot:
+        """Copies all data. The brokers restart for it."""
+        return take_snapshot(self._nodes)
+
+    def restore(self, snapshot: Snapshot) -> None:
+        """Restarts the brokers with the data of a snapshot. Groups have their offsets, but no members."""
+        restore_snapshot(self._nodes, snapshot)
+
+    def reset(self) -> None:
+        """Removes all faults, topics, groups, transactions, ACLs and changes of the configuration."""
+        self.faults.clear()
+        self.restore(self._empty)
+
+    # --- the end ---
+
+    def close(self) -> None:
+        """Stops the brokers and deletes their data. Safe to call twice."""
+        _open.discard(self)
+        self._nodes.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        """Also verifies the faults, unless the block has failed."""
+        self.close()
+        if error is None:
+            self.faults.verify()
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} on {self.bootstrap_servers}>"
+
+
+class EphemeralBroker(Ephemeral):
+    """One broker. `config` has Kafka's broker keys, `as_version` is the Kafka release whose API versions it offers."""
+
+    def __init__(self, *, config: Config | None = None, as_version: str | None = None) -> None:
+        super().__init__(1, broker_config(config or {}), as_version, None)
+        self._node = self._nodes.get(None)
+        self._first_settings = _settings(self._node.image)
+        self._first_advertised = list(self._node.advertised)
+
+    def reset(self) -> None:
+        node = self._node
+        if not node.is_running or _settings(node.image) != self._first_settings:
+            super().reset()
+            return
+        # Faster than a restart, and connections stay. Groups and transactions end with their internal topics.
+        self.faults.clear()
+        node.host.run(node.context.topics.change(lambda image: delete_topics(list(image.topics.values()))))
+
+    def reset_address(self) -> None:
+        """Undoes `advertise`."""
+        first = self._first_advertised[0]
+        if self._node.advertised[0] != first:
+            self.advertise(first.host, first.port)
+
+
+class EphemeralCluster(Ephemeral):
+    """Brokers with the ids 1 to `size`, with the production controller and with znodes in memory."""
+
+    def __init__(self, size: int = 3, *, config: Config | None = None, as_version: str | None = None) -> None:
+        # Imported only in a cluster, because kazoo takes long to load.
+        from kstore.testing.znodes.tree import ZnodeTree
+
+        if size < 1:
+            raise ValueError(f"a cluster needs at least 1 broker, not {size}")
+        super().__init__(size, cluster_config(config or {}, size), as_version, ZnodeTree(SystemClock().now_ms))
+
+    @property
+    def controller(self) -> int:
+        return self._nodes.controller.id
+
+
+def _settings(image: ClusterImage) -> object:
+    """The metadata that stays when all topics are deleted."""
+    configs = {(kind, name): values for (kind, name), values in image.configs.items() if kind != TOPIC_RESOURCE}
+    return configs, image.features, image.kept
+
+
+# Brokers run until they are closed, at the latest at exit. See `embedded/broker.py` for why this is not `atexit`.
+_open: set[Ephemeral] = set()
+threading._register_atexit(lambda: close_all([each.close for each in _open]))  # type: ignore[attr-defined]

@@ -1,0 +1,106 @@
+"""Lets one deadline pass at a time. The broker's own code for that deadline runs, and no clock moves.
+
+A clock that moved by seven days would also expire every live member, and every record that a client writes later.
+"""
+
+from kstore.embedded.store import find_topic
+from kstore.model import TopicPartition
+from kstore.testing.coordinators import committed_offsets, group_ids, group_shard, stable_group, transaction_shard
+from kstore.testing.nodes import Nodes
+from kstore.testing.topics import wait_for_followers
+from kstore.testing.waiting import CLIENT_TIMEOUT_S, wait_for
+
+
+class Expiry:
+    """The attribute `time` of brokers and clusters."""
+
+    def __init__(self, nodes: Nodes) -> None:
+        self._nodes = nodes
+
+    def pass_retention(self, topic: str, *, seconds: float | None = None) -> int:
+        """Deletes the segments that retention would delete after `seconds`, by default after the topic's retention.ms.
+
+        Returns the number of deleted offsets.
+        """
+        partitions = find_topic(self._nodes.image, topic).partitions
+        return sum(self._pass_retention(TopicPartition(topic, index), seconds) for index in partitions)
+
+    def _pass_retention(self, key: TopicPartition, seconds: float | None) -> int:
+        node, replica = self._nodes.leader(key)
+        log, config = replica.log, replica.log.config
+        if not config.delete or max(config.retention_ms, config.retention_bytes) < 0:
+            raise ValueError(f"topic {key.topic!r} has no retention: see its cleanup.policy and retention.ms")
+        wait_for_followers(replica)
+        passed_ms = config.retention_ms + 1 if seconds is None else round(seconds * 1000)
+        before = log.log_start_offset
+
+        def delete() -> None:
+            log.delete_old_segments(node.host.clock.now_ms() + passed_ms)
+            node.context.deliver.fetches.activate(key)  # tells the followers of the new log start
+
+        node.host.do(delete)
+        replicas = [each.context.replicas.partitions.get(key) for each in self._nodes.running]
+        wait_for(
+            f"the followers of {key} to delete the records",
+            lambda: all(each.log.log_start_offset >= log.log_start_offset for each in replicas if each is not None),
+        )
+        return log.log_start_offset - before
+
+    def expire_member(self, group: str, member: str | None = None, *, timeout_s: float = CLIENT_TIMEOUT_S) -> str:
+        """Ends the session of one member when the group is stable, and returns its member id.
+
+        `member` is its client id, group instance id or member id. It may be left out if there is only one.
+        """
+        members = stable_group(self._nodes, group, timeout_s).members
+        named = [each for each in members if member in (None, each.client_id, each.group_instance_id, each.member_id)]
+        if len(named) != 1:
+            known = [each.member_id for each in members]
+            raise ValueError(f"member={member!r} matches {len(named)} of the members of group {group!r}: {known}")
+        _expire_member(self._nodes, group, named[0].member_id)
+        return named[0].member_id
+
+    def expire_offsets(self, group: str) -> int:
+        """Deletes the offsets that would expire after offsets.retention.minutes, and returns how many."""
+        before = committed_offsets(self._nodes, group)
+        if not before:
+            raise AssertionError(f"group {group!r} has no committed offsets")
+        group_shard(self._nodes, group).decide(lambda shard, monotonic_ms: shard.expire_offsets(group, monotonic_ms))
+        expired = before.keys() - committed_offsets(self._nodes, group).keys()
+        if not expired:
+            raise AssertionError(f"no offset of group {group!r} expires while its members subscribe to the topics")
+        return len(expired)
+
+    def time_out_transaction(self, transactional_id: str, *, timeout_s: float = CLIENT_TIMEOUT_S) -> None:
+        """Waits until a transaction is open, and lets it time out. Returns when its abort markers are written."""
+        # Imported only with transactions.
+        from kstore.coordinator.transaction.metadata import ONGOING, PREPARE_ABORT
+
+        access = transaction_shard(self._nodes, transactional_id)
+
+        def is_open() -> bool:
+            found = access.ask(lambda shard: dict(shard.listed())) if access.has_coordinator else {}
+            return transactional_id in found and found[transactional_id].state is ONGOING
+
+        def is_aborted() -> bool:
+            now = access.ask(lambda shard: shard.describe(transactional_id))
+            if now.producer == producer:
+                # Repeated, because a transaction does not time out while its state is being written.
+                access.decide(lambda shard, monotonic_ms: shard.time_out(transactional_id, monotonic_ms))
+            return now.producer != producer and now.state is not PREPARE_ABORT
+
+        wait_for(f"an open transaction of {transactional_id!r}", is_open, timeout_s)
+        producer = access.ask(lambda shard: shard.describe(transactional_id)).producer
+        wait_for(f"the abort of the transaction of {transactional_id!r}", is_aborted)
+
+
+def expire_all_members(nodes: Nodes) -> None:
+    def empty(group: str) -> None:
+        for member in group_shard(nodes, group).ask(lambda shard: shard.describe_group(group)).members:
+            _expire_member(nodes, group, member.member_id)
+
+    for group in group_ids(nodes):
+        empty(group)
+
+
+def _expire_member(nodes: Nodes, group: str, member_id: str) -> None:
+    group_shard(nodes, group).decide(lambda shard, monotonic_ms: shard.expire_member(group, member_id, monotonic_ms))

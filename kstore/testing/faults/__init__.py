@@ -1,0 +1,2 @@
+"""Faults that a test asks for; in dependency order: layouts, targets, error_response, fault, frames, exchange,
+dispatcher, controls."""

@@ -1,0 +1,151 @@
+"""The calls with which a test asks for faults.
+
+A fault of requests returns a Fault and happens later. Every other fault happens before its call returns, or raises.
+"""
+
+import math
+from collections import Counter
+from collections.abc import Callable
+from typing import Unpack
+
+from kstore._native.connection import Connection
+from kstore.model import TopicPartition
+from kstore.testing.coordinators import coordinator_partition, group_shard, stable_group
+from kstore.testing.faults.fault import (
+    DELAY,
+    DISCONNECT,
+    ERROR,
+    NO_ANSWER,
+    WRONG_CHECKSUM,
+    Action,
+    Fault,
+    FaultList,
+    Selection,
+    Selector,
+    error_code_of,
+)
+from kstore.testing.node import BROKER_LISTENER, Node
+from kstore.testing.nodes import Nodes
+from kstore.testing.waiting import CLIENT_TIMEOUT_S
+
+
+class Faults:
+    """The attribute `faults` of brokers and clusters."""
+
+    def __init__(self, nodes: Nodes, fault_list: FaultList) -> None:
+        self._nodes = nodes
+        self._list = fault_list
+        self._done: Counter[str] = Counter()
+
+    # --- faults of requests ---
+
+    def error(self, error: str | int, *, after_work: bool = False, **selection: Unpack[Selection]) -> Fault:
+        """Responds with an error, by Kafka's name or code. With `after_work` the request has its effect first."""
+        return self._add(Action(ERROR, after_work, error_code=error_code_of(error)), selection)
+
+    def delay(self, seconds: float, *, after_work: bool = False, **selection: Unpack[Selection]) -> Fault:
+        """Delays the request, or with `after_work` its response."""
+        if not 0 <= seconds < math.inf:
+            raise ValueError(f"seconds={seconds} is not a duration")
+        return self._add(Action(DELAY, after_work, delay_s=seconds), selection)
+
+    def no_answer(self, *, after_work: bool = False, **selection: Unpack[Selection]) -> Fault:
+        """Never responds to the request, nor to later ones of its connection."""
+        return self._add(Action(NO_ANSWER, after_work), selection)
+
+    def disconnect(self, *, after_work: bool = False, **selection: Unpack[Selection]) -> Fault:
+        """Closes the connection instead of a response."""
+        return self._add(Action(DISCONNECT, after_work), selection)
+
+    def wrong_checksum(self, *, offset: int | None = None, **selection: Unpack[Selection]) -> Fault:
+        """Sends the batch with `offset`, by default the first of a Fetch response, with a wrong checksum."""
+        if selection.setdefault("api", "Fetch").lower() != "fetch":
+            raise ValueError(f"api={selection['api']!r}: only Fetch responses have checksums")
+        return self._add(Action(WRONG_CHECKSUM, offset=offset), selection)
+
+    def _add(self, action: Action, selection: Selection) -> Fault:
+        if unknown := selection.keys() - set(Selector._fields):
+            raise TypeError(f"{min(unknown)!r} is not one of the arguments {', '.join(Selector._fields)}")
+        fault = Fault(action, Selector(**selection))
+        if fault.selector.broker is not None:
+            self._nodes.get(fault.selector.broker)  # raises for an unknown id
+        self._list.faults.append(fault)
+        return fault
+
+    # --- faults that happen at once ---
+
+    def cut_connections(self, *, client_id: str | None = None, broker: int | None = None) -> int:
+        """Closes connections of clients, and returns how many. Raises AssertionError if there is none."""
+        nodes = self._nodes.running if broker is None else [self._nodes.get(broker)]
+        count = sum(close_connections(node, lambda each: client_id in (None, each.client_id)) for node in nodes)
+        if not count:
+            raise AssertionError(f"there is no connection to cut, {client_id=} {broker=}")
+        self._done["cut_connections"] += 1
+        return count
+
+    def stop_broker(self, broker: int | None = None) -> None:
+        """Stops a broker. In a cluster it returns when the others have taken over."""
+        node = self._nodes.get(broker)
+        if not node.is_running:
+            raise ValueError(f"broker {node.id} is already stopped")
+        self._nodes.stop(node)
+        self._done["stop_broker"] += 1
+
+    def start_broker(self, broker: int | None = None) -> None:
+        """Starts a broker with its data and port. In a cluster it returns when its replicas are in sync."""
+        node = self._nodes.get(broker)
+        if node.is_running:
+            raise ValueError(f"broker {node.id} is already running")
+        self._nodes.start(node)
+
+    def move_leader(self, topic: str, partition: int = 0, *, to: int | None = None) -> int:
+        """Makes a follower the leader, and returns its id."""
+        leader = self._nodes.move_leader(TopicPartition(topic, partition), to)
+        self._done["move_leader"] += 1
+        return leader
+
+    def move_coordinator(
+        self, group: str | None = None, *, transactional_id: str | None = None, to: int | None = None
+    ) -> int:
+        """Moves the coordinator of a group or of a transactional id, and returns the id of the new one."""
+        leader = self._nodes.move_leader(coordinator_partition(self._nodes, group, transactional_id), to)
+        self._done["move_coordinator"] += 1
+        return leader
+
+    def rebalance(self, group: str, *, timeout_s: float = CLIENT_TIMEOUT_S) -> None:
+        """Begins a rebalance when the group is stable. Members learn of it with their next heartbeat."""
+        stable_group(self._nodes, group, timeout_s)
+        group_shard(self._nodes, group).decide(lambda shard, monotonic_ms: shard.force_rebalance(group, monotonic_ms))
+        self._done["rebalance"] += 1
+
+    # --- what has happened ---
+
+    @property
+    def counts(self) -> Counter[str]:
+        """How often faults have happened, by the name of their method."""
+        return sum((Counter({each.action.kind: each.count}) for each in self._list.faults), self._done.copy())
+
+    def verify(self) -> None:
+        """Raises AssertionError if a fault has not happened as often as it was asked to."""
+        __tracebackhide__ = True
+        if missing := [f"\n  {fault}" for fault in self._list.faults if not fault.has_happened]:
+            raise AssertionError("faults did not happen as asked:" + "".join(missing))
+
+    def clear(self) -> None:
+        """Forgets all faults and counts, and closes the connections that a fault still holds up."""
+        fault_list = self._list
+        faults, fault_list.faults = fault_list.faults, []
+        self._done.clear()
+        for node in self._nodes.running if faults else ():
+            close_connections(node, lambda each: each in fault_list.unanswered or each in fault_list.delayed)
+
+
+def close_connections(node: Node, is_selected: Callable[[Connection], bool]) -> int:
+    def close() -> int:
+        connections = node.host.app.listeners.connections
+        selected = [each for each in connections if each.listener_name != BROKER_LISTENER and is_selected(each)]
+        for connection in selected:
+            connection.close()
+        return len(selected)
+
+    return node.host.do(close)

@@ -1,0 +1,166 @@
+"""Carries out a fault on one request.
+
+The broker's handler gets a copy of the request, and its response comes back here before it is sent. Later requests of
+the connection are never handled before a delayed one.
+"""
+
+from collections.abc import Callable
+
+from kstore._native.connection import PENDING, Request
+from kstore.errors import InvalidRequestError
+from kstore.protocol.api_keys import FETCH, METADATA, PRODUCE
+from kstore.protocol.messages import schema
+from kstore.protocol.schema import Message
+from kstore.server.responses.respond import respond
+from kstore.testing.faults.error_response import add_error, whole_request_error
+from kstore.testing.faults.fault import DELAY, ERROR, NO_ANSWER, WRONG_CHECKSUM, Fault, FaultList
+from kstore.testing.faults.frames import FetchedBatch, Frame, decode_response, fetched_batches
+from kstore.testing.faults.targets import DecodedRequest, Target
+
+
+class Exchange:
+    def __init__(self, request: DecodedRequest, faults: FaultList, dispatch: Callable[[Request], Frame]) -> None:
+        self._request = request
+        self._faults = faults
+        self._dispatch = dispatch
+        self._connection = request.header.connection
+        self._copy: Request | None = None
+        # A response that is ready within `begin` is its result. A later one completes the request.
+        self._response: Frame = PENDING
+        self._is_pending = False
+
+    def begin(self) -> Frame:
+        """Handles the request with the fault that is due. Returns and raises as a handler does."""
+        fault = self._faults.take(self._request, self._matches)
+        if fault is None:
+            self._work(self._send)
+        elif fault.action.kind == ERROR:
+            self._fail(fault)
+        elif fault.action.kind == DELAY:
+            self._delay(fault)
+        elif fault.action.kind == NO_ANSWER:
+            self._faults.unanswered.add(self._connection)
+            self._instead_of_response(fault, lambda: None)
+        else:
+            self._instead_of_response(fault, self._connection.close)
+        self._is_pending = self._response is PENDING
+        self._request.header.on_gone = self._on_gone if self._is_pending else None
+        return self._response
+
+    def _matches(self, fault: Fault) -> bool:
+        if fault.action.kind == WRONG_CHECKSUM:
+            return False  # it depends on the response
+        if fault.action.kind == ERROR:
+            return self._whole_request_error(fault) is not None or bool(self._targets_of(fault))
+        return not fault.selector.names_targets or bool(self._targets_of(fault))
+
+    def _targets_of(self, fault: Fault) -> list[Target]:
+        return [each for each in self._request.targets if fault.selector.has_target(each.topic, each.partition)]
+
+    # --- the broker's work ---
+
+    def _work(self, on_response: Callable[[Frame], None], body: Message | None = None) -> None:
+        """Lets the broker handle the request, or `body` in its place."""
+        header = self._request.header
+        data = self._request.data if body is None else body.encode(header.api_version)
+        copy = self._copy = header.with_body(data, on_response)
+        try:
+            frame = self._dispatch(copy)
+        except InvalidRequestError as error:
+            self._connection.close(str(error))
+            return
+        if frame is not PENDING:
+            copy.complete(frame)
+
+    def _instead_of_response(self, fault: Fault, effect: Callable[[], None]) -> None:
+        if fault.action.after_work:
+            self._work(lambda _frame: effect())
+        else:
+            effect()
+
+    def _on_gone(self) -> None:
+        self._faults.unanswered.discard(self._connection)
+        if self._copy is not None and self._copy.on_gone is not None:
+            self._copy.on_gone()
+
+    def _send(self, frame: Frame) -> None:
+        header = self._request.header
+        if header.api_key == FETCH and any(
+            each.action.kind == WRONG_CHECKSUM and each.is_active for each in self._faults.faults
+        ):
+            frame = respond(header, self._with_wrong_checksum(decode_response(header, frame)))
+        self._copy = None
+        if self._is_pending:
+            header.complete(frame)
+        else:
+            self._response = frame
+
+    # --- faults ---
+
+    def _delay(self, fault: Fault) -> None:
+        context = self._request.context
+
+        def later(step: Callable[[], None]) -> None:
+            def run() -> None:
+                self._faults.delayed.discard(self._connection)
+                if not self._connection.closed:
+                    step()
+                    context.deliver.end_turn()
+
+            self._faults.delayed.add(self._connection)
+            context.loop.call_later(fault.action.delay_s, run)
+
+        def work() -> None:
+            self._connection.unmute()
+            self._work(self._send)
+
+        if fault.action.after_work:
+            self._work(lambda frame: later(lambda: self._send(frame)))
+        else:
+            self._connection.mute()
+            later(work)
+
+    def _whole_request_error(self, fault: Fault) -> Message | None:
+        return None if fault.selector.names_targets else whole_request_error(self._request, fault.action.error_code)
+
+    def _fail(self, fault: Fault) -> None:
+        """Gives the error to the selected targets. The broker handles the others."""
+        request, header = self._request, self._request.header
+        whole = self._whole_request_error(fault)
+        targets = self._targets_of(fault) if whole is None else []
+
+        def send(response: Message) -> None:
+            if header.api_key == PRODUCE and request.body.acks == 0:
+                self._connection.close()  # as Kafka does, because there is no response
+                return
+            for target in targets:
+                add_error(response, target, fault.action.error_code)
+            self._send(respond(header, response))
+
+        empty = schema(header.api_key)[1]()
+        # Fetch and Metadata have more than results in their responses: the session, and the brokers.
+        if whole is not None or (len(targets) == len(request.targets) and header.api_key not in (FETCH, METADATA)):
+            self._instead_of_response(fault, lambda: send(whole or empty))
+            return
+        if header.api_key == FETCH:
+            request.body.max_wait_ms = 0  # its partitions stay, because the session must not lose them
+        elif not fault.action.after_work:
+            for target in targets:
+                request.remove(target)
+        self._work(lambda frame: send(empty if frame is None else decode_response(header, frame)), request.body)
+
+    def _with_wrong_checksum(self, response: Message) -> Message:
+        def batch_of(fault: Fault) -> FetchedBatch | None:
+            if fault.action.kind != WRONG_CHECKSUM:
+                return None
+            for batch in fetched_batches(response):
+                topic, offset = self._request.topic_name(batch.topic, "topic"), fault.action.offset
+                has_offset = offset is None or offset in batch.offsets
+                if has_offset and fault.selector.has_target(topic, batch.partition.partition_index):
+                    return batch
+            return None
+
+        fault = self._faults.take(self._request, lambda each: batch_of(each) is not None)
+        if fault is not None and (batch := batch_of(fault)) is not None:
+            batch.damage_checksum()
+        return response

@@ -1,0 +1,153 @@
+"""A fault that waits for a request: which requests it matches, what it does to them, and how often it has happened."""
+
+import threading
+from collections.abc import Callable, Mapping
+from typing import NamedTuple, TypedDict
+
+from kstore._native.connection import Connection
+from kstore.error_names import ERROR_CODES, error_name
+from kstore.errors import NONE
+from kstore.protocol.api_keys import api_name
+from kstore.server.dispatch import APIS
+from kstore.testing.faults.layouts import PARTITION, TOPIC, WITHOUT_ERRORS, has_level
+from kstore.testing.faults.targets import DecodedRequest
+from kstore.testing.waiting import CLIENT_TIMEOUT_S, poll
+
+ERROR, DELAY, NO_ANSWER, DISCONNECT, WRONG_CHECKSUM = "error", "delay", "no_answer", "disconnect", "wrong_checksum"
+
+
+class Selection(TypedDict, total=False):
+    """The keyword arguments that select requests. See `Selector`."""
+
+    api: str
+    client_id: str
+    topic: str
+    partition: int
+    broker: int
+    nth: int
+    times: int | None
+
+
+class Selector(NamedTuple):
+    """Selects `times` requests (None: all) from the `nth` on, of those that match every given field."""
+
+    api: str | None = None
+    client_id: str | None = None
+    topic: str | None = None
+    partition: int | None = None
+    broker: int | None = None
+    nth: int = 1
+    times: int | None = 1
+
+    @property
+    def names_targets(self) -> bool:
+        return self.topic is not None or self.partition is not None
+
+    def has_target(self, topic: str | None, partition: int | None) -> bool:
+        return self.topic in (None, topic) and self.partition in (None, partition)
+
+
+class Action(NamedTuple):
+    kind: str
+    # The broker handles the request first, and only the response is affected.
+    after_work: bool = False
+    error_code: int = NONE
+    delay_s: float = 0.0
+    # Of the record whose batch gets the wrong checksum. None is the first of the response.
+    offset: int | None = None
+
+
+class Fault:
+    """`count` is how often it has happened, `matched` the number of requests that it has matched."""
+
+    def __init__(self, action: Action, selector: Selector) -> None:
+        """Raises ValueError if the fault can never happen."""
+        self.action = action
+        self.selector = selector
+        self.count = self.matched = 0
+        self._is_removed = False
+        self._api_key = None
+        if selector.nth < 1 or (selector.times is not None and selector.times < 1):
+            raise ValueError(f"nth={selector.nth} and times={selector.times} must be at least 1")
+        if selector.api is None:
+            return
+        self._api_key = look_up("api", selector.api, {api_name(key): key for key in APIS})
+        for kind, value in ((TOPIC, selector.topic), (PARTITION, selector.partition)):
+            if value is not None and not has_level(self._api_key, kind):
+                raise ValueError(f"{kind}={value!r}: {selector.api} requests cannot be selected by {kind}")
+        if action.kind == ERROR and self._api_key in WITHOUT_ERRORS:
+            raise ValueError(f"{selector.api} requests cannot get an error; use disconnect")
+
+    @property
+    def has_happened(self) -> bool:
+        """True if it has happened as often as it was asked to."""
+        return self.count >= (self.selector.times or 1)
+
+    @property
+    def is_active(self) -> bool:
+        return not self._is_removed and (self.selector.times is None or not self.has_happened)
+
+    def wait(self, timeout_s: float = CLIENT_TIMEOUT_S) -> None:
+        """Waits until it has happened. Raises AssertionError."""
+        if not poll(lambda: self.has_happened, timeout_s):
+            raise AssertionError(f"after {timeout_s:g} s: {self}")
+
+    def remove(self) -> None:
+        """Ends the fault. The test still fails if it has not happened."""
+        self._is_removed = True
+
+    def matches_header(self, request: DecodedRequest) -> bool:
+        return (
+            self._api_key in (None, request.header.api_key)
+            and self.selector.client_id in (None, request.header.client_id)
+            and self.selector.broker in (None, request.context.node_id)
+        )
+
+    def __repr__(self) -> str:
+        action, defaults = self.action, Selector._field_defaults
+        words = [repr(error_name(action.error_code))] if action.kind == ERROR else []
+        words += [f"{name}={value!r}" for name, value in self.selector._asdict().items() if value != defaults[name]]
+        return f"{action.kind}({', '.join(words)}) happened {self.count} times, {self.matched} requests matched"
+
+
+class FaultList:
+    """The faults of all brokers of a test. Their threads share it."""
+
+    def __init__(self) -> None:
+        self.faults: list[Fault] = []
+        # Connections that a fault holds up.
+        self.unanswered: set[Connection] = set()
+        self.delayed: set[Connection] = set()
+        self._lock = threading.Lock()
+
+    def take(self, request: DecodedRequest, matches: Callable[[Fault], bool]) -> Fault | None:
+        """Counts the request for all faults that match it, and returns the oldest one that is due."""
+        with self._lock:
+            matching = [
+                each for each in self.faults if each.is_active and each.matches_header(request) and matches(each)
+            ]
+            for fault in matching:
+                fault.matched += 1
+            due = next((each for each in matching if each.matched >= each.selector.nth), None)
+            if due is not None:
+                due.count += 1
+            return due
+
+
+def error_code_of(error: str | int) -> int:
+    code = error if isinstance(error, int) else look_up("error", error, ERROR_CODES)
+    if code == NONE or not -1 <= code < 2**15:
+        raise ValueError(f"error={error!r} is not an error code of the protocol")
+    return code
+
+
+def look_up(what: str, name: str, known: Mapping[str, int]) -> int:
+    """Finds a name whatever its case and underscores. Raises ValueError with the closest one."""
+    import difflib
+
+    spellings = {each.replace("_", "").lower(): each for each in known}
+    wanted = str(name).replace("_", "").lower()
+    if wanted not in spellings:
+        (closest,) = difflib.get_close_matches(wanted, spellings, n=1, cutoff=0)
+        raise ValueError(f"{what}={name!r} is unknown; did you mean {spellings[closest]!r}?")
+    return known[spellings[wanted]]

@@ -1,0 +1,91 @@
+"""The targets of a request: the partitions, topics or other things that get an error code each."""
+
+from collections.abc import Iterator
+from functools import cached_property
+from typing import NamedTuple
+
+from kstore._native.connection import Request
+from kstore._native.fetch_session import INITIAL_EPOCH
+from kstore.protocol.api_keys import FETCH, METADATA
+from kstore.protocol.messages import schema
+from kstore.protocol.schema import Message, MessageStruct
+from kstore.server.context import Context
+from kstore.testing.faults.layouts import BARE, LAYOUTS, PARTITION, TOPIC, Layout
+
+
+class Target(NamedTuple):
+    layout: Layout
+    # One element of the request for each level of the layout.
+    elements: tuple[MessageStruct, ...] = ()
+    topic: str | None = None
+    partition: int | None = None
+
+
+def key_of(element: MessageStruct, field: str) -> MessageStruct:
+    return element if field == BARE else getattr(element, field)
+
+
+class DecodedRequest:
+    """A request with a copy of its body, which is decoded only if a fault needs it."""
+
+    def __init__(self, context: Context, request: Request) -> None:
+        self.context = context
+        self.header = request
+        self.data = bytes(request.buffer[request.position : request.limit])
+
+    @cached_property
+    def body(self) -> Message:
+        """Raises InvalidRequestError."""
+        return schema(self.header.api_key)[0].decode(self.data, 0, len(self.data), self.header.api_version)
+
+    @cached_property
+    def targets(self) -> list[Target]:
+        layouts = LAYOUTS.get(self.header.api_key, ())
+        return [target for layout in layouts for target in self._walk(self._spelled_out(), Target(layout))]
+
+    def _walk(self, parent: MessageStruct, above: Target) -> Iterator[Target]:
+        if len(above.elements) == len(above.layout):
+            yield above
+            return
+        level = above.layout[len(above.elements)]
+        for element in getattr(parent, level.request_list) or ():
+            target = above._replace(elements=(*above.elements, element))
+            if level.kind == TOPIC:
+                target = target._replace(topic=self.topic_name(element, next(iter(level.keys))))
+            elif level.kind == PARTITION:
+                target = target._replace(partition=key_of(element, next(iter(level.keys))))
+            yield from self._walk(element, target)
+
+    def topic_name(self, element: MessageStruct, field: str) -> str | None:
+        return key_of(element, field) or self.context.topics.name_of(getattr(element, "topic_id", None))
+
+    def _spelled_out(self) -> Message:
+        """The body with the targets that it only implies: all topics, or the partitions of its fetch session."""
+        body, kind = self.body, type(self.body)
+        if kind.api_key == METADATA and body.topics is None:
+            return kind(topics=[kind.MetadataRequestTopic(name=name) for name in self.context.topics.image.topics])
+        if kind.api_key == FETCH and body.session_epoch > INITIAL_EPOCH:
+            return kind(topics=[*body.topics, *self._session_topics()])
+        return body
+
+    def _session_topics(self) -> Iterator[MessageStruct]:
+        body, kind = self.body, type(self.body)
+        session = self.context.fetch_sessions.sessions.get(body.session_id)
+        if session is None:
+            return
+        forgotten = {
+            (self.topic_name(topic, "topic"), index)
+            for topic in body.forgotten_topics_data
+            for index in topic.partitions
+        }
+        for each in session.partitions.values():
+            if (each.topic, each.partition) not in forgotten:
+                name = {"topic_id": each.topic_id} if session.uses_topic_ids else {"topic": each.topic}
+                yield kind.FetchTopic(**name, partitions=[kind.FetchPartition(partition=each.partition)])
+
+    def remove(self, target: Target) -> None:
+        """Takes the target out of `body`."""
+        parent, level = (self.body, *target.elements)[-2], target.layout[-1]
+        elements = getattr(parent, level.request_list)
+        if elements is not None:  # None stands for all
+            elements.remove(target.elements[-1])

@@ -1,0 +1,109 @@
+"""One broker of a test. It keeps its directory and its ports while it is stopped."""
+
+import contextlib
+import socket
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING
+
+from kstore._native.connection import Request
+from kstore.cluster.image import ClusterImage
+from kstore.embedded.broker import BrokerHost
+from kstore.embedded.memory_directory import memory_directory, remove_with
+from kstore.embedded.store import config_of
+from kstore.errors import ClosedError
+from kstore.server.app import App
+from kstore.server.config.endpoints import Endpoint, parse_endpoints
+from kstore.server.context import Context
+
+if TYPE_CHECKING:
+    from kstore.testing.znodes.tree import ZnodeTree
+
+LOOPBACK = "127.0.0.1"
+WILDCARDS = ("", "0.0.0.0", "::")
+# The brokers of a cluster reach each other on this listener, so that faults and `as_version` affect only clients.
+BROKER_LISTENER = "BROKERS"
+
+NewDispatcher = Callable[[Context], Callable[[Request], object]]
+
+
+class Node:
+    def __init__(self, node_id: int, config: Mapping[str, str], new_dispatcher: NewDispatcher) -> None:
+        """Creates a stopped broker. The first of its `listeners` is for clients. Raises InvalidConfigError, OSError."""
+        self.id = node_id
+        self._config = config
+        self._new_dispatcher = new_dispatcher
+        self._host: BrokerHost | None = None
+        with contextlib.ExitStack() as resources:
+            self._listeners = [_reserve(each, resources) for each in parse_endpoints(config["listeners"])]
+            given = {each.listener: each for each in parse_endpoints(config.get("advertised.listeners", ""))}
+            self.advertised = [given.get(each.listener) or _reachable(each) for each in self._listeners]
+            self.path = memory_directory()
+            resources.callback(remove_with(self, self.path))
+            self._resources = resources.pop_all()
+
+    @property
+    def address(self) -> str:
+        """host:port for clients on this machine."""
+        return str(_reachable(self._listeners[0])).partition("://")[2]
+
+    @property
+    def is_running(self) -> bool:
+        return self._host is not None
+
+    @property
+    def host(self) -> BrokerHost:
+        if self._host is None:
+            raise ClosedError(f"broker {self.id} is stopped")
+        return self._host
+
+    @property
+    def context(self) -> Context:
+        return self.host.app.context
+
+    @property
+    def image(self) -> ClusterImage:
+        """The metadata. Any thread may read it, because an image never changes."""
+        return self.context.topics.image
+
+    def start(self, znodes: "ZnodeTree | None") -> None:
+        config = {
+            **self._config,
+            "broker.id": str(self.id),
+            "listeners": ",".join(map(str, self._listeners)),
+            "advertised.listeners": ",".join(map(str, self.advertised)),
+        }
+        zookeeper = None
+        if znodes is not None:
+            # Imported only in a cluster, because kazoo takes long to load.
+            from kstore.testing.znodes.memory_client import MemoryClient
+
+            zookeeper = MemoryClient(znodes)
+        overrides = [f"{key}={value}" for key, value in config.items()]
+        app = App(config_of(self.path, overrides), zookeeper=zookeeper, new_dispatcher=self._new_dispatcher)
+        self._host = BrokerHost(f"broker {self.id}", app)
+
+    def stop(self) -> None:
+        host, self._host = self._host, None
+        if host is not None:
+            host.close()
+
+    def close(self) -> None:
+        with self._resources:
+            self.stop()
+
+
+def _reserve(endpoint: Endpoint, resources: contextlib.ExitStack) -> Endpoint:
+    """Replaces port 0 by a free port, and holds it with a socket that does not listen.
+
+    The broker can bind the port too, but the kernel gives it to no other program that asks for a free one.
+    """
+    if endpoint.port:
+        return endpoint
+    holder = resources.enter_context(socket.socket(socket.AF_INET6 if ":" in endpoint.host else socket.AF_INET))
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder.bind((endpoint.host, 0))
+    return endpoint._replace(port=holder.getsockname()[1])
+
+
+def _reachable(endpoint: Endpoint) -> Endpoint:
+    return endpoint._replace(host=LOOPBACK) if endpoint.host in WILDCARDS else endpoint

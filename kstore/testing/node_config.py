@@ -1,0 +1,70 @@
+"""The configuration of a test's brokers: its own keys over defaults that keep tests short and repeatable."""
+
+from collections.abc import Mapping
+
+from kstore.errors import ConfigError
+from kstore.server.config.endpoints import PROTOCOLS, parse_endpoints
+from kstore.testing.node import BROKER_LISTENER, LOOPBACK
+
+Config = Mapping[str, str | int | float | bool]
+
+DEFAULTS = {
+    "listeners": f"PLAINTEXT://{LOOPBACK}:0",
+    "offsets.topic.num.partitions": "1",
+    "transaction.state.log.num.partitions": "1",
+    # Deleted topics must free their memory at once.
+    "log.segment.delete.delay.ms": "0",
+    # Records with old timestamps must not disappear at a random moment of a long session.
+    "log.retention.check.interval.ms": str(2**31 - 1),
+}
+
+CLUSTER_DEFAULTS = {
+    "auto.leader.rebalance.enable": "false",
+    "controlled.shutdown.enable": "false",
+    "replica.fetch.backoff.ms": "10",
+    "replica.fetch.wait.max.ms": "50",
+}
+
+FIXED_KEYS = ("broker.id", "log.dir", "log.dirs", "metadata.log.dir", "node.id", "zookeeper.connect")
+FIXED_CLUSTER_KEYS = ("inter.broker.listener.name", "security.inter.broker.protocol")
+
+
+def broker_config(given: Config) -> dict[str, str]:
+    """Raises ConfigError."""
+    _refuse(given, FIXED_KEYS)
+    config = DEFAULTS | {
+        key: str(value).lower() if isinstance(value, bool) else str(value) for key, value in given.items()
+    }
+    if not parse_endpoints(config["listeners"]):
+        raise ConfigError("listeners: the value is empty")
+    return config
+
+
+def cluster_config(given: Config, size: int) -> dict[str, str]:
+    """Raises ConfigError."""
+    _refuse(given, FIXED_CLUSTER_KEYS)
+    replicas = min(size, 3)
+    in_sync = max(1, replicas - 1)
+    replication = {
+        "default.replication.factor": replicas,
+        "offsets.topic.replication.factor": replicas,
+        "transaction.state.log.replication.factor": replicas,
+        "min.insync.replicas": in_sync,
+        "transaction.state.log.min.isr": in_sync,
+    }
+    config = broker_config({**CLUSTER_DEFAULTS, **replication, **given})
+    if size > 1 and any(each.port for each in parse_endpoints(config["listeners"])):
+        raise ConfigError(f"listeners: {size} brokers cannot share {config['listeners']}; use port 0")
+    protocols = config.get("listener.security.protocol.map", ",".join(f"{each}:{each}" for each in PROTOCOLS))
+    return config | {
+        "zookeeper.connect": "memory:2181",
+        "listeners": f"{config['listeners']},{BROKER_LISTENER}://{LOOPBACK}:0",
+        "listener.security.protocol.map": f"{protocols},{BROKER_LISTENER}:PLAINTEXT",
+        "inter.broker.listener.name": BROKER_LISTENER,
+    }
+
+
+def _refuse(given: Config, keys: tuple[str, ...]) -> None:
+    for key in keys:
+        if key in given:
+            raise ConfigError(f"{key}={given[key]}: an ephemeral broker sets this key itself")

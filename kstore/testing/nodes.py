@@ -1,0 +1,173 @@
+"""The brokers of a test together: which one is the controller or a leader, and when they agree.
+
+A change returns when all running brokers know of it, so that the next line of a test finds no broker behind.
+"""
+
+import contextlib
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING
+
+from kstore.cluster.image import NO_LEADER, ClusterImage, PartitionImage
+from kstore.embedded.closing import close_all
+from kstore.embedded.store import find_topic
+from kstore.errors import ClosedError, LeaderNotAvailableError, UnknownTopicOrPartitionError
+from kstore.model import TopicPartition
+from kstore.replica.partition import Partition
+from kstore.testing.node import NewDispatcher, Node
+from kstore.testing.waiting import wait_for
+
+if TYPE_CHECKING:
+    from kstore.testing.znodes.tree import ZnodeTree
+
+
+class Nodes:
+    def __init__(
+        self, size: int, config: Mapping[str, str], znodes: "ZnodeTree | None", new_dispatcher: NewDispatcher
+    ) -> None:
+        """Starts the brokers 1 to `size`. Without `znodes` there is one, with a metadata log."""
+        self.znodes = znodes
+        self.all: list[Node] = []
+        self._is_closed = False
+        try:
+            for node_id in range(1, size + 1):
+                self.all.append(Node(node_id, config, new_dispatcher))
+            self.start(*self.all)
+        except BaseException:
+            self.close()
+            raise
+
+    def get(self, broker_id: int | None) -> Node:
+        """The id may be left out if there is only one broker. Raises ValueError."""
+        for node in self.all:
+            if node.id == broker_id or (broker_id is None and len(self.all) == 1):
+                return node
+        raise ValueError(f"broker={broker_id!r} is not one of {[node.id for node in self.all]}")
+
+    @property
+    def running(self) -> list[Node]:
+        return [node for node in self.all if node.is_running]
+
+    # --- starts and stops ---
+
+    def start(self, *nodes: Node) -> None:
+        self._check_open()
+        for node in nodes:
+            node.start(self.znodes)
+        self.settle()
+
+    def stop(self, node: Node) -> None:
+        node.stop()
+        self.settle()
+
+    @contextlib.contextmanager
+    def all_stopped(self) -> Iterator[None]:
+        """Stops all brokers. Afterwards all run, and the first replica of each partition leads."""
+        self._check_open()
+        close_all([node.stop for node in reversed(self.all)])
+        try:
+            yield
+        finally:
+            self.start(*self.all)
+        if self.znodes is not None:
+            self._elect_first_replicas(None)
+
+    def close(self) -> None:
+        self._is_closed = True
+        close_all([node.close for node in reversed(self.all)])
+
+    def _check_open(self) -> None:
+        if self._is_closed:
+            raise ClosedError("the brokers are closed")
+
+    # --- roles ---
+
+    @property
+    def controller(self) -> Node:
+        self._check_open()
+        if not self.running:
+            raise ClosedError("no broker is running")
+        return wait_for("a controller", lambda: next(filter(_is_controller, self.running), None))
+
+    @property
+    def image(self) -> ClusterImage:
+        return self.controller.image
+
+    def state(self, key: TopicPartition) -> PartitionImage:
+        partitions = find_topic(self.image, key.topic).partitions
+        if key.partition not in partitions:
+            last = len(partitions) - 1
+            raise UnknownTopicOrPartitionError(f"topic {key.topic!r} has partitions 0 to {last}, not {key.partition!r}")
+        return partitions[key.partition]
+
+    def leader(self, key: TopicPartition) -> tuple[Node, Partition]:
+        """The leader with its replica. Raises LeaderNotAvailableError, UnknownTopicOrPartitionError."""
+
+        def find() -> tuple[Node, Partition] | None:
+            state = self.state(key)
+            if state.leader == NO_LEADER:
+                raise LeaderNotAvailableError(f"{key} has no leader, because the brokers {list(state.isr)} are stopped")
+            node = self.get(state.leader)
+            replica = node.host.do(lambda: node.context.replicas.partitions.get(key))
+            return None if replica is None or replica.leader is None else (node, replica)
+
+        return wait_for(f"the leader of {key}", find)
+
+    def move_leader(self, key: TopicPartition, to: int | None) -> int:
+        """Reorders the replicas and elects the first, as an administrator would. Returns the new leader."""
+        if self.znodes is None:
+            raise ValueError("a single broker has no other broker to move to; use a cluster")
+        self.settle()
+        state = self.state(key)
+        followers = [each for each in state.isr if each != state.leader and self.get(each).is_running]
+        if not followers or to not in (None, *followers):
+            raise ValueError(f"{key} cannot move to broker {to}: broker {state.leader} leads, and {followers} follow")
+        leader = to or followers[0]
+        controller = self.controller
+        replicas = (leader, *(each for each in state.replicas if each != leader))
+        error = controller.host.run(controller.context.require_cluster().controller.api.reassign({key: replicas}))[key]
+        if error is not None:
+            raise error
+        self._elect_first_replicas([key])
+        wait_for(f"broker {leader} to lead {key}", lambda: self.state(key).leader == leader)
+        return leader
+
+    def _elect_first_replicas(self, keys: list[TopicPartition] | None) -> None:
+        # Imported only in a cluster.
+        from kstore.cluster.controller_decisions import PREFERRED
+
+        controller = self.controller
+        controller.host.run(controller.context.require_cluster().controller.api.elect_leaders(PREFERRED, keys))
+        self.settle()
+
+    # --- agreement ---
+
+    def settle(self) -> None:
+        """Waits until the running brokers have the same metadata, and their replicas are in sync."""
+        if self.znodes is not None and self.running:
+            wait_for("the brokers to agree and to be in sync", self._is_settled)
+
+    def _is_settled(self) -> bool:
+        controller = self.controller
+        image = controller.image
+        alive = {node.id for node in self.running}
+        return all(
+            (set(each.brokers), each.controller_id, each.topics) == (alive, controller.id, image.topics)
+            for each in (node.image for node in self.running)
+        ) and all(
+            self._is_in_sync(TopicPartition(topic.name, index), state, alive)
+            for topic in image.topics.values()
+            for index, state in topic.partitions.items()
+        )
+
+    def _is_in_sync(self, key: TopicPartition, state: PartitionImage, alive: set[int]) -> bool:
+        if state.leader == NO_LEADER:
+            return not alive & set(state.isr)
+        if state.leader not in alive or set(state.isr) != alive & set(state.replicas):
+            return False
+        replica = self.get(state.leader).context.replicas.partitions.get(key)
+        return replica is not None and replica.leader_epoch == state.leader_epoch
+
+
+def _is_controller(node: Node) -> bool:
+    cluster = node.context.cluster
+    return cluster is None or cluster.controller.is_active

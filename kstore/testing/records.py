@@ -1,0 +1,58 @@
+"""Records as tests write and read them, and the bytes of Python values."""
+
+import json
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
+
+from kstore._native.record import Record
+from kstore.embedded.message import Message
+
+
+class TopicRecord(NamedTuple):
+    """A record to write, to expect, or that was read.
+
+    A record that was read has all fields. Its key and values are bytes or None, and its headers a list of pairs.
+    """
+
+    value: Any
+    key: Any = None
+    headers: Mapping[str, Any] | Iterable[tuple[str, Any]] | None = None
+    timestamp_ms: int | None = None
+    partition: int | None = None
+    offset: int | None = None
+
+    def json(self) -> Any:
+        """The value, decoded as JSON."""
+        return json.loads(self.value)
+
+
+def as_records(items: Iterable[object]) -> list[TopicRecord]:
+    """Wraps each bare value in a record. Raises TypeError for a single value, whose parts would become records."""
+    if isinstance(items, str | bytes | bytearray | Mapping | TopicRecord | Message):
+        raise TypeError(f"expected a list of values or records, not the single {type(items).__name__} {items!r:.60}")
+    return [_as_record(item) for item in items]
+
+
+def _as_record(item: object) -> TopicRecord:
+    if isinstance(item, Message | Record):
+        return TopicRecord(item.value, item.key, item.headers or None, item.timestamp_ms)
+    return item if isinstance(item, TopicRecord) else TopicRecord(item)
+
+
+def is_json(value: object) -> bool:
+    """True if the value is stored as JSON."""
+    return not isinstance(value, str | bytes | bytearray | memoryview | None)
+
+
+def to_bytes(value: Any) -> bytes | None:
+    """Bytes and None stay, text becomes UTF-8, anything else JSON. Raises TypeError."""
+    if value is None:
+        return None
+    if is_json(value):
+        value = json.dumps(value, ensure_ascii=False)
+    return value.encode() if isinstance(value, str) else bytes(value)
+
+
+def header_bytes(record: TopicRecord) -> list[tuple[str, bytes | None]]:
+    pairs = record.headers.items() if isinstance(record.headers, Mapping) else record.headers or ()
+    return [(name, to_bytes(value)) for name, value in pairs]

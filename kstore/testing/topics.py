@@ -1,0 +1,197 @@
+"""Creates, fills and reads topics inside the brokers. No request is sent, so no fault and no ACL applies."""
+
+import contextlib
+import os
+from collections.abc import Iterable, Iterator
+
+from kstore._native.batch import NONE
+from kstore.cluster.image import ClusterImage
+from kstore.cluster.topic_changes import TopicSize
+from kstore.cluster.topic_names import INTERNAL_TOPICS
+from kstore.embedded.isolation import READ_COMMITTED, Isolation
+from kstore.embedded.log import Log
+from kstore.embedded.message import Message, pairs
+from kstore.embedded.options import OptionValue, topic_configs
+from kstore.embedded.partitioner import partition_of
+from kstore.errors import TopicAlreadyExistsError
+from kstore.model import TopicPartition
+from kstore.protocol import schema
+from kstore.replica.partition import Partition
+from kstore.testing.nodes import Nodes
+from kstore.testing.records import TopicRecord, as_records, header_bytes, to_bytes
+from kstore.testing.waiting import CLIENT_TIMEOUT_S, poll, wait_for
+
+BROKER_DEFAULT = -1
+# The default batch.size of Java's producer.
+BATCH_BYTES = 16 * 1024
+# Upper bounds of the bytes around the records of a batch, and around each record and header.
+BATCH_OVERHEAD, FIELD_OVERHEAD = 61, 32
+
+
+class TopicHelpers:
+    """The methods for topics that brokers and clusters share."""
+
+    def __init__(self, nodes: Nodes) -> None:
+        self._nodes = nodes
+
+    @property
+    def topics(self) -> dict[str, int]:
+        """The number of partitions of each topic, without the internal ones."""
+        found = self._nodes.image.topics
+        return {name: len(found[name].partitions) for name in sorted(found.keys() - INTERNAL_TOPICS)}
+
+    def create_topic(
+        self, topic: str, *, partitions: int = BROKER_DEFAULT, replicas: int = BROKER_DEFAULT, **options: OptionValue
+    ) -> None:
+        """Creates a topic. `options` are Kafka's topic configuration with `_` for `.`. Raises KafkaError."""
+        configs = topic_configs(options, keep=False)
+        controller = self._nodes.controller
+        catalog = controller.context.topics
+
+        def decide(image: ClusterImage) -> list[schema.Message]:
+            creation = catalog.creation(image)
+            creation.check_name(topic)
+            creation.add(topic, TopicSize(partitions, replicas), assignments={}, configs=configs)
+            return creation.records
+
+        controller.host.run(catalog.change(decide))
+        self._nodes.settle()
+
+    def fill(self, topic: str, records: Iterable[object], *, partition: int | None = None) -> None:
+        """Appends values or TopicRecords, and returns when consumers can read them. Creates a missing topic.
+
+        Records without a partition go where Java's producer sends their key, and without a key to each in turn.
+        """
+        wanted = as_records(records)
+        messages = [
+            Message(to_bytes(each.value), to_bytes(each.key), header_bytes(each), each.timestamp_ms) for each in wanted
+        ]
+        if topic not in self._nodes.image.topics:
+            with contextlib.suppress(TopicAlreadyExistsError):  # a client was faster
+                self.create_topic(topic)
+        count = len(wait_for(f"topic {topic!r}", lambda: self._nodes.image.topics.get(topic)).partitions)
+        by_partition: dict[int, list[Message]] = {}
+        for number, (record, message) in enumerate(zip(wanted, messages, strict=True)):
+            index = record.partition if partition is None else partition
+            if index is None:
+                index = number % count if message.key is None else partition_of(bytes(message.key), count)
+            by_partition.setdefault(index, []).append(message)
+        for index in by_partition:
+            self._nodes.state(TopicPartition(topic, index))  # raises before anything is written
+        for index, of_partition in by_partition.items():
+            self._append(TopicPartition(topic, index), of_partition)
+
+    def _append(self, key: TopicPartition, messages: list[Message]) -> None:
+        node, replica = self._nodes.leader(key)
+        log, config = Log(node.host, replica, compression=NONE), replica.log.config
+        for batch in _batches(messages, min(BATCH_BYTES, config.max_message_bytes, config.segment_bytes)):
+            end_offset = log.extend(batch).stop
+        wait_for(f"min.insync.replicas of {key} to have the records", lambda: replica.log.high_watermark >= end_offset)
+
+    def fill_from(
+        self,
+        topic: str,
+        path: str | os.PathLike[str],
+        *,
+        key: str | None = None,
+        partition: int | None = None,
+        encoding: str = "utf-8",
+    ) -> None:
+        """Appends each line of a JSON Lines file, or each row of a CSV file as a JSON object.
+
+        `key` names the field for the record's key. Raises ValueError with the line, before anything is written.
+        """
+        from pathlib import Path
+
+        from kstore.testing.record_files import read_records
+
+        self.fill(topic, read_records(Path(path), key, encoding), partition=partition)
+
+    def read(
+        self,
+        topic: str,
+        *,
+        at_least: int = 0,
+        partition: int | None = None,
+        isolation: Isolation = READ_COMMITTED,
+        timeout_s: float = CLIENT_TIMEOUT_S,
+    ) -> list[TopicRecord]:
+        """All records, by partition and offset. Waits for `at_least` of them, or raises AssertionError."""
+        __tracebackhide__ = True
+        found = self._wait_for_records(topic, partition, isolation, at_least, timeout_s)
+        if len(found) < at_least:
+            raise AssertionError(f"{self._describe(topic, found)}, expected at least {at_least} within {timeout_s:g} s")
+        return found
+
+    def assert_topic(
+        self,
+        topic: str,
+        expected: Iterable[object],
+        *,
+        ordered: bool = True,
+        partition: int | None = None,
+        isolation: Isolation = READ_COMMITTED,
+        timeout_s: float = CLIENT_TIMEOUT_S,
+    ) -> None:
+        """Waits for as many records as expected. Raises AssertionError with the difference unless they are equal."""
+        __tracebackhide__ = True
+        from kstore.testing.difference import difference
+
+        wanted = as_records(expected)
+        found = self._wait_for_records(topic, partition, isolation, len(wanted), timeout_s)
+        if lines := difference(wanted, found, ordered=ordered):
+            raise AssertionError(f"{self._describe(topic, found)}, expected {len(wanted)}:\n{lines}")
+
+    def _describe(self, topic: str, found: list[TopicRecord]) -> str:
+        if topic not in self._nodes.image.topics:
+            return f"topic {topic!r} does not exist (the topics are {list(self.topics)})"
+        return f"topic {topic!r} has {len(found)} record{'' if len(found) == 1 else 's'}"
+
+    def _wait_for_records(
+        self, topic: str, partition: int | None, isolation: Isolation, count: int, timeout_s: float
+    ) -> list[TopicRecord]:
+        found: list[TopicRecord] = []
+
+        def has_enough() -> bool:
+            found[:] = self._records(topic, partition, isolation)
+            return len(found) >= count
+
+        poll(has_enough, timeout_s)
+        return found
+
+    def _records(self, topic: str, partition: int | None, isolation: Isolation) -> Iterator[TopicRecord]:
+        """A missing topic is empty, because the tested code may be about to create it."""
+        known = self._nodes.image.topics.get(topic)
+        if known is None:
+            return
+        for index in sorted(known.partitions) if partition is None else [partition]:
+            node, replica = self._nodes.leader(TopicPartition(topic, index))
+            wait_for_followers(replica)
+            for each in Log(node.host, replica, compression=NONE).read(isolation=isolation):
+                yield TopicRecord(each.value, each.key, list(each.headers), each.timestamp, index, each.offset)
+
+
+def _batches(messages: list[Message], max_bytes: int) -> Iterator[list[Message]]:
+    """Splits the messages so that only a batch of one message can exceed `max_bytes`."""
+    batch: list[Message] = []
+    filled = BATCH_OVERHEAD
+    for message in messages:
+        fields = [(message.key, message.value), *((name.encode(), value) for name, value in pairs(message.headers))]
+        size = sum(FIELD_OVERHEAD + len(bytes(key or b"")) + len(bytes(value or b"")) for key, value in fields)
+        if batch and filled + size > max_bytes:
+            yield batch
+            batch, filled = [], BATCH_OVERHEAD
+        batch.append(message)
+        filled += size
+    yield batch
+
+
+def wait_for_followers(replica: Partition) -> None:
+    """Waits until the present records are committed, if enough replicas are in sync for that.
+
+    The high watermark is behind after an append with acks=1, and on a new leader.
+    """
+    log, leader = replica.log, replica.leader
+    end_offset = log.log_end_offset
+    if leader is not None and not leader.is_under_min_isr:
+        wait_for(f"the followers of {replica.topic_partition}", lambda: log.high_watermark >= end_offset)

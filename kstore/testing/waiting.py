@@ -1,0 +1,30 @@
+"""Waits in the thread of a test for something that brokers or clients do in other threads."""
+
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+Value = TypeVar("Value")
+
+# Default time for clients, and the time for the brokers' own work, which takes milliseconds on an idle machine.
+CLIENT_TIMEOUT_S = 10.0
+BROKER_TIMEOUT_S = 30.0
+FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.0005, 0.02
+
+
+def poll(find: Callable[[], Value], timeout_s: float) -> Value:
+    """Calls `find` until its result is true or the time is over. Returns the last result."""
+    deadline = time.monotonic() + timeout_s
+    pause_s = FIRST_PAUSE_S
+    while not (found := find()) and time.monotonic() < deadline:
+        time.sleep(pause_s)
+        pause_s = min(1.5 * pause_s, LONGEST_PAUSE_S)
+    return found
+
+
+def wait_for(what: str, find: Callable[[], Value | None], timeout_s: float = BROKER_TIMEOUT_S) -> Value:
+    """Returns the first true result of `find`. Raises AssertionError."""
+    found = poll(find, timeout_s)
+    if not found:
+        raise AssertionError(f"waited {timeout_s:g} s for {what}")
+    return found

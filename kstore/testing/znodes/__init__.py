@@ -1,0 +1,1 @@
+"""ZooKeeper in memory, for clusters in one process; in dependency order: tree, kazoo_calls, memory_client."""

@@ -1,0 +1,43 @@
+"""The examples of docs/fixtures.md run as a user would run them: in an empty directory, without a conftest.py."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.testing.helpers import run_pytest
+
+PAGE = (Path(__file__).parents[2] / "docs" / "fixtures.md").read_text()
+
+
+def blocks(language):
+    return "\n\n".join(re.findall(rf"(?ms)^```{language}\n(.*?)^```$", PAGE))
+
+
+def test_python_examples_pass(tmp_path):
+    source = blocks("python")
+    output = run_pytest(tmp_path, source)
+    assert output.splitlines()[-1].startswith(f"{source.count('def test_')} passed"), output
+
+
+def test_difference_is_as_shown(kstore_broker):
+    kstore_broker.fill("orders", [{"id": 1}, {"id": 2}])
+    with pytest.raises(AssertionError) as raised:
+        kstore_broker.assert_topic("orders", [{"id": 1}, {"id": 3}])
+    assert f"AssertionError: {raised.value}\n" == blocks("text")
+
+
+@pytest.mark.kcat
+def test_shell_example_passes():
+    environment = {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
+    # The server keeps the pipe of standard error open, so this returns only if it ends with the shell.
+    done = subprocess.run(["bash", "-ec", blocks("bash")], env=environment, capture_output=True, text=True, timeout=120)
+    assert (done.returncode, done.stdout) == (0, '{"result": 0}\n{"result": null}\n'), done.stderr
+
+
+def test_every_method_is_on_the_page(kstore_cluster):
+    names = [name for each in (kstore_cluster, kstore_cluster.faults, kstore_cluster.time) for name in dir(each)]
+    assert [name for name in names if not name.startswith("_") and name not in PAGE] == []

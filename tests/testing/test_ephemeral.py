@@ -1,0 +1,109 @@
+import os
+
+import pytest
+
+import kstore
+from kstore.cluster.image import BROKER_RESOURCE
+from kstore.protocol.messages.alter_configs import AlterConfigsRequest
+from kstore.protocol.messages.list_transactions import ListTransactionsRequest
+from kstore.protocol.messages.metadata import MetadataRequest
+from kstore.testing import EphemeralBroker, EphemeralCluster
+from tests.testing.helpers import RawClient, member, new_producer, send, values
+
+
+def test_snapshot_is_restored_many_times_and_elsewhere(brokers):
+    brokers.fill("t", ["1", "2"])
+    leader = brokers.leader("t")
+    with member(brokers, "t", session_timeout_ms=200_000, heartbeat_interval_ms=60_000) as consumer:
+        consumer.commit(consumer.poll(60), asynchronous=False)
+        snapshot = brokers.snapshot()
+    with type(brokers)() as other:
+        for target in (brokers, other, other):
+            target.fill("t", ["later"])
+            target.fill("new", ["later"])
+            target.restore(snapshot)
+            assert (target.topics, target.leader("t")) == ({"t": 1}, leader)
+            target.assert_topic("t", ["1", "2"])
+        with member(other, "t") as consumer:
+            assert values(consumer, 1) == [b"2"]
+
+
+def test_snapshot_of_another_kind_is_refused(kstore_broker, kstore_cluster):
+    with pytest.raises(ValueError, match="of a single broker, and this is a cluster of 3"):
+        kstore_cluster.restore(kstore_broker.snapshot())
+
+
+def test_reset_removes_topics_offsets_and_transactions(brokers):
+    brokers.fill("t", ["old"])
+    with member(brokers, "t") as consumer:
+        consumer.commit(consumer.poll(60), asynchronous=False)
+    producer = new_producer(brokers, transactional_id="x")
+    producer.init_transactions(60)
+    del producer
+    brokers.reset()
+    assert (brokers.topics, brokers.committed_offsets("g")) == ({}, {})
+    for address in brokers.brokers.values():
+        with RawClient(address) as client:
+            assert client.call(ListTransactionsRequest(), 0).transaction_states == []
+    brokers.fill("t", ["new"])
+    with member(brokers, "t") as consumer:
+        assert values(consumer, 1) == [b"new"]
+
+
+def test_reset_undoes_changes_of_the_configuration(kstore_broker, raw):
+    limit = AlterConfigsRequest.AlterableConfig(name="message.max.bytes", value="100")
+    resource = AlterConfigsRequest.AlterConfigsResource(resource_type=BROKER_RESOURCE, configs=[limit])
+    raw.call(AlterConfigsRequest(resources=[resource]), 2)
+    with pytest.raises(kstore.MessageTooLargeError):
+        kstore_broker.fill("t", ["x" * 200])
+    kstore_broker.reset()
+    kstore_broker.fill("t", ["x" * 200])
+
+
+def test_producer_of_a_whole_session_survives_resets(kstore_broker):
+    producer = new_producer(kstore_broker, enable_idempotence=True)
+    for value in "abc":
+        assert send(producer, "t", value) is None
+        kstore_broker.assert_topic("t", [value])
+        kstore_broker.reset()
+
+
+def test_clients_are_sent_to_the_advertised_address(brokers):
+    brokers.advertise("localhost", 1234, broker=1)
+    brokers.fill("t", ["replication still works"])
+    for address in brokers.brokers.values():
+        with RawClient(address) as client:
+            found = client.call(MetadataRequest(), 9).brokers
+        assert [(each.host, each.port) for each in found if each.node_id == 1] == [("localhost", 1234)]
+
+
+@pytest.mark.parametrize("kind", [EphemeralBroker, EphemeralCluster])
+def test_faults_work_behind_a_login(kind):
+    login = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b" user_a="b";'
+    config = {
+        "listeners": "SASL_PLAINTEXT://127.0.0.1:0",
+        "sasl.enabled.mechanisms": "PLAIN",
+        "listener.name.sasl_plaintext.plain.sasl.jaas.config": login,
+    }
+    with kind(config=config, as_version="2.8") as brokers:
+        brokers.faults.delay(0.01, api="ApiVersions")
+        brokers.faults.error("INVALID_RECORD", api="Produce")
+        producer = new_producer(
+            brokers, security_protocol="SASL_PLAINTEXT", sasl_mechanism="PLAIN", sasl_username="a", sasl_password="b"
+        )
+        assert [send(producer, "t", b"v") for _ in range(2)] == ["INVALID_RECORD", None]
+
+
+@pytest.mark.parametrize("kind", [EphemeralBroker, EphemeralCluster])
+def test_end_of_the_block_deletes_the_files_and_verifies_faults(kind):
+    with pytest.raises(AssertionError, match="happened 0 times"), kind() as brokers:
+        brokers.faults.no_answer()
+    assert not any(os.path.exists(node.path) for node in brokers._nodes.all)
+    with pytest.raises(kstore.ClosedError):
+        brokers.reset()
+
+
+@pytest.mark.parametrize("key", ["log.dirs", "zookeeper.connect", "num.partition", "inter.broker.listener.name"])
+def test_bad_configuration_names_the_key(key):
+    with pytest.raises(kstore.ConfigError, match=key):
+        EphemeralCluster(config={key: "1"})

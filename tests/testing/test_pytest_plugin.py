@@ -1,0 +1,52 @@
+from tests.testing.helpers import run_pytest
+
+SUITE = """
+import sys
+import pytest
+
+def test_nothing_is_imported():
+    loaded = {name for name in sys.modules if name.startswith(("kstore", "uvloop", "kazoo"))}
+    assert loaded == {"kstore", "kstore.testing", "kstore.testing.pytest_plugin"}
+
+def test_fault_never_happens(kstore_broker):
+    kstore_broker.fill("t", ["a"])
+    kstore_broker.advertise("localhost", 1)
+    kstore_broker.faults.error("NOT_LEADER_OR_FOLLOWER", api="Produce")
+    kstore_broker.faults.stop_broker()
+
+def test_next_test_is_clean(kstore_broker, kstore_session_broker):
+    from confluent_kafka import Producer
+    assert kstore_broker is kstore_session_broker
+    found = Producer({"bootstrap.servers": kstore_broker.bootstrap_servers}).list_topics(timeout=60)
+    assert (found.topics, f"127.0.0.1:{found.brokers[1].port}") == ({}, kstore_broker.bootstrap_servers)
+    assert type(sys.modules["kstore.server.app"].__loader__).__name__ == "SourceFileLoader"
+
+def test_fault_of_a_fixture_by_name(request):
+    request.getfixturevalue("new_kstore_broker")().faults.no_answer(api="Fetch")
+
+def test_own_failure_is_the_only_one(kstore_cluster):
+    kstore_cluster.faults.disconnect(api="Heartbeat")
+    assert 1 == 2
+
+@pytest.mark.kstore(config={"num.partitions": 2}, size=5)
+class TestMarkers:
+    @pytest.mark.kstore(size=2)
+    def test_closest_wins(self, kstore_broker, kstore_cluster, kstore_session_broker):
+        kstore_broker.fill("t", [])
+        assert kstore_broker is not kstore_session_broker
+        assert (kstore_broker.topics, list(kstore_cluster.brokers)) == ({"t": 2}, [1, 2])
+"""
+
+
+def test_fixtures_work_without_a_conftest(tmp_path):
+    output = run_pytest(tmp_path, SUITE)
+    assert output.splitlines()[-1].startswith("3 failed, 3 passed in"), output
+    assert "error('NOT_LEADER_OR_FOLLOWER', api='Produce') happened 0 times" in output
+    assert "no_answer(api='Fetch') happened 0 times" in output
+    assert "disconnect(api='Heartbeat') happened" not in output
+
+
+def test_each_xdist_worker_has_a_broker(tmp_path):
+    source = "def test_address(kstore_broker):\n    open(kstore_broker.bootstrap_servers, 'x').close()\n"
+    output = run_pytest(tmp_path, source, "-n2", "--dist=each")
+    assert len(list(tmp_path.glob("127.0.0.1:*"))) == 2, output

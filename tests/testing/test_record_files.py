@@ -1,0 +1,45 @@
+import pytest
+
+from kstore.testing import TopicRecord
+
+FILES = {
+    "a.jsonl": '{"id": "1", "city": "서울, \u2028;"}\n\n {"id": "2", "city": ""} ',
+    "comma.csv": 'id, city\n1, "서울, \u2028;"\n2,\n\n',
+    "excel.CSV": 'sep=;\nid;city;;\n1;"서울, \u2028;";;\n2;;;\n;;;\n',
+    "tabs.tsv": "\nid\tcity\n1\t서울, \u2028;\n2\t",
+}
+
+
+@pytest.mark.parametrize(("encoding", "newline"), [("utf-8", "\n"), ("utf-8-sig", "\r\n"), ("utf-16", "\r")])
+@pytest.mark.parametrize("name", FILES)
+def test_files_are_read_as_people_save_them(kstore_broker, tmp_path, name, encoding, newline):
+    (tmp_path / name).write_text(FILES[name], encoding, newline=newline)
+    kstore_broker.fill_from("t", tmp_path / name, key="id")
+    rows = [{"id": "1", "city": "서울, \u2028;"}, {"id": "2", "city": ""}]
+    kstore_broker.assert_topic("t", [TopicRecord(row, key=row["id"]) for row in rows])
+
+
+def test_other_encodings_can_be_named(kstore_broker, tmp_path):
+    (tmp_path / "a.csv").write_text("city\n서울\n", "cp949")
+    kstore_broker.fill_from("t", tmp_path / "a.csv", encoding="cp949")
+    kstore_broker.assert_topic("t", [{"city": "서울"}])
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "message"),
+    [
+        ("a.jsonl", b'{"id": 1}\n{', "line 2 is not JSON"),
+        ("a.jsonl", b'{"id": 1}\n[]', "line 2 has no field 'id'"),
+        ("a.csv", b"id,b\n1,2\n3\n", "line 3 has 1 cells"),
+        ("a.csv", b"id,b\n1,2,3\n", "line 2 has 3 cells"),
+        ("a.csv", b'id\n"open\n', "line 2: unexpected end"),
+        ("a.csv", b"id,id\n1,2\n", "the header has a name twice"),
+        ("a.csv", b"id\n\xe9\n", "line 2 is not UTF-8"),
+        ("a.xlsx", b"", "the name must end in"),
+    ],
+)
+def test_bad_file_names_the_line_and_writes_nothing(kstore_broker, tmp_path, name, content, message):
+    (tmp_path / name).write_bytes(content)
+    with pytest.raises(ValueError, match=f"{name}: {message}"):
+        kstore_broker.fill_from("t", tmp_path / name, key="id")
+    assert kstore_broker.topics == {}
