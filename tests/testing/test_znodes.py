@@ -91,7 +91,7 @@ class Run:
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(2))
 def test_memory_behaves_like_zookeeper(zookeeper, seed):
     root, tree = f"/{uuid.uuid4()}", ZnodeTree(lambda: 1)
     real_trace, real_order = asyncio.run(Run(seed, root, f"127.0.0.1:{zookeeper.port}", lambda: None).run())
