@@ -17,7 +17,6 @@ The log changes its files only through this class, so that tests can replace it 
 """
 
 import os
-import uuid
 from contextlib import suppress
 from functools import lru_cache
 
@@ -212,7 +211,7 @@ def delete_dir_name(topic_partition: TopicPartition, suffix: str = DELETE_DIR_SU
 
     The topic is shortened if the name would exceed 255 characters.
     """
-    tail = f"-{topic_partition.partition}.{uuid.uuid4().hex}{suffix}"
+    tail = f"-{topic_partition.partition}.{os.urandom(16).hex()}{suffix}"
     return topic_partition.topic[: MAX_NAME - len(tail)] + tail
 
 
