@@ -22,8 +22,10 @@ $(VENV)/.created: pyproject.toml
 	$(BIN)/pip install --quiet "setuptools>=77" "cython>=3.1" "cffi>=1.17"
 	touch $@
 
+# Bytecode as after a normal installation. With PYTHONDONTWRITEBYTECODE every start would compile the sources again.
 $(VENV)/.built: $(VENV)/.created $(SOURCES)
 	KSTORE_STRICT=1 $(EDITABLE) .
+	$(BIN)/python -m compileall -q kstore
 	touch $@
 
 $(VENV)/.test: $(VENV)/.built
@@ -139,7 +141,7 @@ sanitize: $(VENV)/.test
 	    --build-base build/sanitize --build-lib $(SANITIZED)
 	env LD_PRELOAD="$$(gcc -print-file-name=libasan.so) $$(gcc -print-file-name=libstdc++.so)" \
 	    ASAN_OPTIONS=detect_leaks=0:allocator_may_return_null=1 UBSAN_OPTIONS=print_stacktrace=1 \
-	    PYTHONMALLOC=malloc KSTORE_SANITIZED=$(SANITIZED) \
+	    KSTORE_EXAMPLES=400 PYTHONMALLOC=malloc KSTORE_SANITIZED=$(SANITIZED) \
 	    $(BIN)/python -m pytest -n 2 -m "not kafka and not kcat" -p no:cacheprovider -p no:kstore \
 	    -o "pythonpath=$(SANITIZED) ." tests/_native
 
@@ -151,7 +153,7 @@ fuzz:
 # Whatever reads bytes above C, with RUNS=n mutations for each version of each request and each kind of file and record.
 fuzz-python: $(VENV)/.test
 	KSTORE_FUZZ_RUNS=$(or $(RUNS),200000) $(BIN)/pytest -q -n 2 tests/fuzz/test_parsers.py \
-	    tests/fuzz/test_handshakes.py tests/fuzz/test_access_parsers.py
+	    tests/fuzz/test_handshakes.py tests/fuzz/test_access_parsers.py tests/protocol/test_hostile.py
 
 # 2,000 idle connections, 200 that never read, 200 that send a byte a second: on a machine that does nothing else.
 crowd: $(VENV)/.test
@@ -166,6 +168,7 @@ bench: $(VENV)/.test
 
 # The table of docs/fixtures.md.
 bench-fixtures: $(VENV)/.test
+	$(BIN)/python -m compileall -q kstore
 	$(BIN)/python -m benchmarks.fixtures
 
 # Wheels in dist, for x86-64 and arm64 and every CPython of this machine: ONLY="--python 3.12 --architecture x86_64".

@@ -4,6 +4,7 @@ A test marked `kafka` (or `kcat`) is left out where its judge cannot run, and th
 how many and why. With CI=true that is a failure: nothing is skipped silently.
 """
 
+import gc
 import os
 import signal
 from collections import Counter
@@ -50,6 +51,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if left_out:
         config.hook.pytest_deselected(items=left_out)
         items[:] = kept
+
+
+def pytest_collection_finish() -> None:
+    # The collector would search the objects of all collected tests again and again.
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.hookimpl(trylast=True)

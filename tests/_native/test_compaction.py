@@ -16,7 +16,7 @@ from tests._native.batches import damaged_batches, make_batch
 from tests.oracle import compaction as oracle
 from tests.oracle.record_batch import OracleBatch, OracleRecord, read_batch, write_records
 
-EXAMPLES = int(os.environ.get("KSTORE_EXAMPLES", "400"))
+EXAMPLES = int(os.environ.get("KSTORE_EXAMPLES", "120"))
 MANY = settings(max_examples=EXAMPLES, deadline=None)
 NOW = 1_000_000
 RETENTION = 500

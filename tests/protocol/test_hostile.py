@@ -211,7 +211,16 @@ def build(
     return top
 
 
-@pytest.mark.parametrize("message", REQUESTS, ids=lambda message: message.__name__)
+# One decoder reads all requests. These have its kinds of lists: of structs, strings and numbers, also nested.
+# `make fuzz-python` runs the others.
+TYPICAL_REQUESTS = ("MetadataRequest", "DeleteGroupsRequest", "DescribeProducersRequest", "ProduceRequest")
+
+
+@pytest.mark.parametrize(
+    "message",
+    [pytest.param(each, marks=() if each.__name__ in TYPICAL_REQUESTS else pytest.mark.slow) for each in REQUESTS],
+    ids=lambda message: message.__name__,
+)
 def test_a_crowd_of_tiny_elements_stays_within_four_times_its_bytes_and_32_mib(
     message: type[Message],
 ) -> None:
