@@ -43,7 +43,7 @@ class Request:
     def complete(self, answer: Any) -> None:
         """Sends the response if the handler returned PENDING: bytes of a frame, a list of parts, or None."""
 
-    def with_body(self, body: bytes, on_response: Callable[[Any], None]) -> Request:
+    def with_body(self, body: bytes, on_response: Callable[[Any], object]) -> Request:
         """A request with the same header and its own buffer, whose `complete` calls `on_response` and sends nothing.
 
         The connection does not know the copy, so the caller has to call its `on_gone`.

@@ -4,8 +4,6 @@ import os
 import sys
 from collections.abc import Sequence
 
-from kstore.server.main import new_parser, parse_arguments, run_broker
-
 EPHEMERAL_ONLY = ("as_version", "brokers", "control_port")
 NOT_EPHEMERAL = {
     "properties": "server.properties",
@@ -17,6 +15,8 @@ NOT_EPHEMERAL = {
 
 def main(arguments: Sequence[str] | None = None) -> int:
     parent_pid = os.getppid()  # first, because the parent may end during the start
+    from kstore.server.main import new_parser, parse_arguments, run_broker
+
     parser = new_parser()
     group = parser.add_argument_group("for tests")
     group.add_argument(

@@ -47,10 +47,19 @@ class ShardAccess(Generic[ShardType]):
     def ask(self, call: Callable[[ShardType], Value]) -> Value:
         return self._run(lambda runner: call(runner.shard))
 
-    def decide(self, call: "Callable[[ShardType, int], Decision]") -> None:
-        """Carries out a decision, and waits until its records are committed."""
-        self._run(lambda runner: runner.decide(call))
+    def decide(
+        self, call: "Callable[[ShardType, int], Decision]", only_if: Callable[[ShardType], bool] = lambda shard: True
+    ) -> bool:
+        """Carries out a decision, and waits until its records are committed. False if `only_if` did not hold."""
+
+        def run(runner: "ShardRunner[Any]") -> bool:
+            if is_wanted := only_if(runner.shard):
+                runner.decide(call)
+            return is_wanted
+
+        is_done = self._run(run)
         wait_for_followers(self._nodes.leader(self.partition)[1])
+        return is_done
 
     def _run(self, call: "Callable[[ShardRunner[Any]], Value]") -> Value:
         node, _ = self._nodes.leader(self.partition)
@@ -102,7 +111,18 @@ def stable_group(nodes: Nodes, group: str, timeout_s: float, members: int | None
     return description
 
 
+def decide_while_stable(
+    nodes: Nodes, group: str, timeout_s: float, call: "Callable[[GroupShard, int], Decision]"
+) -> None:
+    """Carries out a decision at a moment at which the group is stable. Raises AssertionError."""
+    access = group_shard(nodes, group)
+    stable_group(nodes, group, timeout_s)
+    while not access.decide(call, lambda shard: shard.describe_group(group).state == STABLE.value):
+        stable_group(nodes, group, timeout_s)
+
+
 def committed_offsets(nodes: Nodes, group: str) -> dict[tuple[str, int], int]:
+    nodes.wait_for_markers()
     access = group_shard(nodes, group)
     topics = access.ask(lambda shard: shard.fetch_offsets(group, None)) if access.has_coordinator else []
     return {(topic, each.partition): each.offset for topic, offsets in topics for each in offsets}

@@ -35,6 +35,9 @@ class LineFormat:
     def __init__(self, expected: Sequence[TopicRecord]) -> None:
         optional = [name for name in TopicRecord._fields if name != "value"]
         self._fields = [name for name in optional if any(getattr(each, name) is not None for each in expected)]
+        for name in ("timestamp_ms", "partition", "offset"):
+            if name in self._fields and any(getattr(each, name) is None for each in expected):
+                raise ValueError(f"set {name} in all expected records, or in none")
         self._has_json_values = any(is_json(each.value) for each in expected)
         self._has_json_keys = any(is_json(each.key) for each in expected)
 

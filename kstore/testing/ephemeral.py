@@ -20,7 +20,7 @@ from kstore.testing.node import WILDCARDS
 from kstore.testing.node_config import Config, broker_config, cluster_config
 from kstore.testing.nodes import Nodes
 from kstore.testing.releases import api_versions
-from kstore.testing.snapshot import Snapshot, restore_snapshot, take_snapshot
+from kstore.testing.snapshot import Snapshot, empty_snapshot, restore_snapshot, take_snapshot
 from kstore.testing.topics import TopicHelpers
 from kstore.testing.waiting import CLIENT_TIMEOUT_S
 
@@ -36,8 +36,8 @@ class Ephemeral(TopicHelpers):
     ) -> None:
         release = None if as_version is None else api_versions(as_version)
         fault_list = FaultList()
-        self._empty = Snapshot([{}] * size, znodes and znodes.copy())
         super().__init__(Nodes(size, config, znodes, lambda context: FaultDispatcher(context, fault_list, release)))
+        self._empty = empty_snapshot(self._nodes)
         self.faults = Faults(self._nodes, fault_list)
         self.time = Expiry(self._nodes)
         _open.add(self)
@@ -122,7 +122,7 @@ class EphemeralBroker(Ephemeral):
         super().__init__(1, broker_config(config or {}), as_version, None)
         self._node = self._nodes.get(None)
         self._first_settings = _settings(self._node.image)
-        self._first_advertised = list(self._node.advertised)
+        self._first_advertised = self._node.advertised[0]
 
     def reset(self) -> None:
         node = self._node
@@ -133,10 +133,11 @@ class EphemeralBroker(Ephemeral):
         self.faults.clear()
         node.host.run(node.context.topics.change(lambda image: delete_topics(list(image.topics.values()))))
 
-    def reset_address(self) -> None:
-        """Undoes `advertise`."""
-        first = self._first_advertised[0]
-        if self._node.advertised[0] != first:
+    def heal(self) -> None:
+        """Undoes all faults, `stop_broker` and `advertise`. The data stays."""
+        self.faults.clear()
+        first = self._first_advertised
+        if not self._node.is_running or self._node.advertised[0] != first:
             self.advertise(first.host, first.port)
 
 

@@ -3,12 +3,25 @@
 A clock that moved by seven days would also expire every live member, and every record that a client writes later.
 """
 
+from operator import methodcaller
+from typing import TYPE_CHECKING
+
 from kstore.embedded.store import find_topic
 from kstore.model import TopicPartition
-from kstore.testing.coordinators import committed_offsets, group_ids, group_shard, stable_group, transaction_shard
+from kstore.testing.coordinators import (
+    committed_offsets,
+    decide_while_stable,
+    group_ids,
+    group_shard,
+    transaction_shard,
+)
 from kstore.testing.nodes import Nodes
 from kstore.testing.topics import wait_for_followers
 from kstore.testing.waiting import CLIENT_TIMEOUT_S, wait_for
+
+if TYPE_CHECKING:
+    from kstore.coordinator.group.results import Decision
+    from kstore.coordinator.group.shard import GroupShard
 
 
 class Expiry:
@@ -51,13 +64,20 @@ class Expiry:
 
         `member` is its client id, group instance id or member id. It may be left out if there is only one.
         """
-        members = stable_group(self._nodes, group, timeout_s).members
-        named = [each for each in members if member in (None, each.client_id, each.group_instance_id, each.member_id)]
-        if len(named) != 1:
-            known = [each.member_id for each in members]
-            raise ValueError(f"member={member!r} matches {len(named)} of the members of group {group!r}: {known}")
-        _expire_member(self._nodes, group, named[0].member_id)
-        return named[0].member_id
+        named: list[str] = []
+
+        def expire(shard: "GroupShard", monotonic_ms: int) -> "Decision":
+            members = shard.describe_group(group).members
+            for each in members:
+                if member in (None, each.client_id, each.group_instance_id, each.member_id):
+                    named.append(each.member_id)
+            if len(named) != 1:
+                known = [each.member_id for each in members]
+                raise ValueError(f"member={member!r} matches {len(named)} of the members of group {group!r}: {known}")
+            return shard.expire_member(group, named[0], monotonic_ms)
+
+        decide_while_stable(self._nodes, group, timeout_s, expire)
+        return named[0]
 
     def expire_offsets(self, group: str) -> int:
         """Deletes the offsets that would expire after offsets.retention.minutes, and returns how many."""
@@ -72,34 +92,22 @@ class Expiry:
 
     def time_out_transaction(self, transactional_id: str, *, timeout_s: float = CLIENT_TIMEOUT_S) -> None:
         """Waits until a transaction is open, and lets it time out. Returns when its abort markers are written."""
-        # Imported only with transactions.
-        from kstore.coordinator.transaction.metadata import ONGOING, PREPARE_ABORT
-
         access = transaction_shard(self._nodes, transactional_id)
 
-        def is_open() -> bool:
-            found = access.ask(lambda shard: dict(shard.listed())) if access.has_coordinator else {}
-            return transactional_id in found and found[transactional_id].state is ONGOING
+        def time_out() -> bool:
+            return access.has_coordinator and access.decide(
+                lambda shard, monotonic_ms: shard.time_out(transactional_id, monotonic_ms),
+                only_if=lambda shard: shard.can_time_out(transactional_id),
+            )
 
-        def is_aborted() -> bool:
-            now = access.ask(lambda shard: shard.describe(transactional_id))
-            if now.producer == producer:
-                # Repeated, because a transaction does not time out while its state is being written.
-                access.decide(lambda shard, monotonic_ms: shard.time_out(transactional_id, monotonic_ms))
-            return now.producer != producer and now.state is not PREPARE_ABORT
-
-        wait_for(f"an open transaction of {transactional_id!r}", is_open, timeout_s)
-        producer = access.ask(lambda shard: shard.describe(transactional_id)).producer
-        wait_for(f"the abort of the transaction of {transactional_id!r}", is_aborted)
+        wait_for(f"an open transaction of {transactional_id!r}", time_out, timeout_s)
+        self._nodes.wait_for_markers()
 
 
 def expire_all_members(nodes: Nodes) -> None:
-    def empty(group: str) -> None:
-        for member in group_shard(nodes, group).ask(lambda shard: shard.describe_group(group)).members:
-            _expire_member(nodes, group, member.member_id)
-
     for group in group_ids(nodes):
-        empty(group)
+        for member in group_shard(nodes, group).ask(methodcaller("describe_group", group)).members:
+            _expire_member(nodes, group, member.member_id)
 
 
 def _expire_member(nodes: Nodes, group: str, member_id: str) -> None:

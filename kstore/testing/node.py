@@ -30,6 +30,8 @@ class Node:
     def __init__(self, node_id: int, config: Mapping[str, str], new_dispatcher: NewDispatcher) -> None:
         """Creates a stopped broker. The first of its `listeners` is for clients. Raises InvalidConfigError, OSError."""
         self.id = node_id
+        # Earlier runs of a single broker have given out only lower producer ids.
+        self.producer_ids_end = 0
         self._config = config
         self._new_dispatcher = new_dispatcher
         self._host: BrokerHost | None = None
@@ -48,7 +50,7 @@ class Node:
 
     @property
     def is_running(self) -> bool:
-        return self._host is not None
+        return self._host is not None and self._host.refusal is None
 
     @property
     def host(self) -> BrokerHost:
@@ -66,6 +68,7 @@ class Node:
         return self.context.topics.image
 
     def start(self, znodes: "ZnodeTree | None") -> None:
+        self.stop()  # it may have stopped by itself
         config = {
             **self._config,
             "broker.id": str(self.id),
@@ -86,6 +89,7 @@ class Node:
         host, self._host = self._host, None
         if host is not None:
             host.close()
+            self.producer_ids_end = max(self.producer_ids_end, host.app.context.topics.image.next_producer_id)
 
     def close(self) -> None:
         with self._resources:

@@ -5,16 +5,18 @@ A change returns when all running brokers know of it, so that the next line of a
 
 import contextlib
 from collections.abc import Iterator, Mapping
+from functools import partial
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import NO_LEADER, ClusterImage, PartitionImage
+from kstore.cluster.topic_names import TRANSACTIONS_TOPIC
 from kstore.embedded.closing import close_all
 from kstore.embedded.store import find_topic
 from kstore.errors import ClosedError, LeaderNotAvailableError, UnknownTopicOrPartitionError
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.testing.node import NewDispatcher, Node
-from kstore.testing.waiting import wait_for
+from kstore.testing.waiting import CLIENT_TIMEOUT_S, poll, wait_for
 
 if TYPE_CHECKING:
     from kstore.testing.znodes.tree import ZnodeTree
@@ -145,6 +147,25 @@ class Nodes:
         """Waits until the running brokers have the same metadata, and their replicas are in sync."""
         if self.znodes is not None and self.running:
             wait_for("the brokers to agree and to be in sync", self._is_settled)
+
+    def wait_for_markers(self) -> None:
+        """Waits for the markers of ended transactions, which are written after the response to EndTxn.
+
+        It gives up without an error, because a test may have stopped the brokers that a marker needs.
+        """
+        if TRANSACTIONS_TOPIC in self.image.topics and (ending := self._ending_transactions()):
+            poll(lambda: not ending & self._ending_transactions(), CLIENT_TIMEOUT_S)
+
+    def _ending_transactions(self) -> set[tuple[str, int]]:
+        """Their ids and start times."""
+        # Imported only with transactions.
+        from kstore.coordinator.transaction.metadata import PREPARED
+
+        def of(node: Node) -> set[tuple[str, int]]:
+            listed = (each for runner in node.context.transactions.loaded_runners() for each in runner.shard.listed())
+            return {(name, metadata.start_ms) for name, metadata in listed if metadata.state in PREPARED}
+
+        return {each for node in self.running for each in node.host.do(partial(of, node))}
 
     def _is_settled(self) -> bool:
         controller = self.controller

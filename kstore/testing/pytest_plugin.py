@@ -25,10 +25,15 @@ class PlainImports:
         return PathFinder.find_spec(name, path) if name.startswith("kstore.") else None
 
 
-sys.meta_path.insert(0, PlainImports())
+# The open brokers of all fixtures, and among them the one of the session.
+_open: "list[Ephemeral]" = []
+_shared: "list[EphemeralBroker]" = []
 
-# The brokers of the running test.
-_in_use: "list[Ephemeral]" = []
+
+def pytest_load_initial_conftests(early_config: "pytest.Config") -> None:
+    finder = PlainImports()
+    sys.meta_path.insert(0, finder)
+    early_config.add_cleanup(lambda: sys.meta_path.remove(finder) if finder in sys.meta_path else None)
 
 
 def pytest_configure(config: "pytest.Config") -> None:
@@ -41,58 +46,66 @@ def pytest_configure(config: "pytest.Config") -> None:
 def pytest_runtest_call() -> None:
     """Runs only after a test has passed. In a fixture's teardown the result would be an error, and no failure."""
     __tracebackhide__ = True
-    for brokers in _in_use:
+    for brokers in _open:
         brokers.faults.verify()
 
 
-@pytest.fixture
-def _kstore_in_use() -> "Iterator[list[Ephemeral]]":
-    yield _in_use
-    _in_use.clear()
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_teardown() -> None:
+    """Runs before the teardown of fixtures, so that their clients can close."""
+    for broker in _shared:
+        broker.heal()
 
 
 @pytest.fixture(scope="session")
 def kstore_session_broker() -> "Iterator[EphemeralBroker]":
     """The broker behind `kstore_broker`, for fixtures with a wider scope that need its address."""
-    with testing.EphemeralBroker() as broker:
+    with _in_use(broker := testing.EphemeralBroker()):
+        _shared.append(broker)
         yield broker
+        _shared.remove(broker)
 
 
 @pytest.fixture
-def kstore_broker(request: "pytest.FixtureRequest", _kstore_in_use: "list[Ephemeral]") -> "Iterator[EphemeralBroker]":
+def kstore_broker(request: "pytest.FixtureRequest") -> "EphemeralBroker":
     """A Kafka-compatible broker without topics. With the marker `kstore` the test gets one of its own."""
     options = _options(request)
     options.pop("size", None)  # for kstore_cluster
     if options:
-        yield request.getfixturevalue("new_kstore_broker")(**options)
-        return
-    broker = request.getfixturevalue("kstore_session_broker")
-    broker.reset()
-    _kstore_in_use.append(broker)
-    yield broker
-    broker.faults.clear()
-    broker.reset_address()
+        own: EphemeralBroker = request.getfixturevalue("new_kstore_broker")(**options)
+        return own
+    shared: EphemeralBroker = request.getfixturevalue("kstore_session_broker")
+    shared.reset()
+    return shared
 
 
 @pytest.fixture
-def new_kstore_broker(_kstore_in_use: "list[Ephemeral]") -> "Iterator[Callable[..., EphemeralBroker]]":
+def new_kstore_broker() -> "Iterator[Callable[..., EphemeralBroker]]":
     """A function that opens a broker for this test: new_kstore_broker(config=None, as_version=None)."""
     with contextlib.ExitStack() as opened:
 
         def new(**options: Any) -> "EphemeralBroker":
-            broker = opened.enter_context(contextlib.closing(testing.EphemeralBroker(**options)))
-            _kstore_in_use.append(broker)
+            opened.enter_context(_in_use(broker := testing.EphemeralBroker(**options)))
             return broker
 
         yield new
 
 
 @pytest.fixture
-def kstore_cluster(request: "pytest.FixtureRequest", _kstore_in_use: "list[Ephemeral]") -> "Iterator[EphemeralCluster]":
+def kstore_cluster(request: "pytest.FixtureRequest") -> "Iterator[EphemeralCluster]":
     """Three new brokers that replicate every topic."""
-    with contextlib.closing(testing.EphemeralCluster(**_options(request))) as cluster:
-        _kstore_in_use.append(cluster)
+    with _in_use(cluster := testing.EphemeralCluster(**_options(request))):
         yield cluster
+
+
+@contextlib.contextmanager
+def _in_use(brokers: "Ephemeral") -> Iterator[None]:
+    _open.append(brokers)
+    try:
+        yield
+    finally:
+        _open.remove(brokers)
+        brokers.close()
 
 
 def _options(request: "pytest.FixtureRequest") -> dict[str, Any]:

@@ -1,13 +1,17 @@
 """Snapshots: the files of cleanly stopped brokers and their znodes, in memory.
 
 A broker starts on a restored snapshot as on any directory, so the snapshot has everything that survives a restart.
+Only producer ids do not go back, because the records of two producers with one id would be taken for duplicates.
 """
 
 import os
 import shutil
 from typing import TYPE_CHECKING
 
+from kstore._native.system_clock import SystemClock
+from kstore.protocol.messages.metadata_records import ProducerIdsRecord
 from kstore.testing.expiry import expire_all_members
+from kstore.testing.node import Node
 from kstore.testing.nodes import Nodes
 
 if TYPE_CHECKING:
@@ -15,6 +19,7 @@ if TYPE_CHECKING:
 
 # Relative path -> content.
 Files = dict[str, bytes]
+META_PROPERTIES = "meta.properties"
 
 
 class Snapshot:
@@ -35,11 +40,44 @@ def restore_snapshot(nodes: Nodes, snapshot: Snapshot) -> None:
     if source != target:
         raise ValueError(f"the snapshot is of {source}, and this is {target}")
     with nodes.all_stopped():
-        nodes.znodes = snapshot.znodes and snapshot.znodes.copy()
+        if snapshot.znodes is not None and nodes.znodes is not None:
+            nodes.znodes = _with_producer_ids(snapshot.znodes.copy(), nodes.znodes)
         for node, files in zip(nodes.all, snapshot.directories, strict=True):
             _replace(node.path, files)
+    if nodes.znodes is None:
+        _skip_used_producer_ids(nodes.controller)
     # New consumers would otherwise wait for the session timeouts of the members in the snapshot.
     expire_all_members(nodes)
+
+
+def _with_producer_ids(restored: "ZnodeTree", current: "ZnodeTree") -> "ZnodeTree":
+    # Imported only in a cluster.
+    from kstore.cluster.zk.znodes import PRODUCER_IDS
+
+    # Each claim of a block raises the version.
+    blocks = [tree.nodes[PRODUCER_IDS] for tree in (restored, current) if PRODUCER_IDS in tree.nodes]
+    restored.put(PRODUCER_IDS, max(blocks, key=lambda znode: znode.version))
+    return restored
+
+
+def _skip_used_producer_ids(node: Node) -> None:
+    record = ProducerIdsRecord(broker_id=node.id, broker_epoch=-1, next_producer_id=node.producer_ids_end)
+    catalog = node.context.topics
+    node.host.run(catalog.change(lambda image: [record] if image.next_producer_id < node.producer_ids_end else []))
+
+
+def empty_snapshot(nodes: Nodes) -> Snapshot:
+    """Has only the id of the cluster, because some clients stop when it changes."""
+    directories = [{META_PROPERTIES: _read_file(os.path.join(node.path, META_PROPERTIES))} for node in nodes.all]
+    if nodes.znodes is None:
+        return Snapshot(directories, None)
+    from kstore.cluster.zk.znodes import CLUSTER_ID
+    from kstore.testing.znodes.tree import ZnodeTree, parent_of
+
+    znodes = ZnodeTree(SystemClock().now_ms)
+    for path in (parent_of(CLUSTER_ID), CLUSTER_ID):
+        znodes.put(path, nodes.znodes.nodes[path])
+    return Snapshot(directories, znodes)
 
 
 def _kind(size: int, znodes: "ZnodeTree | None") -> str:
@@ -47,12 +85,13 @@ def _kind(size: int, znodes: "ZnodeTree | None") -> str:
 
 
 def _read(directory: str) -> Files:
-    files = {}
-    for parent, _, names in os.walk(directory):
-        for name in names:
-            with open(os.path.join(parent, name), "rb") as file:
-                files[os.path.relpath(file.name, directory)] = file.read()
-    return files
+    paths = [os.path.join(parent, name) for parent, _, names in os.walk(directory) for name in names]
+    return {os.path.relpath(path, directory): _read_file(path) for path in paths}
+
+
+def _read_file(path: str) -> bytes:
+    with open(path, "rb") as file:
+        return file.read()
 
 
 def _replace(directory: str, files: Files) -> None:

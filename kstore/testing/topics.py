@@ -13,7 +13,7 @@ from kstore.embedded.log import Log
 from kstore.embedded.message import Message, pairs
 from kstore.embedded.options import OptionValue, topic_configs
 from kstore.embedded.partitioner import partition_of
-from kstore.errors import TopicAlreadyExistsError
+from kstore.errors import NotEnoughReplicasError, TopicAlreadyExistsError
 from kstore.model import TopicPartition
 from kstore.protocol import schema
 from kstore.replica.partition import Partition
@@ -77,9 +77,14 @@ class TopicHelpers:
                 index = number % count if message.key is None else partition_of(bytes(message.key), count)
             by_partition.setdefault(index, []).append(message)
         for index in by_partition:
-            self._nodes.state(TopicPartition(topic, index))  # raises before anything is written
+            self._check_writable(TopicPartition(topic, index))
         for index, of_partition in by_partition.items():
             self._append(TopicPartition(topic, index), of_partition)
+
+    def _check_writable(self, key: TopicPartition) -> None:
+        leader = self._nodes.leader(key)[1].leader
+        if leader is not None and leader.is_under_min_isr:
+            raise NotEnoughReplicasError(f"{key} has fewer running replicas than min.insync.replicas")
 
     def _append(self, key: TopicPartition, messages: list[Message]) -> None:
         node, replica = self._nodes.leader(key)
@@ -129,16 +134,24 @@ class TopicHelpers:
         expected: Iterable[object],
         *,
         ordered: bool = True,
+        quiet_s: float = 0,
         partition: int | None = None,
         isolation: Isolation = READ_COMMITTED,
         timeout_s: float = CLIENT_TIMEOUT_S,
     ) -> None:
-        """Waits for as many records as expected. Raises AssertionError with the difference unless they are equal."""
+        """Waits for as many records as expected. Raises AssertionError with the difference unless they are equal.
+
+        `quiet_s` is how long it then waits for a record too many.
+        """
         __tracebackhide__ = True
         from kstore.testing.difference import difference
 
         wanted = as_records(expected)
         found = self._wait_for_records(topic, partition, isolation, len(wanted), timeout_s)
+        if quiet_s:
+            found = self._wait_for_records(topic, partition, isolation, len(wanted) + 1, quiet_s)
+        if topic not in self._nodes.image.topics:
+            raise AssertionError(self._describe(topic, found))
         if lines := difference(wanted, found, ordered=ordered):
             raise AssertionError(f"{self._describe(topic, found)}, expected {len(wanted)}:\n{lines}")
 
@@ -150,25 +163,28 @@ class TopicHelpers:
     def _wait_for_records(
         self, topic: str, partition: int | None, isolation: Isolation, count: int, timeout_s: float
     ) -> list[TopicRecord]:
-        found: list[TopicRecord] = []
+        found: dict[int, list[TopicRecord]] = {}
 
         def has_enough() -> bool:
-            found[:] = self._records(topic, partition, isolation)
-            return len(found) >= count
+            # A missing topic is empty, because the tested code may be about to create it.
+            if known := self._nodes.image.topics.get(topic):
+                for index in known.partitions if partition is None else [partition]:
+                    self._read_more(TopicPartition(topic, index), isolation, found.setdefault(index, []))
+            return sum(map(len, found.values())) >= count
 
+        self._nodes.wait_for_markers()
         poll(has_enough, timeout_s)
-        return found
+        return [record for index in sorted(found) for record in found[index]]
 
-    def _records(self, topic: str, partition: int | None, isolation: Isolation) -> Iterator[TopicRecord]:
-        """A missing topic is empty, because the tested code may be about to create it."""
-        known = self._nodes.image.topics.get(topic)
-        if known is None:
-            return
-        for index in sorted(known.partitions) if partition is None else [partition]:
-            node, replica = self._nodes.leader(TopicPartition(topic, index))
-            wait_for_followers(replica)
-            for each in Log(node.host, replica, compression=NONE).read(isolation=isolation):
-                yield TopicRecord(each.value, each.key, list(each.headers), each.timestamp, index, each.offset)
+    def _read_more(self, key: TopicPartition, isolation: Isolation, records: list[TopicRecord]) -> None:
+        node, replica = self._nodes.leader(key)
+        wait_for_followers(replica)
+        last_offset = records[-1].offset if records else None
+        offset = None if last_offset is None else max(last_offset + 1, replica.log.log_start_offset)
+        records += (
+            TopicRecord(each.value, each.key, list(each.headers), each.timestamp, key.partition, each.offset)
+            for each in Log(node.host, replica, compression=NONE).read(offset, isolation=isolation)
+        )
 
 
 def _batches(messages: list[Message], max_bytes: int) -> Iterator[list[Message]]:

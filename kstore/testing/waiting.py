@@ -4,6 +4,8 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
+from kstore._native.system_clock import SystemClock
+
 Value = TypeVar("Value")
 
 # Default time for clients, and the time for the brokers' own work, which takes milliseconds on an idle machine.
@@ -14,9 +16,10 @@ FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.0005, 0.02
 
 def poll(find: Callable[[], Value], timeout_s: float) -> Value:
     """Calls `find` until its result is true or the time is over. Returns the last result."""
-    deadline = time.monotonic() + timeout_s
+    clock = SystemClock()  # not time.monotonic, which the test may have frozen
+    deadline_ms = clock.monotonic_ms() + 1000 * timeout_s
     pause_s = FIRST_PAUSE_S
-    while not (found := find()) and time.monotonic() < deadline:
+    while not (found := find()) and clock.monotonic_ms() < deadline_ms:
         time.sleep(pause_s)
         pause_s = min(1.5 * pause_s, LONGEST_PAUSE_S)
     return found

@@ -9,6 +9,7 @@ import re
 import subprocess
 import sys
 import tempfile
+import tomllib
 import urllib.request
 from collections.abc import Mapping
 from pathlib import Path
@@ -120,11 +121,12 @@ def metrics_in(text: str) -> dict[str, list[str]]:
 
 
 def describe(checkout: Path) -> Mapping[str, Any]:
+    scripts = tomllib.loads((checkout / "pyproject.toml").read_text())["project"]["scripts"]
     with tempfile.TemporaryDirectory() as directory:
         return {
             "library": json.loads(run(checkout, "-c", LIBRARY)),
             "kstore": flags(checkout, "kstore.cli.main"),
-            "kstore-server": flags(checkout, "kstore.server.main")[""],
+            "kstore-server": flags(checkout, scripts["kstore-server"].partition(":")[0])[""],
             **describe_server(checkout, Path(directory)),
         }
 

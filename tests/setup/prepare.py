@@ -21,6 +21,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 from tests.judge import home
 
 PACKAGES: dict[str, Callable[[], bool]] = {
+    "curl": lambda: shutil.which("curl") is not None,
     "kcat": lambda: shutil.which("kcat") is not None,
     "zookeeper": lambda: Path("/usr/share/zookeeper/bin").exists(),
     "bindfs": lambda: shutil.which("bindfs") is not None,

@@ -4,7 +4,7 @@ import contextlib
 import subprocess
 import sys
 
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, KafkaException, Producer
 
 from kstore.client.connection import ClientConnection
 from tests.judge.java import wait_until
@@ -25,7 +25,8 @@ def dotted(config):
 def send(producer, topic, value, partition=0):
     """Returns the name of the error, or None."""
     errors = []
-    producer.list_topics(topic, TIMEOUT_S)
+    with contextlib.suppress(KafkaException):  # only saves librdkafka's wait for its next scan of topics
+        producer.list_topics(topic, 5)
     producer.produce(topic, value, partition=partition, on_delivery=lambda error, _: errors.append(error))
     assert producer.flush(TIMEOUT_S) == 0
     return errors[0] and errors[0].name()

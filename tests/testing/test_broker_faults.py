@@ -1,6 +1,6 @@
 import pytest
 
-from kstore.errors import LeaderNotAvailableError
+from kstore.errors import LeaderNotAvailableError, NotEnoughReplicasError
 from tests.testing.helpers import member, new_producer, poll_until, send, values
 
 
@@ -34,6 +34,8 @@ def test_two_stopped_brokers_leave_too_few_replicas(kstore_cluster):
     for broker in (1, 2):
         kstore_cluster.faults.stop_broker(broker)
     assert send(new_producer(kstore_cluster, retries=0), "t", b"v") == "NOT_ENOUGH_REPLICAS"
+    with pytest.raises(NotEnoughReplicasError):
+        kstore_cluster.fill("t", ["refused"])
     kstore_cluster.faults.stop_broker(3)
     kstore_cluster.faults.start_broker(1)
     with pytest.raises(LeaderNotAvailableError, match=r"brokers \[3\] are stopped"):

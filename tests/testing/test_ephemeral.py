@@ -1,10 +1,13 @@
 import os
 
 import pytest
+from confluent_kafka.admin import AclBinding, AdminClient
 
 import kstore
 from kstore.cluster.image import BROKER_RESOURCE
+from kstore.errors import TopicAuthorizationError
 from kstore.protocol.messages.alter_configs import AlterConfigsRequest
+from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.protocol.messages.list_transactions import ListTransactionsRequest
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.testing import EphemeralBroker, EphemeralCluster
@@ -60,9 +63,52 @@ def test_reset_undoes_changes_of_the_configuration(kstore_broker, raw):
     kstore_broker.fill("t", ["x" * 200])
 
 
+def test_reset_keeps_the_cluster_id_and_repeats_no_producer_id(brokers):
+    cluster_ids, producer_ids = set(), set()
+    for _ in range(3):
+        with RawClient(brokers.brokers[1]) as client:
+            cluster_ids.add(client.call(MetadataRequest(), 9).cluster_id)
+            producer_ids.add(client.call(InitProducerIdRequest(transactional_id=None), 1).producer_id)
+        brokers.faults.stop_broker(1)
+        brokers.reset()
+    assert (len(cluster_ids), len(producer_ids)) == (1, 3)
+
+
+@pytest.mark.kstore(
+    config={
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found": True,
+    }
+)
+def test_reset_removes_acls(kstore_broker):
+    admin = AdminClient({"bootstrap.servers": kstore_broker.bootstrap_servers})
+    acl = AclBinding("TOPIC", "t", "LITERAL", "User:other", "*", "WRITE", "ALLOW")
+    admin.create_acls([acl])[acl].result()
+    for code in (TopicAuthorizationError.code, 0):
+        kstore_broker.create_topic("t")
+        with RawClient(kstore_broker.bootstrap_servers) as client:
+            request = MetadataRequest(topics=[MetadataRequest.MetadataRequestTopic(name="t")])
+            assert client.call(request, 9).topics[0].error_code == code
+        kstore_broker.reset()
+
+
+def test_snapshot_has_an_open_transaction(kstore_broker, new_kstore_broker):
+    producer = new_producer(kstore_broker, transactional_id="x")
+    producer.init_transactions(60)
+    producer.begin_transaction()
+    send(producer, "t", "open")
+    other = new_kstore_broker()
+    other.restore(kstore_broker.snapshot())
+    other.fill("t", ["behind it"])
+    assert other.read("t") == []
+    other.time.time_out_transaction("x")
+    other.assert_topic("t", ["behind it"], timeout_s=0)
+
+
 def test_producer_of_a_whole_session_survives_resets(kstore_broker):
     producer = new_producer(kstore_broker, enable_idempotence=True)
     for value in "abc":
+        kstore_broker.fill("t", [])
         assert send(producer, "t", value) is None
         kstore_broker.assert_topic("t", [value])
         kstore_broker.reset()

@@ -53,8 +53,8 @@ def test_one_member_expires_and_the_other_stays(brokers):
     with polling_member(brokers, "a"), polling_member(brokers, "b"):
         first, second = sorted(brokers.wait_for_group("g", 2, timeout_s=60))
         with pytest.raises(ValueError, match="matches 2 of the members"):
-            brokers.time.expire_member("g")
-        assert brokers.time.expire_member("g", "a") == first
+            brokers.time.expire_member("g", timeout_s=60)
+        assert brokers.time.expire_member("g", "a", timeout_s=60) == first
         assert {first, second} & set(brokers.wait_for_group("g", 2, timeout_s=60)) == {second}
 
 
@@ -80,7 +80,7 @@ def test_one_transaction_times_out_and_the_other_commits(brokers):
         send(producer, "t", name)
     brokers.time.time_out_transaction("slow")
     producers["quick"].commit_transaction(60)
-    brokers.assert_topic("t", ["quick"], timeout_s=60)
+    brokers.assert_topic("t", ["quick"], timeout_s=0)
     brokers.assert_topic("t", ["slow", "quick"], isolation="read_uncommitted")
     with pytest.raises(KafkaException, match="fenced"):
         producers["slow"].commit_transaction(60)

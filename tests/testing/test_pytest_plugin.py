@@ -21,6 +21,9 @@ def test_next_test_is_clean(kstore_broker, kstore_session_broker):
     assert (found.topics, f"127.0.0.1:{found.brokers[1].port}") == ({}, kstore_broker.bootstrap_servers)
     assert type(sys.modules["kstore.server.app"].__loader__).__name__ == "SourceFileLoader"
 
+def test_fault_of_the_session_broker(kstore_session_broker):
+    kstore_session_broker.faults.delay(1)
+
 def test_fault_of_a_fixture_by_name(request):
     request.getfixturevalue("new_kstore_broker")().faults.no_answer(api="Fetch")
 
@@ -40,7 +43,7 @@ class TestMarkers:
 
 def test_fixtures_work_without_a_conftest(tmp_path):
     output = run_pytest(tmp_path, SUITE)
-    assert output.splitlines()[-1].startswith("3 failed, 3 passed in"), output
+    assert output.splitlines()[-1].startswith("4 failed, 3 passed in"), output
     assert "error('NOT_LEADER_OR_FOLLOWER', api='Produce') happened 0 times" in output
     assert "no_answer(api='Fetch') happened 0 times" in output
     assert "disconnect(api='Heartbeat') happened" not in output

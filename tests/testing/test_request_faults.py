@@ -1,5 +1,7 @@
+import asyncio
 import time
 
+import aiokafka
 import pytest
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -13,6 +15,7 @@ from kstore.protocol.messages.produce import ProduceRequest
 from kstore.protocol.schema import parse_table, within
 from kstore.server.dispatch import APIS
 from kstore.testing.faults.layouts import TOPIC, WITHOUT_ERRORS, has_level
+from tests.judge.java import wait_until
 from tests.testing.helpers import RawClient, member, new_producer, send, values
 
 CODE = NotLeaderOrFollowerError.code
@@ -110,6 +113,61 @@ def test_error_reaches_a_partition_that_only_the_fetch_session_has(kstore_broker
     for epoch, expected in ((1, (1, CODE, False)), (2, (1, 0, True))):
         (found,) = raw.call(*fetch([], session_id=session, session_epoch=epoch)).responses[0].partitions
         assert (found.partition_index, found.error_code, bool(found.records)) == expected
+
+
+def test_waiting_fetch_carries_no_records_past_a_new_fault(kstore_broker, raw):
+    kstore_broker.create_topic("t")
+    raw.put(*fetch([0], max_wait_ms=100_000))
+    purgatory = kstore_broker._node.context.deliver.fetches
+    wait_until(lambda: purgatory.watched, timeout=60, what="the fetch waits")
+    kstore_broker.faults.error(CODE, api="Fetch")
+    kstore_broker.fill("t", ["v"])
+    assert not raw.get().responses[0].partitions[0].records
+    assert raw.call(*fetch([0])).responses[0].partitions[0].error_code == CODE
+
+
+def test_clear_ends_a_fault_whose_request_still_waits(kstore_broker, raw):
+    kstore_broker.create_topic("t")
+    fault = kstore_broker.faults.delay(100, after_work=True)
+    raw.put(*fetch([0], max_wait_ms=100_000))
+    fault.wait(60)
+    kstore_broker.faults.clear()
+    with pytest.raises(ConnectionError):
+        raw.get()
+
+
+def test_fault_without_api_spares_the_first_requests_of_a_client(kstore_broker):
+    kstore_broker.faults.error("INVALID_RECORD", client_id="p")
+    assert send(new_producer(kstore_broker, client_id="p"), "t", b"v") == "INVALID_RECORD"
+
+
+def test_faults_of_one_broker_among_pipelined_requests(kstore_cluster):
+    kstore_cluster.create_topic("t")
+    leader = kstore_cluster.leader("t")
+    follower = leader % 3 + 1
+    kstore_cluster.faults.disconnect(broker=follower)
+    kstore_cluster.faults.error(CODE, broker=leader, nth=2)
+    with RawClient(kstore_cluster.brokers[leader]) as client:
+        for value in (b"1", b"2", b"3"):
+            client.put(*produce(value, acks=-1))
+        assert [codes(client.get())[0] for _ in range(3)] == [0, CODE, 0]
+    with RawClient(kstore_cluster.brokers[follower]) as client, pytest.raises(ConnectionError):
+        client.call(*produce(b"4"))
+    kstore_cluster.assert_topic("t", [1, 3])
+
+
+def test_aiokafka_retries_and_notices_a_wrong_checksum(kstore_broker):
+    async def run(servers):
+        async with aiokafka.AIOKafkaProducer(bootstrap_servers=servers, enable_idempotence=True) as producer:
+            await producer.send_and_wait("t", b"v")
+        async with aiokafka.AIOKafkaConsumer("t", bootstrap_servers=servers, auto_offset_reset="earliest") as consumer:
+            with pytest.raises(aiokafka.errors.CorruptRecordException):
+                await consumer.getone()
+
+    kstore_broker.faults.error(CODE, topic="t", after_work=True)
+    kstore_broker.faults.wrong_checksum(times=None)
+    asyncio.run(run(kstore_broker.bootstrap_servers))
+    kstore_broker.assert_topic("t", ["v"])
 
 
 def test_consumer_notices_a_wrong_checksum(brokers):

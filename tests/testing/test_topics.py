@@ -66,13 +66,29 @@ def test_json_is_compared_by_value(kstore_broker):
         ("t", ["a"], r"has 2 records, expected 1:(?s:.*)\+'b'"),
         ("t", [TopicRecord("a", "k"), "b"], "-'a'  key='k'\n\\+'a'  key=None"),
         ("t", range(1000), "and 945 more lines"),
-        ("typo", ["a"], r"'typo' does not exist \(the topics are \['t'\]\)"),
+        ("typo", [], r"'typo' does not exist \(the topics are \['t'\]\)"),
     ],
 )
 def test_assertion_shows_the_difference(kstore_broker, topic, expected, message):
     kstore_broker.fill("t", ["a", "b"])
     with pytest.raises(AssertionError, match=message):
         kstore_broker.assert_topic(topic, expected, timeout_s=0)
+
+
+def test_quiet_time_finds_a_late_duplicate(kstore_broker):
+    kstore_broker.fill("t", ["v"])
+    kstore_broker.faults.delay(0.2, api="Produce")
+    producer = new_producer(kstore_broker)
+    producer.produce("t", "v")
+    with pytest.raises(AssertionError, match="has 2 records, expected 1"):
+        kstore_broker.assert_topic("t", ["v"], quiet_s=60)
+    producer.flush(60)
+
+
+def test_offsets_are_expected_of_all_records_or_none(kstore_broker):
+    kstore_broker.fill("t", ["a", "b"])
+    with pytest.raises(ValueError, match="set offset in all"):
+        kstore_broker.assert_topic("t", [TopicRecord("a", offset=0), "b"])
 
 
 def test_read_says_how_many_records_are_there(kstore_broker):

@@ -383,11 +383,14 @@ class TransactionShard:
                 call.complete_if_marked(transaction)
         return call.decision()
 
+    def can_time_out(self, transactional_id: str) -> bool:
+        transaction = self._ongoing.get(transactional_id)
+        return transaction is not None and transaction.write is None
+
     def time_out(self, transactional_id: str, monotonic_ms: int) -> Decision:
-        """Lets the deadline of an open transaction pass now, for kstore.testing."""
+        """Lets the deadline pass now if `can_time_out`, for kstore.testing."""
         call = Call(self, monotonic_ms)
-        if transactional_id in self._ongoing:
-            self._ongoing[transactional_id].deadline_ms = monotonic_ms - 1
+        self._ongoing[transactional_id].deadline_ms = monotonic_ms - 1
         self._abort_timed_out(call)
         return call.decision()
 

@@ -10,7 +10,8 @@ from typing import Unpack
 
 from kstore._native.connection import Connection
 from kstore.model import TopicPartition
-from kstore.testing.coordinators import coordinator_partition, group_shard, stable_group
+from kstore.protocol.api_keys import FETCH
+from kstore.testing.coordinators import coordinator_partition, decide_while_stable
 from kstore.testing.faults.fault import (
     DELAY,
     DISCONNECT,
@@ -70,6 +71,9 @@ class Faults:
         if fault.selector.broker is not None:
             self._nodes.get(fault.selector.broker)  # raises for an unknown id
         self._list.faults.append(fault)
+        if fault.matches_api(FETCH):
+            for node in self._nodes.running:
+                end_waiting_fetches(node)
         return fault
 
     # --- faults that happen at once ---
@@ -114,8 +118,9 @@ class Faults:
 
     def rebalance(self, group: str, *, timeout_s: float = CLIENT_TIMEOUT_S) -> None:
         """Begins a rebalance when the group is stable. Members learn of it with their next heartbeat."""
-        stable_group(self._nodes, group, timeout_s)
-        group_shard(self._nodes, group).decide(lambda shard, monotonic_ms: shard.force_rebalance(group, monotonic_ms))
+        decide_while_stable(
+            self._nodes, group, timeout_s, lambda shard, monotonic_ms: shard.force_rebalance(group, monotonic_ms)
+        )
         self._done["rebalance"] += 1
 
     # --- what has happened ---
@@ -133,11 +138,20 @@ class Faults:
 
     def clear(self) -> None:
         """Forgets all faults and counts, and closes the connections that a fault still holds up."""
-        fault_list = self._list
-        faults, fault_list.faults = fault_list.faults, []
+        faults, self._list.faults = self._list.faults, []
         self._done.clear()
         for node in self._nodes.running if faults else ():
-            close_connections(node, lambda each: each in fault_list.unanswered or each in fault_list.delayed)
+            close_connections(node, self._list.is_holding_up)
+
+
+def end_waiting_fetches(node: Node) -> None:
+    """Sends their empty responses now, because they would otherwise carry the next records past a new fault."""
+
+    def end() -> None:
+        for key in list(node.context.replicas.partitions):
+            node.context.deliver.fetches.on_leader_change(TopicPartition(*key))
+
+    node.host.do(end)
 
 
 def close_connections(node: Node, is_selected: Callable[[Connection], bool]) -> int:

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from kstore._native.connection import PENDING, Request
 from kstore.errors import InvalidRequestError, UnsupportedVersionError
-from kstore.protocol.api_keys import API_VERSIONS, DESCRIBE_QUORUM, FETCH, PRODUCE, api_name
+from kstore.protocol.api_keys import API_VERSIONS, DESCRIBE_QUORUM, PRODUCE, api_name
 from kstore.protocol.messages.api_versions import ApiVersionsResponse
 from kstore.server.context import Context
 from kstore.server.dispatch import Dispatcher, supported_apis
@@ -36,8 +36,7 @@ class FaultDispatcher:
             return _refuse(request, self._release)
         if request.api_version not in self._versions.get(request.api_key, ()):
             return self._broker(request)  # which refuses it
-        # A fetch may still be waiting when the test asks for a wrong checksum.
-        if not self._faults.faults and request.api_key != FETCH:
+        if not any(fault.is_active for fault in self._faults.faults):
             return self._dispatch(request)
         return Exchange(DecodedRequest(self._context, request), self._faults, self._dispatch).begin()
 

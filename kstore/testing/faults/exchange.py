@@ -14,8 +14,9 @@ from kstore.protocol.schema import Message
 from kstore.server.responses.respond import respond
 from kstore.testing.faults.error_response import add_error, whole_request_error
 from kstore.testing.faults.fault import DELAY, ERROR, NO_ANSWER, WRONG_CHECKSUM, Fault, FaultList
-from kstore.testing.faults.frames import FetchedBatch, Frame, decode_response, fetched_batches
+from kstore.testing.faults.frames import Frame, decode_response
 from kstore.testing.faults.targets import DecodedRequest, Target
+from kstore.testing.faults.wrong_checksum import with_wrong_checksum
 
 
 class Exchange:
@@ -34,15 +35,9 @@ class Exchange:
         fault = self._faults.take(self._request, self._matches)
         if fault is None:
             self._work(self._send)
-        elif fault.action.kind == ERROR:
-            self._fail(fault)
-        elif fault.action.kind == DELAY:
-            self._delay(fault)
-        elif fault.action.kind == NO_ANSWER:
-            self._faults.unanswered.add(self._connection)
-            self._instead_of_response(fault, lambda: None)
         else:
-            self._instead_of_response(fault, self._connection.close)
+            self._faults.unfinished.add(self._request.header)
+            self._carry_out(fault)
         self._is_pending = self._response is PENDING
         self._request.header.on_gone = self._on_gone if self._is_pending else None
         return self._response
@@ -59,7 +54,7 @@ class Exchange:
 
     # --- the broker's work ---
 
-    def _work(self, on_response: Callable[[Frame], None], body: Message | None = None) -> None:
+    def _work(self, on_response: Callable[[Frame], object], body: Message | None = None) -> None:
         """Lets the broker handle the request, or `body` in its place."""
         header = self._request.header
         data = self._request.data if body is None else body.encode(header.api_version)
@@ -79,16 +74,18 @@ class Exchange:
             effect()
 
     def _on_gone(self) -> None:
+        self._faults.unfinished.discard(self._request.header)
         self._faults.unanswered.discard(self._connection)
         if self._copy is not None and self._copy.on_gone is not None:
             self._copy.on_gone()
 
     def _send(self, frame: Frame) -> None:
         header = self._request.header
-        if header.api_key == FETCH and any(
-            each.action.kind == WRONG_CHECKSUM and each.is_active for each in self._faults.faults
-        ):
-            frame = respond(header, self._with_wrong_checksum(decode_response(header, frame)))
+        self._faults.unfinished.discard(header)
+        if self._connection.closed:
+            return
+        if header.api_key == FETCH:
+            frame = with_wrong_checksum(self._request, self._faults, frame)
         self._copy = None
         if self._is_pending:
             header.complete(frame)
@@ -97,28 +94,26 @@ class Exchange:
 
     # --- faults ---
 
-    def _delay(self, fault: Fault) -> None:
-        context = self._request.context
+    def _carry_out(self, fault: Fault) -> None:
+        action, call_later = fault.action, self._request.context.loop.call_later
+        if action.kind == ERROR:
+            self._fail(fault)
+        elif action.kind == DELAY and action.after_work:
+            self._work(lambda frame: call_later(action.delay_s, self._send, frame))
+        elif action.kind == DELAY:
+            self._connection.mute()
+            call_later(action.delay_s, self._work_late)
+        elif action.kind == NO_ANSWER:
+            self._faults.unanswered.add(self._connection)
+            self._instead_of_response(fault, lambda: None)
+        else:
+            self._instead_of_response(fault, self._connection.close)
 
-        def later(step: Callable[[], None]) -> None:
-            def run() -> None:
-                self._faults.delayed.discard(self._connection)
-                if not self._connection.closed:
-                    step()
-                    context.deliver.end_turn()
-
-            self._faults.delayed.add(self._connection)
-            context.loop.call_later(fault.action.delay_s, run)
-
-        def work() -> None:
+    def _work_late(self) -> None:
+        if not self._connection.closed:
             self._connection.unmute()
             self._work(self._send)
-
-        if fault.action.after_work:
-            self._work(lambda frame: later(lambda: self._send(frame)))
-        else:
-            self._connection.mute()
-            later(work)
+            self._request.context.deliver.end_turn()
 
     def _whole_request_error(self, fault: Fault) -> Message | None:
         return None if fault.selector.names_targets else whole_request_error(self._request, fault.action.error_code)
@@ -148,19 +143,3 @@ class Exchange:
             for target in targets:
                 request.remove(target)
         self._work(lambda frame: send(empty if frame is None else decode_response(header, frame)), request.body)
-
-    def _with_wrong_checksum(self, response: Message) -> Message:
-        def batch_of(fault: Fault) -> FetchedBatch | None:
-            if fault.action.kind != WRONG_CHECKSUM:
-                return None
-            for batch in fetched_batches(response):
-                topic, offset = self._request.topic_name(batch.topic, "topic"), fault.action.offset
-                has_offset = offset is None or offset in batch.offsets
-                if has_offset and fault.selector.has_target(topic, batch.partition.partition_index):
-                    return batch
-            return None
-
-        fault = self._faults.take(self._request, lambda each: batch_of(each) is not None)
-        if fault is not None and (batch := batch_of(fault)) is not None:
-            batch.damage_checksum()
-        return response

@@ -4,10 +4,10 @@ import threading
 from collections.abc import Callable, Mapping
 from typing import NamedTuple, TypedDict
 
-from kstore._native.connection import Connection
+from kstore._native.connection import Connection, Request
 from kstore.error_names import ERROR_CODES, error_name
 from kstore.errors import NONE
-from kstore.protocol.api_keys import api_name
+from kstore.protocol.api_keys import API_VERSIONS, METADATA, api_name
 from kstore.server.dispatch import APIS
 from kstore.testing.faults.layouts import PARTITION, TOPIC, WITHOUT_ERRORS, has_level
 from kstore.testing.faults.targets import DecodedRequest
@@ -96,9 +96,15 @@ class Fault:
         """Ends the fault. The test still fails if it has not happened."""
         self._is_removed = True
 
+    def matches_api(self, api_key: int) -> bool:
+        if self._api_key is not None:
+            return self._api_key == api_key
+        # Every client begins with these two, and they would use up the fault.
+        return self.selector.times is None or api_key not in (API_VERSIONS, METADATA)
+
     def matches_header(self, request: DecodedRequest) -> bool:
         return (
-            self._api_key in (None, request.header.api_key)
+            self.matches_api(request.header.api_key)
             and self.selector.client_id in (None, request.header.client_id)
             and self.selector.broker in (None, request.context.node_id)
         )
@@ -115,10 +121,14 @@ class FaultList:
 
     def __init__(self) -> None:
         self.faults: list[Fault] = []
-        # Connections that a fault holds up.
+        # Connections that get no more responses.
         self.unanswered: set[Connection] = set()
-        self.delayed: set[Connection] = set()
+        # Requests that have a fault, and no response yet.
+        self.unfinished: set[Request] = set()
         self._lock = threading.Lock()
+
+    def is_holding_up(self, connection: Connection) -> bool:
+        return any(request.connection is connection for request in self.unfinished.copy())
 
     def take(self, request: DecodedRequest, matches: Callable[[Fault], bool]) -> Fault | None:
         """Counts the request for all faults that match it, and returns the oldest one that is due."""

@@ -85,6 +85,11 @@ class ZnodeTree:
         tree.zxid = self.zxid
         return tree
 
+    def put(self, path: str, node: Node) -> None:
+        """Copies a znode of another tree, while this one has no sessions. The parent must exist."""
+        self.nodes[path] = node.copy()
+        self.nodes[parent_of(path)].children[name_of(path)] = None
+
     # --- sessions ---
 
     def new_session_id(self) -> int:
