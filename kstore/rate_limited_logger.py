@@ -35,7 +35,9 @@ class RateLimitedLogger:
 
     def _forget(self, now: float) -> None:
         """Drops old subjects, or all if none is old, because clients must not be able to fill the memory."""
-        self._logged_at = {subject: at for subject, at in self._logged_at.items() if now - at < self._interval_s}
+        self._logged_at = {subject: at for subject, at in self._logged_at.copy().items() if now - at < self._interval_s}
         if len(self._logged_at) >= MAX_SUBJECTS:
             self._logged_at.clear()
-        self._left_out = {subject: count for subject, count in self._left_out.items() if subject in self._logged_at}
+        self._left_out = {
+            subject: count for subject, count in self._left_out.copy().items() if subject in self._logged_at
+        }

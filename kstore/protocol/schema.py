@@ -21,6 +21,7 @@ Names and rules are Kafka's, with names in snake case (the README.md beside Kafk
 with tables only creates one class per message. Structs and programs are created on first use.
 '''
 
+import threading
 from typing import TYPE_CHECKING, Any, ClassVar, Self, TypeAlias
 
 from kstore._native import wire
@@ -38,6 +39,9 @@ ARRAY, STRUCT = KINDS["array"], KINDS["struct"]
 MessageStruct: TypeAlias = Any
 
 LATEST = 32767
+
+# Brokers in one process share the messages, and each struct must have only one class.
+_making_parts = threading.RLock()
 
 _ZEROS: dict[str, Any] = {
     "bool": False,
@@ -204,9 +208,11 @@ class UnusedMessageType(MessageType):
     because of `__getattr__`."""
 
     def __getattr__(cls, name: str) -> Any:
-        if "_layout" in cls.__dict__ or "TABLE" not in cls.__dict__ or name.startswith("__"):
+        if "TABLE" not in cls.__dict__ or name.startswith("__"):
             raise AttributeError(f"{cls.__name__} has no {name}")
-        _make_parts(cls)
+        with _making_parts:
+            if "_layout" not in cls.__dict__:
+                _make_parts(cls)
         return getattr(cls, name)
 
 
@@ -251,9 +257,11 @@ def _make_parts(cls: MessageType) -> None:
         qualname = f"{cls.__name__}.{name}"
         namespace = {"__slots__": slots, "__module__": cls.__module__, "__qualname__": qualname}
         classes[name] = type(name, (wire.Struct,), namespace)
-        type.__setattr__(cls, name, classes[name])
     for name, part in classes.items():
         part._layout = _layout_of(part, structs[name], classes)  # type: ignore[attr-defined]
+    # Other threads use these attributes without the lock, so each is set only when it is complete.
+    for name, part in classes.items():
+        type.__setattr__(cls, name, part)
     type.__setattr__(cls, "_table", (top, structs))
     type.__setattr__(cls, "_layout", _layout_of(cls, top, classes))
     cls.__class__ = MessageType

@@ -2,6 +2,8 @@
 
 import subprocess
 import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -136,3 +138,24 @@ def test_importing_messages_does_not_parse_their_tables() -> None:
     root = Path(__file__).resolve().parents[2]
     printed = subprocess.run(command, cwd=root, capture_output=True, text=True, check=False)
     assert (printed.stdout, printed.stderr) == ("[] []\n", "")
+
+
+def test_threads_that_use_a_message_first_get_the_same_complete_structs() -> None:
+    def encode(kind: type[Message], barrier: threading.Barrier) -> type:
+        barrier.wait()
+        broker = kind.MetadataResponseBroker(node_id=1)
+        kind(brokers=[broker]).encode(0)
+        return type(broker)
+
+    interval = sys.getswitchinterval()
+    sys.setswitchinterval(1e-6)
+    try:
+        with ThreadPoolExecutor(4) as pool:
+            for _ in range(100):
+
+                class Unused(Message, versions="0"):
+                    TABLE = messages.schema(3)[1].TABLE
+
+                assert len(set(pool.map(encode, [Unused] * 4, [threading.Barrier(4)] * 4))) == 1
+    finally:
+        sys.setswitchinterval(interval)
