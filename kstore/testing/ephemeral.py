@@ -10,7 +10,7 @@ from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.topic_changes import delete_topics
 from kstore.embedded.closing import close_all
 from kstore.model import TopicPartition
-from kstore.server.config.endpoints import parse_endpoints
+from kstore.server.config.endpoints import Endpoint, parse_endpoints
 from kstore.testing import coordinators
 from kstore.testing.expiry import Expiry
 from kstore.testing.faults.controls import Faults
@@ -47,11 +47,18 @@ class Ephemeral(TopicHelpers):
     @property
     def brokers(self) -> dict[int, str]:
         """Broker id -> host:port."""
-        return {node.id: node.address for node in self._nodes.all}
+        return {node.id: _address(node.endpoints[0]) for node in self._nodes.all}
 
     @property
     def bootstrap_servers(self) -> str:
         return ",".join(self.brokers.values())
+
+    def listener(self, name: str) -> str:
+        """The bootstrap servers of another listener than the first."""
+        found = [each for node in self._nodes.all for each in node.endpoints if each.listener == name.upper()]
+        if not found:
+            raise ValueError(f"{name!r} is not one of the listeners in the configuration")
+        return ",".join(map(_address, found))
 
     def advertise(self, host: str, port: int, *, broker: int | None = None) -> None:
         """Restarts a broker so that it sends clients to another address, such as a mapped port or a proxy."""
@@ -124,6 +131,14 @@ class EphemeralBroker(Ephemeral):
         self._first_settings = _settings(self._node.image)
         self._first_advertised = self._node.advertised[0]
 
+    @property
+    def host(self) -> str:
+        return self._node.endpoints[0].host
+
+    @property
+    def port(self) -> int:
+        return self._node.endpoints[0].port
+
     def reset(self) -> None:
         node = self._node
         if not node.is_running or _settings(node.image) != self._first_settings:
@@ -142,7 +157,7 @@ class EphemeralBroker(Ephemeral):
 
 
 class EphemeralCluster(Ephemeral):
-    """Brokers with the ids 1 to `size`, with the production controller and with znodes in memory."""
+    """`size` brokers, with the production controller and with znodes in memory."""
 
     def __init__(self, size: int = 3, *, config: Config | None = None, as_version: str | None = None) -> None:
         # Imported only in a cluster, because kazoo takes long to load.
@@ -155,6 +170,10 @@ class EphemeralCluster(Ephemeral):
     @property
     def controller(self) -> int:
         return self._nodes.controller.id
+
+
+def _address(endpoint: Endpoint) -> str:
+    return str(endpoint).partition("://")[2]
 
 
 def _settings(image: ClusterImage) -> object:

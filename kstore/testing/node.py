@@ -10,7 +10,7 @@ from kstore.cluster.image import ClusterImage
 from kstore.embedded.broker import BrokerHost
 from kstore.embedded.memory_directory import memory_directory, remove_with
 from kstore.embedded.store import config_of
-from kstore.errors import ClosedError
+from kstore.errors import ClosedError, ConfigError
 from kstore.server.app import App
 from kstore.server.config.endpoints import Endpoint, parse_endpoints
 from kstore.server.context import Context
@@ -44,9 +44,9 @@ class Node:
             self._resources = resources.pop_all()
 
     @property
-    def address(self) -> str:
-        """host:port for clients on this machine."""
-        return str(_reachable(self._listeners[0])).partition("://")[2]
+    def endpoints(self) -> list[Endpoint]:
+        """The listeners as clients on this machine reach them."""
+        return [_reachable(each) for each in self._listeners]
 
     @property
     def is_running(self) -> bool:
@@ -81,8 +81,11 @@ class Node:
             from kstore.testing.znodes.memory_client import MemoryClient
 
             zookeeper = MemoryClient(znodes)
-        overrides = [f"{key}={value}" for key, value in config.items()]
-        app = App(config_of(self.path, overrides), zookeeper=zookeeper, new_dispatcher=self._new_dispatcher)
+        try:
+            parsed = config_of(self.path, [f"{key}={value}" for key, value in config.items()])
+        except ConfigError as error:
+            raise ConfigError(str(error).replace("--override: ", "")) from None  # a test has typed no such option
+        app = App(parsed, zookeeper=zookeeper, new_dispatcher=self._new_dispatcher)
         self._host = BrokerHost(f"broker {self.id}", app)
 
     def stop(self) -> None:

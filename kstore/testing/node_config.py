@@ -9,6 +9,8 @@ from kstore.testing.node import BROKER_LISTENER, LOOPBACK
 Config = Mapping[str, str | int | float | bool]
 
 DEFAULTS = {
+    # Of the first broker. The others of a cluster have the next ids.
+    "broker.id": "1",
     "listeners": f"PLAINTEXT://{LOOPBACK}:0",
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
@@ -25,7 +27,7 @@ CLUSTER_DEFAULTS = {
     "replica.fetch.wait.max.ms": "50",
 }
 
-FIXED_KEYS = ("broker.id", "log.dir", "log.dirs", "metadata.log.dir", "node.id", "zookeeper.connect")
+FIXED_KEYS = ("log.dir", "log.dirs", "metadata.log.dir", "zookeeper.connect")
 FIXED_CLUSTER_KEYS = ("inter.broker.listener.name", "security.inter.broker.protocol")
 
 
@@ -35,6 +37,9 @@ def broker_config(given: Config) -> dict[str, str]:
     config = DEFAULTS | {
         key: str(value).lower() if isinstance(value, bool) else str(value) for key, value in given.items()
     }
+    config["broker.id"] = config.pop("node.id", config["broker.id"])
+    if not config["broker.id"].isdecimal():
+        raise ConfigError(f"broker.id: {config['broker.id']!r} is not a number from 0 on")
     if not parse_endpoints(config["listeners"]):
         raise ConfigError("listeners: the value is empty")
     return config

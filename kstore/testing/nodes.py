@@ -26,12 +26,13 @@ class Nodes:
     def __init__(
         self, size: int, config: Mapping[str, str], znodes: "ZnodeTree | None", new_dispatcher: NewDispatcher
     ) -> None:
-        """Starts the brokers 1 to `size`. Without `znodes` there is one, with a metadata log."""
+        """Starts `size` brokers. Without `znodes` there is one, with a metadata log."""
         self.znodes = znodes
         self.all: list[Node] = []
         self._is_closed = False
         try:
-            for node_id in range(1, size + 1):
+            first_id = int(config["broker.id"])
+            for node_id in range(first_id, first_id + size):
                 self.all.append(Node(node_id, config, new_dispatcher))
             self.start(*self.all)
         except BaseException:
@@ -123,7 +124,7 @@ class Nodes:
         followers = [each for each in state.isr if each != state.leader and self.get(each).is_running]
         if not followers or to not in (None, *followers):
             raise ValueError(f"{key} cannot move to broker {to}: broker {state.leader} leads, and {followers} follow")
-        leader = to or followers[0]
+        leader = followers[0] if to is None else to
         controller = self.controller
         replicas = (leader, *(each for each in state.replicas if each != leader))
         error = controller.host.run(controller.context.require_cluster().controller.api.reassign({key: replicas}))[key]

@@ -58,9 +58,15 @@ def pytest_runtest_teardown() -> None:
 
 
 @pytest.fixture(scope="session")
-def kstore_session_broker() -> "Iterator[EphemeralBroker]":
+def kstore_options() -> dict[str, Any]:
+    """The options of all brokers and clusters. Override it in conftest.py, with the arguments of the marker."""
+    return {}
+
+
+@pytest.fixture(scope="session")
+def kstore_session_broker(kstore_options: dict[str, Any]) -> "Iterator[EphemeralBroker]":
     """The broker behind `kstore_broker`, for fixtures with a wider scope that need its address."""
-    with _in_use(broker := testing.EphemeralBroker()):
+    with _in_use(broker := testing.EphemeralBroker(**_for_one_broker(kstore_options))):
         _shared.append(broker)
         yield broker
         _shared.remove(broker)
@@ -69,9 +75,7 @@ def kstore_session_broker() -> "Iterator[EphemeralBroker]":
 @pytest.fixture
 def kstore_broker(request: "pytest.FixtureRequest") -> "EphemeralBroker":
     """A Kafka-compatible broker without topics. With the marker `kstore` the test gets one of its own."""
-    options = _options(request)
-    options.pop("size", None)  # for kstore_cluster
-    if options:
+    if options := _for_one_broker(_marked_options(request)):
         own: EphemeralBroker = request.getfixturevalue("new_kstore_broker")(**options)
         return own
     shared: EphemeralBroker = request.getfixturevalue("kstore_session_broker")
@@ -80,11 +84,12 @@ def kstore_broker(request: "pytest.FixtureRequest") -> "EphemeralBroker":
 
 
 @pytest.fixture
-def new_kstore_broker() -> "Iterator[Callable[..., EphemeralBroker]]":
+def new_kstore_broker(kstore_options: dict[str, Any]) -> "Iterator[Callable[..., EphemeralBroker]]":
     """A function that opens a broker for this test: new_kstore_broker(config=None, as_version=None)."""
     with contextlib.ExitStack() as opened:
 
         def new(**options: Any) -> "EphemeralBroker":
+            options = _for_one_broker(kstore_options) | options
             opened.enter_context(_in_use(broker := testing.EphemeralBroker(**options)))
             return broker
 
@@ -92,9 +97,9 @@ def new_kstore_broker() -> "Iterator[Callable[..., EphemeralBroker]]":
 
 
 @pytest.fixture
-def kstore_cluster(request: "pytest.FixtureRequest") -> "Iterator[EphemeralCluster]":
+def kstore_cluster(request: "pytest.FixtureRequest", kstore_options: dict[str, Any]) -> "Iterator[EphemeralCluster]":
     """Three new brokers that replicate every topic."""
-    with _in_use(cluster := testing.EphemeralCluster(**_options(request))):
+    with _in_use(cluster := testing.EphemeralCluster(**kstore_options | _marked_options(request))):
         yield cluster
 
 
@@ -108,7 +113,11 @@ def _in_use(brokers: "Ephemeral") -> Iterator[None]:
         brokers.close()
 
 
-def _options(request: "pytest.FixtureRequest") -> dict[str, Any]:
+def _for_one_broker(options: dict[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in options.items() if name != "size"}
+
+
+def _marked_options(request: "pytest.FixtureRequest") -> dict[str, Any]:
     """The arguments of all `kstore` markers. Those of the test override those of its class and module."""
     options: dict[str, Any] = {}
     for marker in request.node.iter_markers("kstore"):

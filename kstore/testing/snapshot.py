@@ -23,27 +23,28 @@ META_PROPERTIES = "meta.properties"
 
 
 class Snapshot:
-    """It can be restored many times, also into other brokers of the same kind and number."""
+    """It can be restored many times, also into other brokers of the same kind and with the same ids."""
 
-    def __init__(self, directories: list[Files], znodes: "ZnodeTree | None") -> None:
-        self.directories = directories
+    def __init__(self, directories: dict[int, Files], znodes: "ZnodeTree | None") -> None:
+        self.directories = directories  # by broker id
         self.znodes = znodes
 
 
 def take_snapshot(nodes: Nodes) -> Snapshot:
     with nodes.all_stopped():
-        return Snapshot([_read(node.path) for node in nodes.all], nodes.znodes and nodes.znodes.copy())
+        return Snapshot({node.id: _read(node.path) for node in nodes.all}, nodes.znodes and nodes.znodes.copy())
 
 
 def restore_snapshot(nodes: Nodes, snapshot: Snapshot) -> None:
-    source, target = _kind(len(snapshot.directories), snapshot.znodes), _kind(len(nodes.all), nodes.znodes)
+    source = _kind(list(snapshot.directories), snapshot.znodes)
+    target = _kind([node.id for node in nodes.all], nodes.znodes)
     if source != target:
         raise ValueError(f"the snapshot is of {source}, and this is {target}")
     with nodes.all_stopped():
         if snapshot.znodes is not None and nodes.znodes is not None:
             nodes.znodes = _with_producer_ids(snapshot.znodes.copy(), nodes.znodes)
-        for node, files in zip(nodes.all, snapshot.directories, strict=True):
-            _replace(node.path, files)
+        for node in nodes.all:
+            _replace(node.path, snapshot.directories[node.id])
     if nodes.znodes is None:
         _skip_used_producer_ids(nodes.controller)
     # New consumers would otherwise wait for the session timeouts of the members in the snapshot.
@@ -68,7 +69,9 @@ def _skip_used_producer_ids(node: Node) -> None:
 
 def empty_snapshot(nodes: Nodes) -> Snapshot:
     """Has only the id of the cluster, because some clients stop when it changes."""
-    directories = [{META_PROPERTIES: _read_file(os.path.join(node.path, META_PROPERTIES))} for node in nodes.all]
+    directories = {
+        node.id: {META_PROPERTIES: _read_file(os.path.join(node.path, META_PROPERTIES))} for node in nodes.all
+    }
     if nodes.znodes is None:
         return Snapshot(directories, None)
     from kstore.cluster.zk.znodes import CLUSTER_ID
@@ -80,8 +83,8 @@ def empty_snapshot(nodes: Nodes) -> Snapshot:
     return Snapshot(directories, znodes)
 
 
-def _kind(size: int, znodes: "ZnodeTree | None") -> str:
-    return "a single broker" if znodes is None else f"a cluster of {size}"
+def _kind(ids: list[int], znodes: "ZnodeTree | None") -> str:
+    return f"the single broker {ids[0]}" if znodes is None else f"a cluster of the brokers {ids}"
 
 
 def _read(directory: str) -> Files:

@@ -32,7 +32,7 @@ def test_snapshot_is_restored_many_times_and_elsewhere(brokers):
 
 
 def test_snapshot_of_another_kind_is_refused(kstore_broker, kstore_cluster):
-    with pytest.raises(ValueError, match="of a single broker, and this is a cluster of 3"):
+    with pytest.raises(ValueError, match="of the single broker 1, and this is a cluster"):
         kstore_cluster.restore(kstore_broker.snapshot())
 
 
@@ -151,5 +151,24 @@ def test_end_of_the_block_deletes_the_files_and_verifies_faults(kind):
 
 @pytest.mark.parametrize("key", ["log.dirs", "zookeeper.connect", "num.partition", "inter.broker.listener.name"])
 def test_bad_configuration_names_the_key(key):
-    with pytest.raises(kstore.ConfigError, match=key):
+    with pytest.raises(kstore.ConfigError, match=f"^{key}"):
         EphemeralCluster(config={key: "1"})
+
+
+@pytest.mark.kstore(config={"broker.id": 0})
+def test_leader_moves_to_broker_0(kstore_cluster):
+    kstore_cluster.create_topic("t")
+    if kstore_cluster.leader("t") == 0:
+        kstore_cluster.faults.move_leader("t")
+    assert kstore_cluster.faults.move_leader("t", to=0) == kstore_cluster.leader("t") == 0
+
+
+def test_second_listener_has_its_own_address(new_kstore_broker):
+    listeners = "PLAINTEXT://127.0.0.1:0,OTHER://127.0.0.1:0"
+    protocols = "PLAINTEXT:PLAINTEXT,OTHER:PLAINTEXT"
+    broker = new_kstore_broker(config={"listeners": listeners, "listener.security.protocol.map": protocols})
+    with RawClient(broker.listener("other")) as client:
+        (found,) = client.call(MetadataRequest(), 9).brokers
+    assert f"{found.host}:{found.port}" == broker.listener("OTHER") != broker.bootstrap_servers
+    with pytest.raises(ValueError, match="'SSL' is not one of the listeners"):
+        broker.listener("SSL")
