@@ -8,7 +8,7 @@ import logging
 from collections.abc import Callable, Iterable, Set
 from typing import TYPE_CHECKING
 
-from kstore.cluster.image import TOPIC_RESOURCE
+from kstore.cluster.image import NO_LEADER, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.errors import (
     NONE,
@@ -35,6 +35,7 @@ class ControllerRequestHandler:
         self._broker = broker
         self._controller_epoch = 0
         self.on_topics_deleted: Callable[[list[str]], None] = lambda _names: None
+        # Also called for brokers that no longer lead any partition.
         self.on_brokers_failed: Callable[[Set[int]], None] = lambda _ids: None
         # Partitions whose replicas are being reassigned.
         self.reassigning: set[TopicPartition] = set()
@@ -152,6 +153,10 @@ class ControllerRequestHandler:
             for partition in list(context.replicas.partitions.values()):
                 if partition.leader is not None:
                     context.deliver(partition.leader.advance_high_watermark())
+        # A broker that restarts before the controller has noticed its failure never leaves the image. It only loses
+        # its partitions.
+        if deposed := _deposed_leaders(before, image, request) - failed:
+            self.on_brokers_failed(deposed)
         self._stop_removed_replicas(request)
         deleted = [name for name in before.topics if name not in image.topics]
         if deleted:
@@ -180,3 +185,16 @@ class ControllerRequestHandler:
                 else:
                     continue
                 context.deliver(replicas.stop(key))
+
+
+def _deposed_leaders(before: ClusterImage, after: ClusterImage, request: Message) -> set[int]:
+    """The brokers that have lost their last leadership with this UpdateMetadata request."""
+    replaced = {
+        earlier.leader
+        for topic in request.topic_states
+        if topic.topic_name in before.topics
+        for state in topic.partition_states
+        if (earlier := before.topics[topic.topic_name].partitions.get(state.partition_index))
+        and earlier.leader not in (NO_LEADER, state.leader)
+    }
+    return {broker_id for broker_id in replaced if not any(after.led_by(broker_id))}

@@ -138,6 +138,26 @@ def test_update_metadata_tells_which_brokers_have_failed() -> None:
     assert failed == [{1, 2}]
 
 
+def test_restarted_broker_counts_as_failed_when_it_loses_its_last_leadership() -> None:
+    """Markers waited 30 s on the connection to its earlier process."""
+    scene = Scene()
+    failed: list[int] = []
+    scene.commands.on_brokers_failed = failed.extend
+    brokers = [UpdateMetadataRequest.UpdateMetadataBroker(id=broker_id, endpoints=[]) for broker_id in (1, 2, 3)]
+    for epoch, (leaders, expected) in enumerate([((2, 2), []), ((3, 2), []), ((3, 3), [2]), ((3, 3), [2])]):
+        states = [
+            UpdateMetadataRequest.UpdateMetadataPartitionState(
+                partition_index=index, leader=leader, leader_epoch=epoch, zk_version=epoch, replicas=[2, 3]
+            )
+            for index, leader in enumerate(leaders)
+        ]
+        topic = UpdateMetadataRequest.UpdateMetadataTopicState(topic_name="t", partition_states=states)
+        scene.commands.apply_update_metadata(
+            UpdateMetadataRequest(controller_id=-1, topic_states=[topic], live_brokers=brokers)
+        )
+        assert failed == expected
+
+
 def test_partitions_of_other_brokers_get_not_leader_or_follower() -> None:
     """As in Kafka, UNKNOWN_TOPIC_OR_PARTITION means that the partition does not exist."""
     scene = Scene()
