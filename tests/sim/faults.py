@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 # A topic that comes and goes; nothing is promised of what is in it.
 FLEETING = "fleeting"
+# These faults leave all brokers reachable.
+NO_OUTAGE = {"set clock", "make topic", "delete topic", "delete records", "reassign", "elect preferred"}
 
 
 class Faults:
@@ -27,6 +29,8 @@ class Faults:
         self._number = 0
         self._disks_failed = False
         self._changed_at = 0.0
+        # The last beginning or end of a fault that may keep brokers from reaching each other.
+        self.last_outage_s = 0.0
         self._does: dict[str, Callable[[Event, SimBroker], str | None]] = {
             "kill": self._kill,
             "power": self._power,
@@ -62,6 +66,8 @@ class Faults:
         said = self._does[event.kind](event, who)
         if said is not None:
             self._changed_at = self._world.loop.now
+            if event.kind not in NO_OUTAGE:
+                self.last_outage_s = self._changed_at
             self.counts[event.kind] += 1
             self._world.trace(f"* {said}")
 
@@ -87,7 +93,7 @@ class Faults:
         def over() -> None:
             found = self._open.pop(number, None)
             if found is not None:
-                self._changed_at = self._world.loop.now
+                self._changed_at = self.last_outage_s = self._world.loop.now
                 found()
 
         self._world.later(seconds, over)

@@ -278,8 +278,11 @@ class World:
 
     def _look_at_open_transactions(self) -> None:
         """While all is reachable, a transaction holds its readers back for a limited time."""
-        if self.faults.calm_s == 0 or self._out_of_sync() is not None:
+        is_starting = any(not broker.has_started for broker in self.brokers)
+        if self.faults.calm_s == 0 or is_starting or self._out_of_sync() is not None:
             self._reachable_since_s = self.loop.now
+        # A short fault may begin and end between two looks.
+        self._reachable_since_s = max(self._reachable_since_s, self.faults.last_outage_s)
         grace_s = TIMEOUT_CHECK_MS / 1000 + MARKERS_S
         blocking = self.transactions.blocking(self.loop.now, self._reachable_since_s, grace_s)
         if blocking is not None:
