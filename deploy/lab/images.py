@@ -15,7 +15,7 @@ from deploy.lab.host import CACHE, LabError, lock, run, say, write
 
 # As on a cloud image. systemd-container has the systemd-nspawn that starts the machines.
 INSTALLED = "systemd,systemd-sysv,systemd-container,dbus,iproute2,procps,openssh-server,sudo,python3,python3-apt"
-AVAILABLE = "ansible-core,default-jre-headless,prometheus,prometheus-node-exporter,python3-venv,zookeeper"
+AVAILABLE = "ansible-core,default-jre-headless,libzookeeper-java,prometheus,prometheus-node-exporter,python3-venv"
 
 
 @dataclass(frozen=True)
@@ -68,29 +68,38 @@ def build_image(release: Release, work: Path) -> None:
     image.rename(release.image)
 
 
-def build_repository(release: Release, work: Path) -> None:
-    say(f"downloading packages of Debian {release.number}")
+def prepare_apt(release: Release, work: Path, *, image: Path | None, architecture: str) -> list[str]:
+    """Returns the command that downloads packages to `work`/repository, with the dependencies that `image` lacks."""
     packages = work / "repository"
     for directory in (packages / "partial", work / "lists/partial", work / "empty"):
         directory.mkdir(parents=True)
-    keyring = release.image / "usr/share/keyrings/debian-archive-keyring.gpg"
+    keyring = (image or Path("/")) / "usr/share/keyrings/debian-archive-keyring.gpg"
     write(work / "sources.list", f"deb [signed-by={keyring}] {find_mirror()} {release.codename} main\n")
     settings = {
         "Dir::Etc::SourceList": work / "sources.list",
         "Dir::Etc::SourceParts": work / "empty",
         "Dir::Etc::PreferencesParts": work / "empty",
         "Dir::State": work,
-        "Dir::State::status": release.image / "var/lib/dpkg/status",
+        "Dir::State::status": image / "var/lib/dpkg/status" if image else os.devnull,
         "Dir::Cache": work,
         "Dir::Cache::Archives": packages,
+        "APT::Architecture": architecture,
+        "APT::Architectures": architecture,
         "APT::Sandbox::User": "root",
     }
     # The host's proxy settings apply, but not its hooks, because they change the host.
     hooks = "".join(f"#clear APT::Update::{hook};\n" for hook in ("Pre-Invoke", "Post-Invoke", "Post-Invoke-Success"))
     write(work / "apt.conf", hooks + "".join(f'{key} "{value}";\n' for key, value in settings.items()))
-    apt = ("apt-get", "--config-file", work / "apt.conf")
+    apt = ("apt-get", "--config-file", f"{work}/apt.conf")
     run(*apt, "update", "--error-on=any")
-    run(*apt, "install", "--yes", "--download-only", "--no-install-recommends", *AVAILABLE.split(","))
+    return [*apt, "install", "--yes", "--download-only", "--no-install-recommends"]
+
+
+def build_repository(release: Release, work: Path) -> None:
+    say(f"downloading packages of Debian {release.number}")
+    architecture = run("dpkg", "--print-architecture").strip()
+    run(*prepare_apt(release, work, image=release.image, architecture=architecture), *AVAILABLE.split(","))
+    packages = work / "repository"
     write(packages / "Packages", run("dpkg-scanpackages", ".", directory=packages))
     packages.rename(release.repository)
 

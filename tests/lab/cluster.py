@@ -1,16 +1,17 @@
 """The lab as an operator and a client use it: playbooks, the command `kstore`, Prometheus, and load."""
 
 import json
+import os
 import re
-import shlex
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-from deploy.lab.host import STATE, LabError, wait_until
+from deploy.lab import namespaces
+from deploy.lab.host import STATE, LabError, run, wait_until
 from deploy.lab.lab import BOOTSTRAP, PLAYBOOKS, Lab
 from tests.judge import home
 from tests.judge.java import compiled_tool_server
@@ -26,7 +27,8 @@ LOG = STATE / "playbook.log"
 class Load:
     """tests/lab/load.py on the client machine."""
 
-    def __init__(self, process: subprocess.Popen[str]) -> None:
+    def __init__(self, topic: str, process: subprocess.Popen[str]) -> None:
+        self.topic = topic
         self._process = process
         self.result: dict[str, Any] = {}
 
@@ -73,18 +75,25 @@ class Cluster(Lab):
         assert (done.returncode != 0) == fails, LOG.read_text()[-6000:]
         return " ".join(LOG.read_text().split())
 
-    def interrupt_play(self, arguments: str, name: str, path: str) -> None:
-        """The machines `name` and `ansible` lose power when the playbook has created `path` there, and start again."""
+    def interrupt_play(self, arguments: str, is_due: Callable[[], object], *others: str) -> None:
+        """The machine `ansible` and the others lose power in the middle of the playbook, and start again."""
         with LOG.open("w") as output:
             process = subprocess.Popen(self.playbook_command(arguments), stdin=subprocess.DEVNULL, stdout=output)
-        sign = self[name].directory / f"upper{path}"
-        wait_until(lambda: sign.exists() or process.poll() is not None, f"{name} has {path}", 900)
+        wait_until(lambda: is_due() or process.poll() is not None, f"{arguments} is far enough", 900)
         assert process.poll() is None, LOG.read_text()[-6000:]
-        self[name].cut_power()
-        self["ansible"].cut_power()
+        for name in (*others, "ansible"):
+            self[name].cut_power()
         process.kill()
         process.wait()
-        self.start("ansible", name)
+        self.start("ansible", *others)
+
+    def written_file(self, name: str, path: str) -> Path:
+        """The host's path of a file that the machine has written."""
+        return self[name].directory / f"upper{path}"
+
+    def set_in_inventory(self, variable: str, value: int) -> None:
+        script = f"/{variable}:/d; /ansible_user/a\\    {variable}: {value}"
+        self["ansible"].run(f"sed -i '{script}' {PLAYBOOKS}/inventory.yml")
 
     def uncomment_in_inventory(self, name: str) -> None:
         self["ansible"].run(f"sed -i 's/# {name}:/{name}:/' {PLAYBOOKS}/inventory.yml")
@@ -95,6 +104,9 @@ class Cluster(Lab):
     def status(self) -> dict[str, Any]:
         return json.loads(self.kstore("cluster status --json --timeout 60 || test $? -ge 3"))
 
+    def partitions(self, topic: str) -> list[dict[str, Any]]:
+        return json.loads(self.kstore(f"topics describe {topic} --json"))["partitions"]
+
     def wait_in_sync(self) -> None:
         self.kstore("cluster status --wait 180")
 
@@ -102,8 +114,7 @@ class Cluster(Lab):
         return [int(self[name].run(f"systemctl show -P ExecMainStartTimestampMonotonic {service}")) for name in names]
 
     def get(self, url: str) -> str:
-        code = "import sys, urllib.request; print(urllib.request.urlopen(sys.argv[1], timeout=30).read().decode())"
-        return self["client"].run(shlex.join(["python3", "-c", code, url]))
+        return run(*namespaces.enter(), "wget", "--no-config", "--no-proxy", "--tries=1", "--timeout=30", "-O-", url)
 
     def running_version(self, name: str) -> str:
         metrics = self.get(f"http://{self[name].address}:9308/metrics")
@@ -118,13 +129,14 @@ class Cluster(Lab):
         wait_until(lambda: self.query(alert), alert)
 
     @contextmanager
-    def load(self, topic: str) -> Iterator[Load]:
+    def load(self, name: str) -> Iterator[Load]:
         """500 records of 1 KB per second to a new topic. Fails unless all are acknowledged, stored and consumed."""
+        topic = f"{name}-{os.getpid()}"  # CONTINUE=1 finds the topic of the failed attempt
         self.kstore(f"topics create {topic} --partitions {PARTITIONS}")
         self["client"].upload(Path(__file__).with_name("load.py"), ".")
         command = self["client"].ssh(f"venv/bin/python load.py {BOOTSTRAP} {topic} {PARTITIONS} 500")
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
-            load = Load(process)
+            load = Load(topic, process)
             load.wait_for_progress()
             yield load
             load.wait_for_progress()

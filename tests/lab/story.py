@@ -6,6 +6,10 @@ The name of the file keeps pytest from collecting it with the other tests. CONTI
 import json
 import os
 import re
+import subprocess
+import sys
+import zlib
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -14,13 +18,16 @@ import yaml
 from deploy.lab.bundles import current_bundles, earlier_bundle, version_of
 from deploy.lab.cgroups import TOP, memory_top
 from deploy.lab.host import ROOT, STATE, check_host, run, wait_until
-from deploy.lab.lab import BOOTSTRAP, BROKERS, PLAYBOOKS, SEVEN, ZOOKEEPERS, remove_lab
+from deploy.lab.lab import BOOTSTRAP, BROKERS, PLAYBOOKS, SEVEN, ZOOKEEPERS
+from tests.lab.alerts import promtool_test
 from tests.lab.cluster import JAVA, Cluster
 
 pytestmark = pytest.mark.timeout(1800)
 
 OLD_COMMIT, OLD_VERSION = "4741d1d", "0.1.0"
+UPGRADE_SEGMENTS = "kafka-logs/upgrade-*[0-9]/*.log"  # not those of moved replicas, which end with -delete
 MONITORING = ROOT / "deploy/monitoring"
+RULES = yaml.safe_load((MONITORING / "alerts.yml").read_text())["groups"][0]["rules"]
 
 
 @pytest.fixture(scope="module")
@@ -33,14 +40,21 @@ def bundles() -> list[Path]:
 def lab(bundles: list[Path]) -> Cluster:
     lab = Cluster()
     if os.environ.get("CONTINUE"):
+        lab.prepare_ansible(bundles)  # the playbooks may have been corrected
         return lab
     if STATE.exists():
         pytest.fail("a lab exists, and these tests need empty machines: make lab-down", pytrace=False)
     old = [earlier_bundle(OLD_COMMIT, python) for python in lab.pythons]
     lab.start(*SEVEN, "client")
-    lab.prepare_ansible(old + bundles)
-    lab.prepare_client(bundles[0])
+    with ThreadPoolExecutor() as pool:
+        client = pool.submit(lab.prepare_client, bundles[0])
+        lab.prepare_ansible(old + bundles)
+        client.result()
     return lab
+
+
+def checksums(directory: Path, pattern: str) -> dict[Path, int]:
+    return {path: zlib.crc32(path.read_bytes()) for path in directory.glob(pattern)}
 
 
 def count_changes(output: str) -> int:
@@ -86,11 +100,13 @@ def test_missing_bundle_is_named(lab: Cluster) -> None:
 
 def test_site_continues_after_interruptions(lab: Cluster) -> None:
     site = f"site.yml -e kstore_version={OLD_VERSION}"
-    lab.interrupt_play(site, "zookeeper1", "/usr/lib/jvm")
-    lab.interrupt_play(site, "kafka1", "/opt/kstore/releases")
+    lab.interrupt_play(site, lab.written_file("zookeeper1", "/usr/lib/jvm").exists, "zookeeper1")
+    lab.interrupt_play(site, lab.written_file("kafka1", "/opt/kstore/releases").exists, "kafka1")
     output = lab.play(site)
     assert re.search(r"kafka1: skipped, [^:]+: [^:]*vm\.dirty_background_bytes", output)
     assert [each["broker"] for each in lab.status()["brokers"] if each["alive"]] == [1, 2, 3]
+    for name in ("zookeeper1", "zookeeper3"):
+        assert "[1, 2, 3]" in lab[name].run("zkCli.sh ls /kafka/brokers/ids")
     for name in BROKERS:
         assert lab[name].run("sudo stat -c %U /data/kafka-logs/meta.properties") == "kstore\n"
         assert lab[name].run("cat /proc/sys/net/ipv4/tcp_slow_start_after_idle") == "0\n"
@@ -157,15 +173,23 @@ def test_wrong_settings_stop_no_broker(lab: Cluster) -> None:
 
 def test_alerts_and_dashboard_find_their_metrics(lab: Cluster) -> None:
     lab.uncomment_in_inventory("ansible")
+    lab.set_in_inventory("prometheus_interval_s", 5)
     lab.play("monitoring.yml")
-    rules = yaml.safe_load((MONITORING / "alerts.yml").read_text())["groups"][0]["rules"]
     panels = json.loads((MONITORING / "grafana-dashboard.json").read_text())["panels"]
-    queries = [name for rule in rules for name in re.findall(r"(?:up|\w+_\w+)(?:\{.*?\})?", rule["expr"])]
+    queries = [name for rule in RULES for name in re.findall(r"(?:up|\w+_\w+)(?:\{.*?\})?", rule["expr"])]
     queries += [panel["targets"][0]["expr"].replace("$__rate_interval", "1m") for panel in panels]
     with lab.load("monitored"):
         for query in queries:
             wait_until(lambda query=query: lab.query(query), f"Prometheus has {query}")
     assert lab.query('ALERTS{alertstate="firing",alertname!="DiskAlmostFull"}') == []  # that is the host's disk
+
+
+def test_each_alert_fires_for_its_fault_alone(lab: Cluster, tmp_path: Path) -> None:
+    tests = [promtool_test(rule["alert"]) for rule in RULES]
+    file = tmp_path / "alert-tests.json"
+    file.write_text(json.dumps({"rule_files": ["/etc/prometheus/kstore-alerts.yml"], "tests": tests}))
+    lab["ansible"].upload(file, ".")
+    lab["ansible"].run(f"promtool test rules {file.name}")
 
 
 def test_controller_is_cut_off_and_returns(lab: Cluster) -> None:
@@ -189,13 +213,15 @@ def test_broker_returns_with_its_machine(lab: Cluster, stop: str) -> None:
         lab.wait_in_sync()
 
 
-def test_no_broker_restarts_while_another_is_down_and_the_next_run_restarts_it(lab: Cluster) -> None:
+def test_no_broker_restarts_while_another_is_down_and_an_interrupted_change_is_completed(lab: Cluster) -> None:
     before = lab.start_times("kstore", ("kafka1",))
     change = """upgrade.yml --limit kafka1 -e '{"kstore_properties": {"log.retention.hours": 24}}'"""
     lab["kafka2"].run("sudo systemctl stop kstore")
     assert "kafka2: the broker is not in the cluster" in lab.play(f"{change} -e kstore_wait_s=3", fails=True)
     assert lab.start_times("kstore", ("kafka1",)) == before
     lab["kafka2"].run("sudo systemctl start kstore")
+    configuration = lab.written_file("kafka1", "/etc/kstore/server.properties")
+    lab.interrupt_play(change, lambda: "log.retention.hours" in configuration.read_text())
     lab.play(change)
     assert lab.start_times("kstore", ("kafka1",)) > before
 
@@ -226,7 +252,7 @@ def test_empty_members_of_zookeeper_do_not_outvote_the_last_one(lab: Cluster) ->
 
 
 def test_site_rebuilds_a_member_and_applies_changes_under_load(lab: Cluster) -> None:
-    lab["ansible"].run(f"sed -i '/ansible_user/a\\    zookeeper_heap_mb: 400' {PLAYBOOKS}/inventory.yml")
+    lab.set_in_inventory("zookeeper_heap_mb", 400)
     with lab.load("repair"):
         lab.play("site.yml")
     for name in ZOOKEEPERS:
@@ -238,9 +264,11 @@ def test_add_broker_under_load(lab: Cluster) -> None:
     lab["kafka4"].run("sudo mount -t tmpfs -o size=1500m small /data")  # a later test fills it
     assert "give -e broker=NAME" in lab.play("add-broker.yml -e broker=kafka4", fails=True)
     lab.uncomment_in_inventory("kafka4")
-    with lab.load("add"):
+    has_replica = "sudo ls /data/kafka-logs | grep -q '[0-9]$'"
+    with lab.load("add") as load:
+        lab.interrupt_play("add-broker.yml -e broker=kafka4", lambda: lab["kafka4"].succeeds(has_replica))
         lab.play("add-broker.yml -e broker=kafka4")
-    partitions = json.loads(lab.kstore("topics describe add --json"))["partitions"]
+    partitions = lab.partitions(load.topic)
     assert {len(each["replicas"]) for each in partitions} == {3}
     assert sum(4 in each["isr"] for each in partitions) == 9
     assert any(each["leader"] == 4 for each in partitions)
@@ -248,6 +276,8 @@ def test_add_broker_under_load(lab: Cluster) -> None:
 
 
 def test_replace_broker_under_load(lab: Cluster) -> None:
+    lost = checksums(lab["kafka2"].data, UPGRADE_SEGMENTS)
+    assert lost
     lab.kstore("topics create single --partitions 1")
     lab.kstore("topics reassign single --replicas 2 --execute --wait 60")
     with lab.load("replace"):
@@ -258,11 +288,7 @@ def test_replace_broker_under_load(lab: Cluster) -> None:
         lab.wait_for_alert("PartitionsOffline")
         lab.play("replace-broker.yml -e broker=kafka2 -e kstore_accept_data_loss=true")
         assert lab.status()["partitions"] == []
-    copies = list(lab["kafka2"].data.glob("kafka-logs/upgrade-*/*.log"))
-    assert len(copies) == 9
-    for copy in copies:
-        others = (lab[name].data / copy.relative_to(lab["kafka2"].data) for name in ("kafka1", "kafka3"))
-        assert copy.read_bytes() == next(other for other in others if other.exists()).read_bytes()
+    assert checksums(lab["kafka2"].data, UPGRADE_SEGMENTS) == lost
 
 
 def test_broker_continues_after_a_full_disk(lab: Cluster) -> None:
@@ -281,8 +307,20 @@ def test_site_changes_nothing_at_the_end(lab: Cluster) -> None:
     assert count_changes(lab.play("site.yml")) == 0
 
 
-def test_lab_down_leaves_nothing(lab: Cluster) -> None:
+def check_lab_down() -> None:
     paths = [STATE, TOP, memory_top()]
     assert all(path.exists() for path in paths)
-    remove_lab()
+    run("make", "lab-down")
     assert not any(path.exists() for path in paths)
+
+
+def test_lab_down_leaves_nothing(lab: Cluster) -> None:
+    check_lab_down()
+
+
+def test_lab_down_leaves_nothing_of_an_interrupted_start() -> None:
+    machine = Cluster()["kafka1"]
+    with subprocess.Popen([sys.executable, "-m", "deploy.lab", "start", *BROKERS], cwd=ROOT) as process:
+        wait_until((machine.directory / "console.log").exists, "kafka1 boots")
+        process.kill()
+    check_lab_down()

@@ -6,19 +6,23 @@ The build takes minutes, unless `dist` already has the wheels of this version.
 import os
 import platform
 import re
+import shlex
 import subprocess
 import sys
 import sysconfig
 import zipfile
 from collections.abc import Sequence
+from importlib.metadata import distributions
 from pathlib import Path
 
 import pytest
 
 from deploy.bundle import bundle
+from deploy.lab.lab import choose_releases
 from deploy.target import ARCHITECTURES
 from deploy.wheels import build, parse_arguments
 from tests.judge.kstore import KstoreServer
+from tests.setup.emulation import emulated_python
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
@@ -34,6 +38,10 @@ class InstalledServer(KstoreServer):
 
     def command(self) -> list[str]:
         return [str(self.program), *super().command()[3:]]
+
+    def start(self, timeout: float = 300) -> None:
+        """Waits longer, because an emulated Python compiles its modules slowly."""
+        super().start(timeout)
 
 
 def isolated(environment: Path) -> dict[str, str]:
@@ -87,6 +95,26 @@ def test_bundle_installs_without_a_network(wheels: dict[str, Path], empty_enviro
     words: Sequence[str] = command.replace("'", "").replace(" . ", f" {directory} ").split()
     run(empty_environment, *words)
     check_broker(empty_environment, tmp_path / "data", version_of(wheel))
+
+
+def test_bundle_of_the_other_architecture_runs_under_qemu(tmp_path: Path) -> None:
+    (other,) = set(ARCHITECTURES) - {platform.machine()}
+    release = choose_releases()[0]
+    python = emulated_python(release, other, platform.machine())
+    (wheel,) = build(parse_arguments(["--python", release.python, "--architecture", other]))
+    environment = tmp_path / "environment"
+    # pip of this machine would refuse the wheels, and they need nothing but unpacking.
+    for each in bundle(wheel).glob("*.whl"):
+        with zipfile.ZipFile(each) as opened:
+            opened.extractall(environment)
+    (environment / "bin").mkdir()
+    (installed,) = distributions(name="kstore", path=[str(environment)])
+    for entry in installed.entry_points.select(group="console_scripts"):
+        code = f"import sys, {entry.module}; sys.exit({entry.module}.{entry.attr}())"
+        script = environment / "bin" / entry.name
+        script.write_text(f'#!/bin/sh\ncd {environment} && exec {shlex.join([*python, "-S", "-c", code])} "$@"\n')
+        script.chmod(0o755)
+    check_broker(environment, tmp_path / "data", version_of(wheel))
 
 
 @pytest.mark.parametrize("architecture", ARCHITECTURES)

@@ -19,23 +19,44 @@
           then this playbook again. {{ kstore_trial.stderr }}
         quiet: true
 
+    # Ansible needs about a second for each file that it copies.
+    - name: Pack the bundle
+      ansible.builtin.shell:
+        cmd: archive=$(mktemp --tmpdir kstore-XXXXXXXX.tar) && tar --create --dereference --file "$archive" . && echo "$archive"
+        chdir: "{{ kstore_bundles | realpath }}/{{ kstore_bundle_name }}"
+      delegate_to: localhost
+      become: false
+      register: kstore_packing
+      changed_when: false
+      check_mode: false
+
     - name: Copy the bundle
       ansible.builtin.copy:
-        src: "{{ kstore_bundles | realpath }}/{{ kstore_bundle_name }}"
-        dest: /var/cache/kstore/
+        src: "{{ kstore_packing.stdout }}"
+        dest: /var/cache/{{ kstore_bundle_name }}.tar
         mode: "0644"
-        directory_mode: "0755"
+
+    - name: Remove the packed bundle
+      ansible.builtin.file:
+        path: "{{ kstore_packing.stdout }}"
+        state: absent
+      delegate_to: localhost
+      become: false
+      changed_when: false
+      check_mode: false
 
     # The lock waits for the same commands of an interrupted run.
     - name: Install the bundle
       ansible.builtin.shell: |
         set -e
         umask 022
-        exec 9< /var/cache/kstore
+        exec 9> /run/kstore-install.lock
         flock 9
-        /usr/bin/python3 -m venv --clear {{ kstore_release }}
+        /usr/bin/python3 -m venv --clear --without-pip {{ kstore_release }}
         cd {{ kstore_release }}
-        bin/pip install --quiet --no-index --find-links /var/cache/kstore/{{ kstore_bundle_name }} 'kstore[cli,sasl]'
+        tar --extract --no-same-owner --one-top-level=bundle --file /var/cache/{{ kstore_bundle_name }}.tar
+        bin/python "$(echo /usr/share/python-wheels/pip-*.whl)/pip" install --quiet --no-index --find-links bundle 'kstore[cli,sasl]'
+        rm -r bundle
         bin/python -I -c 'import kstore.server.app'
         sync --file-system .
         echo {{ kstore_bundle_name }} > installed
@@ -44,7 +65,7 @@
 
     - name: Remove the copy of the bundle
       ansible.builtin.file:
-        path: /var/cache/kstore/{{ kstore_bundle_name }}
+        path: /var/cache/{{ kstore_bundle_name }}.tar
         state: absent
 
 - name: Install the command kstore

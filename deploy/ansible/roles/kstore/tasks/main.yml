@@ -4,7 +4,7 @@
   ansible.builtin.include_role:
     name: machine
   vars:
-    machine_package: python3-venv
+    machine_packages: [python3-venv]
 
 - name: Create the user
   ansible.builtin.user:

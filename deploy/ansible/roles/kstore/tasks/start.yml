@@ -1,12 +1,18 @@
 # Gives the broker its new files and starts it with them. Needs compare.yml.
 
-- name: Write the configuration
+- name: Write the new configuration beside the present one
   ansible.builtin.template:
     src: server.properties.j2
-    dest: /etc/kstore/server.properties
+    dest: /etc/kstore/server.properties.new
     group: kstore
     mode: "0640"
-    validate: "{{ kstore_run_as ~ 'root ' ~ kstore_check ~ ' %s' if kstore_has_check | bool else omit }}"
+
+- name: Check the new configuration as the user of the service
+  ansible.builtin.command: >-
+    systemd-run --quiet --wait --pipe --collect --property=EnvironmentFile=-/etc/kstore/environment --uid=kstore
+    {{ kstore_release }}/bin/kstore-server --check /etc/kstore/server.properties.new
+  changed_when: false
+  when: kstore_has_check | bool
 
 - name: Write the unit
   ansible.builtin.template:
@@ -14,17 +20,14 @@
     dest: /etc/systemd/system/kstore.service
     mode: "0644"
 
-- name: Check the configuration as the user of the service
-  ansible.builtin.command: "{{ kstore_run_as }}kstore {{ kstore_check }} /etc/kstore/server.properties"
-  changed_when: false
-  when: kstore_has_check | bool
-
-- name: Make the release the current one
-  ansible.builtin.file:
-    src: "{{ kstore_release }}"
-    dest: /opt/kstore/current
-    state: link
-    follow: false
+# One task, because the present release may refuse the new configuration.
+- name: Make the configuration and the release the current ones
+  ansible.builtin.shell: |
+    set -e
+    sync /etc/kstore/server.properties.new /etc/systemd/system/kstore.service
+    mv /etc/kstore/server.properties.new /etc/kstore/server.properties
+    ln --symbolic --force --no-target-directory {{ kstore_release }} /opt/kstore/current
+  changed_when: true
 
 - name: Start the broker with its present files
   block:

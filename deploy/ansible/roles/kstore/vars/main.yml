@@ -22,8 +22,6 @@ kstore_default_properties:
   transaction.state.log.min.isr: "{{ 2 if kstore_replicas | int == 3 else 1 }}"
 
 kstore_has_check: "{{ kstore_chosen_version != '0.1.0' }}"
-kstore_check: "{{ kstore_release }}/bin/kstore-server --check"
-kstore_run_as: systemd-run --quiet --wait --pipe --collect --property=EnvironmentFile=-/etc/kstore/environment --uid=
 
 # Known after check.yml. Machines outside of --limit are not inspected.
 kstore_inspected: >-

@@ -1,14 +1,14 @@
-# Needs machine_package. A machine that has it needs no mirror.
+# Needs machine_packages. A machine that has them needs no mirror.
 
-- name: Look for the package {{ machine_package }}
-  ansible.builtin.command: dpkg-query --show --showformat ${db:Status-Status} {{ machine_package }}
+- name: Look for {{ machine_packages | join(', ') }}
+  ansible.builtin.command: dpkg-query --show --showformat ${db:Status-Status}, {{ machine_packages | join(' ') }}
   register: machine_package_state
   changed_when: false
   failed_when: false
   check_mode: false
 
-- name: Install the missing package
-  when: machine_package_state.stdout != 'installed'
+- name: Install the missing packages
+  when: machine_package_state.stdout != 'installed,' * machine_packages | length
   block:
     # Packages that dpkg cannot configure yet are repaired by the next task.
     - name: Finish an interrupted installation
@@ -31,9 +31,9 @@
       retries: 60
       delay: 5
 
-    - name: Install {{ machine_package }}
+    - name: Install {{ machine_packages | join(', ') }}
       ansible.builtin.apt:
-        name: "{{ machine_package }}"
+        name: "{{ machine_packages }}"
         install_recommends: false
       register: machine_apt
       until: machine_apt is success or 'Could not get lock' not in machine_apt.msg | default('')

@@ -12,7 +12,7 @@
     name: machine
     tasks_from: packages
   vars:
-    machine_package: prometheus
+    machine_packages: [prometheus]
 
 - name: Write the alert rules
   ansible.builtin.copy:

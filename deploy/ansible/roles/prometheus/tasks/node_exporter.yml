@@ -3,7 +3,7 @@
     name: machine
     tasks_from: packages
   vars:
-    machine_package: prometheus-node-exporter
+    machine_packages: [prometheus-node-exporter]
 
 - name: Start the node exporter
   ansible.builtin.systemd:

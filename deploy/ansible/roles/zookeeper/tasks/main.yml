@@ -4,7 +4,27 @@
   ansible.builtin.include_role:
     name: machine
   vars:
-    machine_package: zookeeper
+    # Not the package zookeeper, because it adds only scripts and needs the Java for desktops, with GTK and Mesa.
+    machine_packages: [default-jre-headless, libzookeeper-java]
+
+- name: Create the user
+  ansible.builtin.user:
+    name: zookeeper
+    system: true
+    create_home: false
+    shell: /usr/sbin/nologin
+
+- name: Create the directory of the configuration
+  ansible.builtin.file:
+    path: /etc/zookeeper
+    state: directory
+    mode: "0755"
+
+- name: Install the command zkCli.sh
+  ansible.builtin.template:
+    src: zkCli.sh.j2
+    dest: /usr/local/bin/zkCli.sh
+    mode: "0755"
 
 - name: Create the data directory
   ansible.builtin.file:

@@ -1,0 +1,44 @@
+"""Made-up values for `promtool test rules`, because the faults of the lab do not raise every alert."""
+
+from typing import Any
+
+ZERO, ONE, GROWING = "0x30", "1x30", "0+10x30"  # one value each minute
+
+# The series of each alert, its healthy values, and its faulty values.
+CASES = {
+    "BrokerDown": ('up{job="kstore"}', ONE, ZERO),
+    "NoSingleController": ("kafka_controller_kafkacontroller_activecontrollercount", ONE, "1 stale"),
+    "PartitionsOffline": ("kafka_controller_kafkacontroller_offlinepartitionscount", ZERO, ONE),
+    "PartitionsUnderMinIsr": ("kafka_server_replicamanager_underminisrpartitioncount", ZERO, ONE),
+    "PartitionsUnderReplicated": ("kafka_server_replicamanager_underreplicatedpartitions", "0x27 1x3", ONE),
+    "FollowerLagGrows": ("kafka_server_replicafetchermanager_maxlag", "900-10x30", GROWING),
+    "FollowerStopped": ("kafka_server_replicafetchermanager_failedpartitionscount", ZERO, ONE),
+    "IsrShrinksOften": ("kafka_server_replicamanager_isrshrinks_total", "0x27 9x3", GROWING),
+    "ZooKeeperUnreachable": ("kafka_server_sessionexpirelistener_sessionstate", ONE, ZERO),
+    "TransactionStuck": ("kstore_oldest_open_transaction_age_seconds", "60x30", "0+60x30"),
+    "LogDirectoryOffline": ("kafka_log_logmanager_offlinelogdirectorycount", ZERO, ONE),
+    "PartitionsNotCompacted": ("kafka_log_logcleanermanager_uncleanable_partitions_count", ZERO, ONE),
+    "MachineDown": ('up{job="node"}', ONE, ZERO),
+    "ZooKeeperDown": ('node_systemd_unit_state{name="zookeeper.service",state="active"}', ONE, ZERO),
+    "DiskAlmostFull": ("node_filesystem_avail_bytes", "11x30", "9x30"),
+}
+HEALTHY = {"node_filesystem_size_bytes": "100x30", "node_filesystem_readonly": ZERO} | {
+    series: healthy for series, healthy, _ in CASES.values()
+}
+
+
+def promtool_test(alert: str) -> dict[str, Any]:
+    """With one faulty series, this alert fires and no other."""
+    series, _, faulty = CASES[alert]
+    return {
+        "name": alert,
+        "interval": "1m",
+        "input_series": [{"series": key, "values": values} for key, values in (HEALTHY | {series: faulty}).items()],
+        "promql_expr_test": [
+            {
+                "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
+                "eval_time": "30m",
+                "exp_samples": [{"labels": f'{{alertname="{alert}"}}', "value": 1}],
+            }
+        ],
+    }
