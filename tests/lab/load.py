@@ -61,7 +61,9 @@ def answer():
 acknowledged, followed, stored = History(), History(), History()
 # By default librdkafka waits up to 10 s before it connects to a restarted broker, and 1 s before it asks for a leader.
 common = {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 200, "retry.backoff.max.ms": 200, "log_level": 2}
-producer = Producer(common | {"enable.idempotence": True, "linger.ms": 20, "socket.timeout.ms": 10_000})
+# By default it waits 60 s for an answer of a silent machine, and then 30 s for a new connection.
+common |= {"socket.timeout.ms": 10_000, "socket.connection.setup.timeout.ms": 5000}
+producer = Producer(common | {"enable.idempotence": True, "linger.ms": 50})
 member = Consumer(common | {"group.id": topic, "auto.offset.reset": "earliest"})
 member.subscribe([topic])
 questions = threading.Thread(target=answer, daemon=True)

@@ -201,6 +201,7 @@ def test_controller_is_cut_off_and_returns(lab: Cluster) -> None:
         load.wait_for_progress()
         machine.set_connected(True)
         lab.wait_in_sync()
+    assert load.result["ack_gap_s"] <= 45
 
 
 @pytest.mark.parametrize("stop", ["shut_down", "cut_power"])
@@ -262,6 +263,7 @@ def test_site_rebuilds_a_member_and_applies_changes_under_load(lab: Cluster) -> 
 def test_add_broker_under_load(lab: Cluster) -> None:
     lab.start("kafka4")
     lab["kafka4"].run("sudo mount -t tmpfs -o size=1500m small /data")  # a later test fills it
+    lab.set_in_inventory("machine_min_free_mb", 100)
     assert "give -e broker=NAME" in lab.play("add-broker.yml -e broker=kafka4", fails=True)
     lab.uncomment_in_inventory("kafka4")
     has_replica = "sudo ls /data/kafka-logs | grep -q '[0-9]$'"

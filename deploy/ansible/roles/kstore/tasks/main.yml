@@ -35,12 +35,19 @@
 - name: Install the release
   ansible.builtin.import_tasks: install.yml
 
+- name: Find out whether a restart is needed
+  ansible.builtin.import_tasks: compare.yml
+
+# start.yml does this for the others.
+- name: Enable a broker that keeps running
+  ansible.builtin.systemd:
+    name: kstore
+    enabled: true
+  when: kstore_machine.is_active and not kstore_is_outdated | bool
+
 # Brokers with data start first, because they know what an empty disk has lost.
 - name: Start the broker with its data
-  ansible.builtin.include_tasks: "{{ kstore_step }}"
-  loop: [compare.yml, start.yml]
-  loop_control:
-    loop_var: kstore_step
+  ansible.builtin.include_tasks: start.yml
   when: not kstore_machine.is_active and not kstore_machine.has_empty_disk
 
 - name: Start the broker with an empty disk
@@ -50,11 +57,8 @@
       ansible.builtin.import_tasks: empty_disk.yml
       when: not kstore_is_new_cluster | bool and not kstore_accept_data_loss | bool
 
-    - name: Compare
-      ansible.builtin.import_tasks: compare.yml
-
     - name: Start
-      ansible.builtin.import_tasks: start.yml
+      ansible.builtin.include_tasks: start.yml
 
 - name: Find the controller
   ansible.builtin.command: /usr/local/bin/kstore cluster status --json

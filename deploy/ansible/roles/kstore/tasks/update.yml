@@ -1,10 +1,7 @@
-# For one broker at a time.
-
-- name: Find out whether a restart is needed
-  ansible.builtin.import_tasks: compare.yml
+# For one broker at a time. Needs main.yml.
 
 - name: Restart the broker
-  when: kstore_is_outdated | bool
+  when: kstore_machine.is_active and kstore_is_outdated | bool
   block:
     - name: Wait until the cluster can do without this broker
       ansible.builtin.import_tasks: wait.yml
@@ -19,8 +16,3 @@
 
     - name: Give the broker its partitions back
       ansible.builtin.import_tasks: elect.yml
-
-- name: Start kstore with the machine
-  ansible.builtin.systemd:
-    name: kstore
-    enabled: true

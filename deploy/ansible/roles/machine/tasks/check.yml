@@ -1,10 +1,11 @@
 # Changes nothing. Needs machine_service, machine_ports and machine_directories.
 
-- name: Check the inventory
+- name: Check the inventory  # noqa: run-once[task] (no play has the strategy free)
   ansible.builtin.assert:
     that: machine_faults | length == 0
     fail_msg: "{{ machine_faults }}"
     quiet: true
+  run_once: true
   vars:
     machine_faults: "{{ lookup('ansible.builtin.template', 'inventory_faults.j2') | default('', true) | trim }}"
 
