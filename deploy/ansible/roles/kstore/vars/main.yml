@@ -21,6 +21,7 @@ kstore_default_properties:
   transaction.state.log.replication.factor: "{{ kstore_replicas }}"
   transaction.state.log.min.isr: "{{ 2 if kstore_replicas | int == 3 else 1 }}"
 
+kstore_move_leaders: /usr/bin/python3 - {{ kstore_release }}/bin/kstore {{ kstore_bootstrap }} {{ kstore_wait_s }}
 kstore_has_check: "{{ kstore_chosen_version != '0.1.0' }}"
 
 # Known after check.yml. Machines outside of --limit are not inspected.
