@@ -27,16 +27,19 @@ servers = "{0.host}:{0.port}".format(mock.list_topics().brokers[1])
 """,
 }
 
+# librdkafka waits half of reconnect.backoff.ms between two connections, and a new client often needs a second one.
+CLIENTS = {"default clients": {}, "`reconnect.backoff.ms=10`": {"reconnect.backoff.ms": 10}}
+
 # Both clients ask for the topic first, because librdkafka may otherwise wait for a timer of its own.
 FIRST_MESSAGE = """
 import time
 from confluent_kafka import Consumer, Producer, TopicPartition
-producer = Producer({"bootstrap.servers": servers, "log_level": 0})
+producer = Producer({"bootstrap.servers": servers, **settings})
 while not producer.list_topics("t").topics["t"].partitions:
     pass
 producer.produce("t", b"value", partition=0)
 producer.flush()
-consumer = Consumer({"bootstrap.servers": servers, "group.id": "g", "enable.auto.commit": False, "log_level": 0})
+consumer = Consumer({"bootstrap.servers": servers, "group.id": "g", "enable.auto.commit": False, **settings})
 consumer.list_topics("t")
 consumer.assign([TopicPartition("t", 0, 0)])
 assert consumer.poll(30).value() == b"value"
@@ -54,9 +57,11 @@ def test_topic(kstore_broker, number):
 """
 
 
-def time_first_message(broker: str) -> float:
+def time_first_message(broker: str, client: dict[str, int]) -> float:
+    settings = {"log_level": 0, **client}
+    program = f"{settings=}{broker}{FIRST_MESSAGE}"
     began = time.monotonic()
-    return float(subprocess.check_output([sys.executable, "-c", broker + FIRST_MESSAGE])) - began
+    return float(subprocess.check_output([sys.executable, "-c", program])) - began
 
 
 def run_suite() -> None:
@@ -83,10 +88,13 @@ def report(what: str, durations: list[float]) -> None:
 
 def main() -> None:
     print("| | median, ms | range |\n|---|---|---|")
-    # Interleaved. The first round warms the caches.
-    rounds = [{name: time_first_message(code) for name, code in BROKERS.items()} for _ in range(1 + RUNS)]
-    for name in BROKERS:
-        report(f"start of Python to the first consumed message, {name}", [each[name] for each in rounds[1:]])
+    for label, client in CLIENTS.items():
+        # Interleaved. The first round warms the caches.
+        rounds = [{name: time_first_message(code, client) for name, code in BROKERS.items()} for _ in range(1 + RUNS)]
+        for name in BROKERS:
+            report(
+                f"start of Python to the first consumed message: {name}, {label}", [each[name] for each in rounds[1:]]
+            )
     measure("pytest with 1,000 tests that fill and check a topic", run_suite, SUITE_RUNS)
     for name, kind in (("broker", EphemeralBroker), ("cluster", EphemeralCluster)):
         with kind() as brokers:
