@@ -9,7 +9,7 @@ from kstore.testing.node import BROKER_LISTENER, LOOPBACK
 Config = Mapping[str, str | int | float | bool]
 
 DEFAULTS = {
-    # Of the first broker. The others of a cluster have the next ids.
+    # The first broker has this id. The others of a cluster have the next ones.
     "broker.id": "1",
     "listeners": f"PLAINTEXT://{LOOPBACK}:0",
     "offsets.topic.num.partitions": "1",
