@@ -53,7 +53,7 @@ class Action(NamedTuple):
     after_work: bool = False
     error_code: int = NONE
     delay_s: float = 0.0
-    # Of the record whose batch gets the wrong checksum. None is the first of the response.
+    # The batch with this offset gets the wrong checksum. None selects the first batch of the response.
     offset: int | None = None
 
 
