@@ -61,10 +61,11 @@ class Transaction:
 class OpenTransaction:
     """Records of one producer in one partition that have no marker yet."""
 
-    __slots__ = ("since_s", "transactions")
+    __slots__ = ("offsets", "since_s", "transactions")
 
     def __init__(self, since_s: float) -> None:
         self.since_s = since_s
+        self.offsets: list[int] = []
         self.transactions: dict[str, Transaction] = {}
 
 
@@ -73,10 +74,13 @@ class Transactions:
         self._all: dict[str, Transaction] = {}
         self._open: dict[tuple[TopicPartition, int], OpenTransaction] = {}
         self._followed: dict[TopicPartition, int] = {}
+        # Partition and offset of a record -> whether its marker says commit. A late EndTxn can split a transaction,
+        # so its records in one partition may differ.
+        self._record_outcomes: dict[tuple[TopicPartition, int], bool] = {}
         # Transactional id -> numbers of the transactions with offsets: the last acknowledged one, and all in the log.
         self.acknowledged_offsets: dict[str, int] = {}
         self._logged_offsets: dict[str, list[int]] = {}
-        # Late requests that are under way.
+        # Producers that had late requests -> how many are still under way.
         self._late: Counter[ProducerEpoch] = Counter()
         self.counts: Counter[str] = Counter()
 
@@ -150,6 +154,7 @@ class Transactions:
 
     def _take_records(self, key: TopicPartition, batch: RecordBatch, now_s: float) -> None:
         opened = self._open.setdefault((key, batch.producer_id), OpenTransaction(now_s))
+        opened.offsets.extend(range(batch.base_offset, batch.next_offset))
         for record in batch.records():
             transaction = self._of(bytes(record.value or b""))
             opened.transactions.pop(transaction.name, None)
@@ -161,16 +166,29 @@ class Transactions:
         if opened is None or control is None:
             return
         is_commit = control[0] == COMMIT_MARKER
+        self._record_outcomes.update({(key, offset): is_commit for offset in opened.offsets})
         newest = max(opened.transactions.values(), key=lambda each: each.number)
         for transaction in opened.transactions.values():
+            if self._is_late_offset_commit(key, transaction):
+                self.counts["offsets repeated by a late request"] += 1
+                continue
             if transaction is not newest:
                 self._fail(newest, f"{key}: {transaction.name} has no marker before {newest.name} begins")
                 continue
+            if transaction.outcomes.get(key, is_commit) != is_commit:
+                self._fail(transaction, f"{transaction.name} has both markers in {key}")
             transaction.outcomes[key] = is_commit
             self._check(transaction)
         if is_commit and key.topic == GROUPS_TOPIC:
             *_, last = opened.transactions.values()
             self._logged_offsets.setdefault(last.transactional_id, []).append(last.number)
+
+    def _is_late_offset_commit(self, key: TopicPartition, transaction: Transaction) -> bool:
+        """True for offsets of a transaction that has its marker already, if its producer had a late request.
+
+        TxnOffsetCommit has no sequence number, so a late copy becomes part of the next transaction.
+        """
+        return key == GROUPS_PARTITION and key in transaction.outcomes and transaction.producer in self._late
 
     def _of(self, value: bytes) -> Transaction:
         found = NAME.search(value)
@@ -191,13 +209,13 @@ class Transactions:
 
     def was_read(self, reader: str, key: TopicPartition, offset: int, value: bytes) -> None:
         """A reader with `read_committed` got a record."""
-        if NAME.match(value) and not (transaction := self._of(value)).outcomes.get(key, False):
-            raise Violation(f"{reader} reads offset {offset} of {key}, but {transaction.name} is not committed")
+        if NAME.match(value) and not self._record_outcomes.get((key, offset), False):
+            raise Violation(f"{reader} reads offset {offset} of {key}, but {self._of(value).name} is not committed")
 
     def was_dropped(self, reader: str, key: TopicPartition, offset: int, value: bytes) -> None:
         """A reader with `read_committed` took a record for one of an aborted transaction."""
-        if (transaction := self._of(value)).outcomes.get(key, True):
-            raise Violation(f"{reader} drops offset {offset} of {key}, but {transaction.name} is not aborted")
+        if self._record_outcomes.get((key, offset), True):
+            raise Violation(f"{reader} drops offset {offset} of {key}, but {self._of(value).name} is not aborted")
 
 
 def told(outcomes: dict[TopicPartition, bool]) -> str:
