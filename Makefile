@@ -47,9 +47,10 @@ run: build
 	@$(BIN)/kstore-server --data-dir $(DATA) --port $(PORT)
 
 # All of its own set-up: see tests/setup/prepare.py. KSTORE_CACHE names a cache of Kafka's jars to share between clones.
+# Three workers keep two cores busy, because many tests wait for other processes.
 test: $(VENV)/.test
 	@$(PYTHON) tests/setup/prepare.py packages jars
-	$(BIN)/pytest -n 2 --dist worksteal -m "not slow"
+	$(BIN)/pytest -n 3 --dist worksteal -m "not slow"
 
 # The loop while you write code: under a minute, without Kafka, ZooKeeper or other processes.
 test-fast: $(VENV)/.test
