@@ -142,7 +142,7 @@ class TransactionalProducer(Client):
         return None
 
     async def _arrive_late(self, host: str, request: Any, version: int) -> None:
-        with self.world.transactions.late_request(self._producer):
+        with self.world.transactions.late_request(self._producer, type(request)):
             await asyncio.sleep(self.choose.choice((0.01, 0.5, 3.0)) * self.choose.random())
             client = BrokerClient(host, PORT, client_id=self.name)
             with suppress(BrokerUnreachableError):

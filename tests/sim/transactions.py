@@ -4,7 +4,8 @@ Every record of a transaction begins with the name of the transaction, and so do
 are followed as far as they are committed, so a marker is known here before any client can hear of it.
 
 Before transaction version 2 a late request counts for the next transaction, if that has the same producer epoch
-(KIP-890). Such a transaction is `exposed`: a wrong outcome is counted, and is no violation.
+(KIP-890). Such a transaction is `exposed`: a wrong outcome is counted, and is no violation. Offsets that late requests
+write between two transactions are counted too.
 """
 
 import re
@@ -18,6 +19,8 @@ from kstore._native.record import COMMIT_MARKER
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.model import TopicPartition
+from kstore.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
+from kstore.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
 from tests.sim.invariants import History, Violation
 
 # The only partition with offsets.
@@ -61,11 +64,11 @@ class Transaction:
 class OpenTransaction:
     """Records of one producer in one partition that have no marker yet."""
 
-    __slots__ = ("offsets", "since_s", "transactions")
+    __slots__ = ("record_offsets", "since_s", "transactions")
 
     def __init__(self, since_s: float) -> None:
         self.since_s = since_s
-        self.offsets: list[int] = []
+        self.record_offsets: list[int] = []
         self.transactions: dict[str, Transaction] = {}
 
 
@@ -80,8 +83,10 @@ class Transactions:
         # Transactional id -> numbers of the transactions with offsets: the last acknowledged one, and all in the log.
         self.acknowledged_offsets: dict[str, int] = {}
         self._logged_offsets: dict[str, list[int]] = {}
-        # Producers that had late requests -> how many are still under way.
+        # Late requests that are under way.
         self._late: Counter[ProducerEpoch] = Counter()
+        # The types of all late requests so far.
+        self._late_types: dict[ProducerEpoch, set[type]] = {}
         self.counts: Counter[str] = Counter()
 
     # --- producers ---
@@ -94,8 +99,9 @@ class Transactions:
         return transaction
 
     @contextmanager
-    def late_request(self, producer: ProducerEpoch) -> Iterator[None]:
+    def late_request(self, producer: ProducerEpoch, request_type: type) -> Iterator[None]:
         """Until the late request has its response, it may count for any transaction that begins."""
+        self._late_types.setdefault(producer, set()).add(request_type)
         self._late[producer] += 1
         yield
         self._late[producer] -= 1
@@ -154,7 +160,7 @@ class Transactions:
 
     def _take_records(self, key: TopicPartition, batch: RecordBatch, now_s: float) -> None:
         opened = self._open.setdefault((key, batch.producer_id), OpenTransaction(now_s))
-        opened.offsets.extend(range(batch.base_offset, batch.next_offset))
+        opened.record_offsets.extend(range(batch.base_offset, batch.next_offset))
         for record in batch.records():
             transaction = self._of(bytes(record.value or b""))
             opened.transactions.pop(transaction.name, None)
@@ -166,10 +172,10 @@ class Transactions:
         if opened is None or control is None:
             return
         is_commit = control[0] == COMMIT_MARKER
-        self._record_outcomes.update({(key, offset): is_commit for offset in opened.offsets})
+        self._record_outcomes.update({(key, offset): is_commit for offset in opened.record_offsets})
         newest = max(opened.transactions.values(), key=lambda each: each.number)
         for transaction in opened.transactions.values():
-            if self._is_late_offset_commit(key, transaction):
+            if key == GROUPS_PARTITION and self._has_late_offsets(transaction, batch, is_commit=is_commit):
                 self.counts["offsets repeated by a late request"] += 1
                 continue
             if transaction is not newest:
@@ -183,12 +189,17 @@ class Transactions:
             *_, last = opened.transactions.values()
             self._logged_offsets.setdefault(last.transactional_id, []).append(last.number)
 
-    def _is_late_offset_commit(self, key: TopicPartition, transaction: Transaction) -> bool:
-        """True for offsets of a transaction that has its marker already, if its producer had a late request.
+    def _has_late_offsets(self, transaction: Transaction, marker: RecordBatch, *, is_commit: bool) -> bool:
+        """True if late requests explain a second marker for the offsets of a transaction.
 
-        TxnOffsetCommit has no sequence number, so a late copy becomes part of the next transaction.
+        A late AddOffsetsToTxn opens the next transaction, and a late TxnOffsetCommit writes to it, because offsets have
+        no sequence numbers. A later epoch may only abort them.
         """
-        return key == GROUPS_PARTITION and key in transaction.outcomes and transaction.producer in self._late
+        return (
+            GROUPS_PARTITION in transaction.outcomes
+            and self._late_types.get(transaction.producer, set()) >= {AddOffsetsToTxnRequest, TxnOffsetCommitRequest}
+            and (marker.producer_epoch == transaction.producer.epoch or not is_commit)
+        )
 
     def _of(self, value: bytes) -> Transaction:
         found = NAME.search(value)

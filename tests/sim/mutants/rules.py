@@ -559,6 +559,14 @@ MUTANTS = (
         ("tests/server/transactions/test_verification.py",),
     ),
     Mutant(
+        "transaction-verification/3",
+        "a group takes offsets of transactions that it does not belong to",
+        "server.handlers.txn_offset_commit:TransactionalCommit._verify_and_write",
+        "verification = self._verify()",
+        "verification = None",
+        ("tests/server/transactions/test_transactions.py",),
+    ),
+    Mutant(
         "transaction-decision/4",
         "a new coordinator acts on a decision that is not committed",
         "server.transactions.transaction_runner:is_committed",
