@@ -81,3 +81,16 @@ def test_what_is_flushed_before_it_is_acknowledged_survives_the_end_of_all_machi
     unflushed = simulate(plan)
     assert unflushed.violation is not None
     assert "was committed" in unflushed.violation
+
+
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(702539, id="a late EndTxn splits a transaction"),
+        pytest.param(703928, id="late requests repeat offsets"),
+        pytest.param(710553, id="the last producer dies three times"),
+    ],
+)
+def test_faults_of_clients_are_no_violation(seed: int) -> None:
+    outcome = simulate(plan_of(seed))
+    assert outcome.violation is None, "\n".join(outcome.story)

@@ -181,7 +181,9 @@ class TransactionalProducer(Client):
         if chance < 0.06:
             self.world.transactions.counts["left open"] += 1
             self.world.trace(f"{self.name} dies and leaves its transaction open")
-            await asyncio.sleep(15 * self.choose.random())
+            downtime_s = 15 * self.choose.random()
+            self.world.producer_downtime_s += downtime_s
+            await asyncio.sleep(downtime_s)
             raise ProducerFailed("died")
         if chance < 0.12 and not self.is_replaced:
             self.is_replaced = True

@@ -63,6 +63,8 @@ class World:
         self.story: list[str] = []
         self.violation: str | None = None
         self.is_quiet = False
+        # The sum of the pauses between the death of a transactional producer and its restart.
+        self.producer_downtime_s = 0.0
         self._reachable_since_s = 0.0
         self.brokers = [SimBroker(self, number, overrides or {}) for number in range(1, plan.brokers + 1)]
         self.broker_names = [broker.name for broker in self.brokers]
@@ -332,9 +334,11 @@ class World:
         return self._wait(self._missing, f"{victim.name} came back")
 
     def _wait(self, missing: Callable[[], str | None], since: str) -> bool:
+        """Waits until nothing is missing. The downtime of producers that die meanwhile does not count."""
         deadline = self.loop.now + PATIENCE_S
+        earlier_downtime_s = self.producer_downtime_s
         while (found := missing()) is not None:
-            if self.loop.now >= deadline:
+            if self.loop.now >= deadline + (self.producer_downtime_s - earlier_downtime_s):
                 self.fail(f"{PATIENCE_S:.0f} s after {since}: {found}")
                 return False
             if not self._pass(self.loop.now + 0.5):
