@@ -13,6 +13,7 @@ from kstore.errors import (
     NotLeaderOrFollowerError,
     OffsetNotAvailableError,
     OffsetOutOfRangeError,
+    OutOfOrderSequenceError,
     UnknownLeaderEpochError,
 )
 from kstore.log.config import LogConfig
@@ -450,3 +451,17 @@ def test_under_replicated_and_min_isr_metrics(partition: Partition) -> None:
     ):
         partition.become_leader(broker_id=ME, epoch=0, replicas=(ME, 2, 3), isr=frozenset(isr), alive={ME, 2, 3})
         assert told() == expected
+
+
+def test_stored_batch_does_not_wait_for_a_refused_duplicate(partition: Partition) -> None:
+    """The duplicate is never appended, so the wait would not end. The log remembers only the last five batches."""
+    lead(partition)
+    for sequence in range(7):
+        send(partition, sequence)
+    duplicate = batch_of_producer(0, 3000)
+    partition.log.on_refusal(duplicate, 0, len(duplicate))
+    with pytest.raises(OutOfOrderSequenceError):
+        send(partition, 1)
+    with pytest.raises(KafkaStorageError, match="must wait"):
+        send(partition, 8)
+    assert partition.log.log_end_offset == 7

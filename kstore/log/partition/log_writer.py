@@ -285,7 +285,8 @@ def _check_producer(
         duplicate = state.find_duplicate(producer_id, epoch, first_sequence, batch.last_sequence)
         if duplicate is not None:
             return duplicate
-        if not state.is_next(producer_id, epoch, first_sequence):
+        is_next = state.is_next(producer_id, epoch, first_sequence)
+        if not is_next and not state.is_stored(producer_id, epoch, first_sequence):
             log._refused.check(producer_id, epoch, first_sequence)
         if previous_leader_may_hold_batches and first_sequence > 0 and producer_id not in state.producers:
             _record_refused(log, batch, origin)

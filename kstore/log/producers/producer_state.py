@@ -94,6 +94,13 @@ class ProducerState(ProducerStateFields):
                 return batch
         return None
 
+    def is_stored(self, producer_id: int, epoch: int, sequence: int) -> bool:
+        """True if the producer has reached `sequence` in this epoch, even if that batch is no longer remembered."""
+        entry = self.producers.get(producer_id)
+        if entry is None or entry.epoch != epoch or not entry.batches:
+            return False
+        return sequence <= entry.batches[-1].last_sequence
+
     def is_next(self, producer_id: int, epoch: int, first_sequence: int) -> bool:
         """True if a batch with this sequence follows the last one of a known producer."""
         entry = self.producers.get(producer_id)

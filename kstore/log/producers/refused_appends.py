@@ -31,7 +31,7 @@ class RefusedAppends:
     def check(self, producer_id: int, epoch: int, sequence: int) -> None:
         """Raises KafkaStorageError for a batch after the refused one. The refused batch itself may be sent again.
 
-        Not to be called for a batch that follows the last stored one: then the refused batch was a duplicate.
+        Not to be called for a stored batch or the one after it: then the refused batch was a duplicate.
         """
         refused = self._first.get(producer_id)
         if refused is None:
