@@ -1,6 +1,6 @@
 """What programs can use of kstore, read off a checkout as a user would see it: names, flags, keys, metrics, versions.
 
-.venv/bin/python -m tests.promises.surface CHECKOUT > tests/promises/surface-0.1.json
+.venv/bin/python -m tests.promises.surface CHECKOUT > tests/promises/surface-NAME.json
 """
 
 import json
@@ -25,7 +25,8 @@ from tests.judge.wire_client import WireClient, message
 
 # Runs in the other checkout: name -> parameters of functions, or of a class's methods.
 LIBRARY = """
-import inspect, json, kstore
+import importlib, inspect, json, sys
+module = importlib.import_module(sys.argv[1])
 def parameters(function):
     try:
         found = inspect.signature(function).parameters.values()
@@ -33,8 +34,8 @@ def parameters(function):
         return None
     return [[each.name, each.kind.name, each.default is not each.empty] for each in found]
 surface = {}
-for name in kstore.__all__:
-    value = getattr(kstore, name)
+for name in module.__all__:
+    value = getattr(module, name)
     if inspect.isclass(value):
         members = {member: getattr(value, member) for member in dir(value) if not member.startswith("_")}
         surface[name] = {
@@ -64,6 +65,13 @@ def flags(checkout: Path, module: str, *command: str) -> dict[str, list[str]]:
     for name in re.findall(r"(?m)^    (\w[\w-]*)(?: |$)", commands[1]) if commands else ():
         found |= flags(checkout, module, *command, name)
     return found
+
+
+def pytest_names(checkout: Path) -> list[str]:
+    """Fixtures, options and settings of the pytest plugin."""
+    text = run(checkout, "-m", "pytest", "--noconftest", "--help")
+    text += run(checkout, "-m", "pytest", "--noconftest", "--fixtures", "kstore/testing/pytest_plugin.py")
+    return sorted(set(re.findall(r"(?m)^ *(--kstore-[\w-]+|kstore_\w+)", text)))
 
 
 def describe_server(checkout: Path, directory: Path) -> dict[str, Any]:
@@ -110,6 +118,11 @@ def use(bootstrap: str, admin: AdminClient) -> None:
         pass
     consumer.commit(offsets=[TopicPartition("t", 0, 1)], asynchronous=False)
     consumer.close()
+    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": "id"})
+    producer.init_transactions(30)
+    producer.begin_transaction()
+    producer.produce("t", b"x")
+    producer.commit_transaction(30)
 
 
 def metrics_in(text: str) -> dict[str, list[str]]:
@@ -124,7 +137,9 @@ def describe(checkout: Path) -> Mapping[str, Any]:
     scripts = tomllib.loads((checkout / "pyproject.toml").read_text())["project"]["scripts"]
     with tempfile.TemporaryDirectory() as directory:
         return {
-            "library": json.loads(run(checkout, "-c", LIBRARY)),
+            "library": json.loads(run(checkout, "-c", LIBRARY, "kstore")),
+            "testing": json.loads(run(checkout, "-c", LIBRARY, "kstore.testing")),
+            "pytest": pytest_names(checkout),
             "kstore": flags(checkout, "kstore.cli.main"),
             "kstore-server": flags(checkout, scripts["kstore-server"].partition(":")[0])[""],
             **describe_server(checkout, Path(directory)),

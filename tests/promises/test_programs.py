@@ -1,4 +1,4 @@
-"""Programs, scripts and dashboards written for version 0.1 find all that they use."""
+"""Programs, scripts and dashboards written for a released version find all that they use."""
 
 import json
 from collections.abc import Sequence
@@ -11,9 +11,25 @@ import pytest
 from tests.judge.home import REPOSITORY
 from tests.promises.surface import describe
 
-RECORDED: dict[str, Any] = json.loads((Path(__file__).parent / "surface-0.1.json").read_text())
+RELEASES: dict[str, Any] = {
+    file.stem: json.loads(file.read_text()) for file in sorted(Path(__file__).parent.glob("surface-*.json"))
+}
+NAMES = [
+    (release, module, name)
+    for release, recorded in RELEASES.items()
+    for module in ("library", "testing")
+    for name in recorded.get(module, ())
+]
 # Classes that users construct. Instances of the others come from functions such as Log.open.
-CONSTRUCTED = ("AsyncLog", "Broker", "ManualClock", "Message", "Record", "RecordBatch")
+CONSTRUCTED = (
+    *("AsyncLog", "Broker", "ManualClock", "Message", "Record", "RecordBatch"),
+    *("EphemeralBroker", "EphemeralCluster"),
+)
+
+
+@pytest.fixture(params=RELEASES)
+def recorded(request: pytest.FixtureRequest) -> Any:
+    return RELEASES[request.param]
 
 
 @pytest.fixture(scope="module")
@@ -69,13 +85,13 @@ def test_changes_that_break_calls_are_found(recorded: Any, found: Any, is_fine: 
     assert (fault_of(recorded, found) is None) == is_fine
 
 
-@pytest.mark.parametrize("name", RECORDED["library"])
-def test_library_takes_the_same_calls(surface: Any, name: str) -> None:
-    recorded, found = RECORDED["library"][name], surface["library"].get(name)
+@pytest.mark.parametrize(("release", "module", "name"), NAMES)
+def test_library_takes_the_same_calls(surface: Any, release: str, module: str, name: str) -> None:
+    recorded, found = RELEASES[release][module][name], surface[module].get(name)
     if not isinstance(recorded, dict):
         assert fault_of(recorded, found) is None
         return
-    assert found is not None, f"kstore.{name} is gone"
+    assert found is not None, f"{name} is gone"
     faults = {
         member: fault
         for member, parameters in recorded.items()
@@ -84,28 +100,34 @@ def test_library_takes_the_same_calls(surface: Any, name: str) -> None:
     assert not faults
 
 
-def test_commands_take_the_same_flags(surface: Any) -> None:
-    assert not set(RECORDED["kstore-server"]) - set(surface["kstore-server"])
-    for command, flags in RECORDED["kstore"].items():
+def test_commands_take_the_same_flags(surface: Any, recorded: Any) -> None:
+    assert not set(recorded["kstore-server"]) - set(surface["kstore-server"])
+    for command, flags in recorded["kstore"].items():
         assert not set(flags) - set(surface["kstore"].get(command, ())), command
 
 
-def test_configuration_keys_are_known(surface: Any) -> None:
+def test_configuration_keys_are_known(surface: Any, recorded: Any) -> None:
     for kind in ("broker_keys", "topic_keys"):
-        assert not set(RECORDED[kind]) - set(surface[kind])
+        assert not set(recorded[kind]) - set(surface[kind])
 
 
-def test_metrics_have_the_same_names_and_labels(surface: Any) -> None:
+def test_metrics_have_the_same_names_and_labels(surface: Any, recorded: Any) -> None:
     found = surface["metrics"]
     changed = {
-        name: labels for name, labels in RECORDED["metrics"].items() if not set(labels) <= set(found.get(name, ()))
+        name: labels for name, labels in recorded["metrics"].items() if not set(labels) <= set(found.get(name, ()))
     }
     assert not changed
-    assert not set(RECORDED["metrics"]) - set(found)
+    assert not set(recorded["metrics"]) - set(found)
 
 
-def test_api_versions_are_served(surface: Any) -> None:
-    for key, (lowest, highest) in RECORDED["api_versions"].items():
+def test_api_versions_are_served(surface: Any, recorded: Any) -> None:
+    for key, (lowest, highest) in recorded["api_versions"].items():
         found = surface["api_versions"][key]
         assert found[0] <= lowest, key
         assert found[1] >= highest, key
+
+
+def test_pytest_plugin_has_the_same_fixtures_and_options(surface: Any) -> None:
+    recorded = {name for release in RELEASES.values() for name in release.get("pytest", ())}
+    assert "kstore_broker" in recorded
+    assert not recorded - set(surface["pytest"])
