@@ -10,6 +10,7 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from kstore.cli.access.close_zookeeper import add_close_zookeeper
 from kstore.cli.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.broker_epochs import broker_epochs
 from kstore.cli.connection import Connection, add_connection
@@ -54,7 +55,7 @@ kstore cluster status --json | jq '.partitions[] | select(.state == "offline")'
 
 
 def add_commands(commands: Commands) -> None:
-    group = add_group(commands, "cluster", "show the brokers and the state of a cluster")
+    group = add_group(commands, "cluster", "show the state of a cluster; close its ZooKeeper")
     status = add_command(
         group,
         "status",
@@ -74,6 +75,7 @@ def add_commands(commands: Commands) -> None:
     )
     add_json(status)
     add_connection(status)
+    add_close_zookeeper(group)
 
 
 class Partition(NamedTuple):

@@ -20,8 +20,12 @@ def in_session(
     *,
     security: Security = NO_SECURITY,
     makes_chroot: bool = False,
+    source: str = "--zookeeper",
 ) -> Result:
-    """Runs a coroutine function in a new ZooKeeper session and returns its result. Raises CommandError."""
+    """Runs a coroutine function in a new ZooKeeper session and returns its result.
+
+    `source` is the option or key that gave `connect`. Raises CommandError.
+    """
 
     async def run() -> Result:
         session = Session(
@@ -45,4 +49,4 @@ def in_session(
     try:
         return asyncio.run(run())
     except (KstoreError, OSError) as error:
-        raise CommandError(str(error).replace("zookeeper.connect", "--zookeeper")) from None
+        raise CommandError(str(error).replace("zookeeper.connect", source)) from None

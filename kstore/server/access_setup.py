@@ -4,6 +4,7 @@ import logging
 
 from kstore.cluster.access.acl import CLUSTER_NAME, ResourceType
 from kstore.cluster.access.rules import AccessRules
+from kstore.errors import SessionLostError
 from kstore.server.access.authorizer import Authorizer
 from kstore.server.access.metadata_stores import MetadataAcls, MetadataUsers
 from kstore.server.context import Context
@@ -40,3 +41,24 @@ async def _load_from_zookeeper(context: Context, rules: AccessRules | None) -> N
     if any(protocol.startswith("SASL") for protocol in context.config.protocols.values()):
         await cluster.session.with_retries(users.update)
         cluster.on_connected.append(users.update_soon)
+    if context.config.zookeeper_security.set_acl:
+        context.start_task(_warn_of_open_znodes(context))
+
+
+async def _warn_of_open_znodes(context: Context) -> None:
+    """Runs beside the start, because it reads some znodes for each topic, user and ACL."""
+    from kstore.cluster.zk.open_znodes import find_open_znode
+
+    session = context.require_cluster().session
+    try:
+        path = await find_open_znode(session)
+    except SessionLostError as error:
+        if not session.is_closed:
+            log.warning("the ACLs of the znodes were not checked: %s", error)
+        return
+    if path is not None:
+        log.warning(
+            "zookeeper.set.acl protects only new znodes, and %r is open to every client of ZooKeeper. When all brokers"
+            " have that key, run: kstore cluster close-zookeeper --server-config FILE",
+            path,
+        )

@@ -32,7 +32,8 @@ def store_user(options: argparse.Namespace, changes: CredentialChanges) -> None:
         elif options.data_dir is not None:
             write_record(ServerConfig.from_arguments(options.data_dir, 0), options.name, changes)
         elif connect := (config := ServerConfig.from_file(options.server_config)).zookeeper_connect:
-            in_session(write_znode, connect, options.timeout, security=config.zookeeper_security, makes_chroot=True)
+            security, source = config.zookeeper_security, "zookeeper.connect"
+            in_session(write_znode, connect, options.timeout, security=security, makes_chroot=True, source=source)
         else:
             write_record(config, options.name, changes)
     except DirectoryInUseError as error:

@@ -5,9 +5,9 @@ kazoo does not report the reason, so each server is tried once more.
 
 import re
 import socket
-import ssl
 
 from kstore.cluster.zk.security import Tls
+from kstore.cluster.zk.tls_context import tls_context
 from kstore.errors import InvalidConfigError
 
 DEFAULT_PORT = 2181
@@ -64,7 +64,7 @@ def _diagnose(host: str, port: int, tls: Tls | None) -> str:
         with socket.create_connection((host, port), TRY_S) as connection:
             if tls is None:
                 return "accepts connections, but no session starts"
-            with _context(tls).wrap_socket(connection, server_hostname=host) as encrypted:
+            with tls_context(tls).wrap_socket(connection, server_hostname=host) as encrypted:
                 # Try a short read, because with TLS 1.3 a server that requires a certificate closes the connection only
                 # after the handshake.
                 encrypted.settimeout(0.5)
@@ -76,18 +76,6 @@ def _diagnose(host: str, port: int, tls: Tls | None) -> str:
         return str(error.strerror or error)
 
 
-def _context(tls: Tls) -> ssl.SSLContext:
-    """The same TLS context as kazoo's (create_tcp_connection). Raises OSError for unreadable files."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = tls.check_hostname
-    context.load_default_certs(ssl.Purpose.SERVER_AUTH)
-    if tls.truststore:
-        context.load_verify_locations(tls.truststore)
-    if tls.keystore:
-        context.load_cert_chain(tls.keystore, tls.keystore, tls.password)
-    return context
-
-
 def check_files(tls: Tls) -> str | None:
     """The first error in the TLS files, or None."""
     for name in (tls.keystore, tls.truststore):
@@ -97,7 +85,7 @@ def check_files(tls: Tls) -> str | None:
             except OSError as error:
                 return f"{name}: {error.strerror}"
     try:
-        _context(tls)
+        tls_context(tls)
     except (OSError, ValueError) as error:
         return f"{tls.keystore or tls.truststore}: {error}"
     return None

@@ -13,13 +13,16 @@ OPEN_TO_ALL = "/consumers"
 
 
 class Tls(NamedTuple):
-    """PEM files. `keystore` has the private key and its certificates, `truststore` the trusted ones (None: the
-    system's)."""
+    """PEM files. `keystore` has the private key and its certificates, `truststore` the trusted ones.
+
+    `default_trust` is the JVM's default trust store as PEM text. Without both, the system's authorities are trusted.
+    """
 
     keystore: str | None = None
     password: str | None = None
     truststore: str | None = None
     check_hostname: bool = True
+    default_trust: str | None = None
 
     def __repr__(self) -> str:
         return f"Tls(keystore={self.keystore!r}, truststore={self.truststore!r})"

@@ -6,7 +6,6 @@ change may have happened or not. kazoo's own retries are not used, because they 
 """
 
 import asyncio
-import importlib.util
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple, TypeAlias, TypeVar
@@ -18,6 +17,7 @@ from kazoo.interfaces import IAsyncResult
 from kazoo.protocol.states import KazooState, WatchedEvent
 from kazoo.security import ACL, CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, READ_ACL_UNSAFE
 
+from kstore.cluster.zk.client_options import client_options
 from kstore.cluster.zk.connection_diagnosis import explain_failure, normalize
 from kstore.cluster.zk.security import NO_SECURITY, Security, is_open_to_all, is_sensitive
 from kstore.errors import ConfigError, CorruptMetadataError, SessionLostError
@@ -41,6 +41,7 @@ CONNECTION_ERRORS = (
     exceptions.AuthFailedError,
     exceptions.SessionMovedError,
 )
+ACCESS_ERRORS = (exceptions.NoAuthError, exceptions.InvalidACLError)
 
 
 class Znode(NamedTuple):
@@ -50,6 +51,11 @@ class Znode(NamedTuple):
     owner: int  # session id of an ephemeral znode, else 0
     created_ms: int = 0
     modified: int = 0  # mzxid
+
+
+class ZnodeAcl(NamedTuple):
+    entries: list[ACL]
+    has_children: bool
 
 
 class Create(NamedTuple):
@@ -96,7 +102,8 @@ _REASONS = {
 class Session:
     """A ZooKeeper session.
 
-    `changed(state)` and the watchers are called on the loop, never while a coroutine of this class runs.
+    `changed(state)` and the watchers are called on the loop, never while a coroutine of this class runs. A call that an
+    ACL forbids raises CorruptMetadataError, and a transaction SessionLostError, so that its caller tries again.
     """
 
     def __init__(
@@ -126,7 +133,7 @@ class Session:
             # lasts.
             connection_retry={"max_tries": -1, "delay": 0.1, "max_delay": 1.0},
             logger=logging.getLogger("kazoo"),
-            **_security_options(security),
+            **client_options(security),
         )
         # Connect without the chroot, because kazoo fails if it does not exist. `start` creates it first.
         self._chroot, self._client.chroot = self._client.chroot, ""
@@ -160,6 +167,8 @@ class Session:
                 await self._loop.run_in_executor(None, self._client.ensure_path, self._chroot, self._acl("/"))
         except (exceptions.ConnectionLoss, exceptions.SessionExpiredError) as error:
             raise SessionLostError(f"no response from ZooKeeper: {error!r}") from None
+        except ACCESS_ERRORS as error:
+            raise ConfigError(_describe_refusal(error, self._chroot, "created")) from None
 
     async def with_retries(self, step: Callable[[], Awaitable[Value]]) -> Value:
         """Runs a step of the start again after a lost connection. The step must be safe to repeat.
@@ -265,16 +274,13 @@ class Session:
     # --- calls ---
 
     async def get(self, path: str, *, watcher: Callable[[], None] | None = None) -> Znode | None:
-        """Reads a znode; None if it does not exist. `watcher` is called once, when the znode is changed or deleted.
-
-        Raises CorruptMetadataError if its ACL forbids reading.
-        """
+        """Reads a znode; None if it does not exist. `watcher` is called once, when the znode is changed or deleted."""
         try:
             data, stat = await self._result(self._client.get_async, path, self._on_loop(watcher))
         except exceptions.NoNodeError:
             return None
-        except exceptions.NoAuthError:
-            raise CorruptMetadataError(f"znode {path} cannot be read with this login to ZooKeeper") from None
+        except ACCESS_ERRORS as error:
+            raise CorruptMetadataError(_describe_refusal(error, path, "read")) from None
         return Znode(data, stat.version, stat.czxid, stat.ephemeralOwner, stat.ctime, stat.mzxid)
 
     async def exists(self, path: str, *, watcher: Callable[[], None] | None = None) -> bool:
@@ -286,6 +292,8 @@ class Session:
             found: list[str] = await self._result(self._client.get_children_async, path, self._on_loop(watcher))
         except exceptions.NoNodeError:
             return []
+        except ACCESS_ERRORS as error:
+            raise CorruptMetadataError(_describe_refusal(error, path, "read")) from None
         return found
 
     async def get_all(
@@ -308,6 +316,8 @@ class Session:
             await self._result(begin)
         except exceptions.NodeExistsError:
             return False
+        except ACCESS_ERRORS as error:
+            raise CorruptMetadataError(_describe_refusal(error, path, "created")) from None
         return True
 
     async def set(self, path: str, data: bytes | None, version: int) -> int | None:
@@ -316,7 +326,28 @@ class Session:
             stat = await self._result(self._client.set_async, path, data, version)
         except (exceptions.BadVersionError, exceptions.NoNodeError):
             return None
+        except ACCESS_ERRORS as error:
+            raise CorruptMetadataError(_describe_refusal(error, path, "changed")) from None
         return int(stat.version)
+
+    async def get_acl(self, path: str) -> ZnodeAcl | None:
+        """Reads the ACL of a znode; None if it does not exist."""
+        try:
+            entries, stat = await self._result(self._client.get_acls_async, path)
+        except exceptions.NoNodeError:
+            return None
+        except ACCESS_ERRORS as error:
+            raise CorruptMetadataError(_describe_refusal(error, path, "read")) from None
+        return ZnodeAcl(entries, stat.numChildren > 0)
+
+    async def set_acl(self, path: str, entries: list[ACL] | None = None) -> None:
+        """Replaces the ACL of a znode, if it exists. The default is the ACL of a new znode at this path."""
+        try:
+            await self._result(self._client.set_acls_async, path, entries or self._acl(path))
+        except exceptions.NoNodeError:
+            return
+        except ACCESS_ERRORS as error:
+            raise CorruptMetadataError(_describe_refusal(error, path, "changed")) from None
 
     async def multi(self, operations: Sequence[Operation]) -> list[Result] | OperationFailed:
         """Runs all operations or none, in one transaction. Returns their results: a Stat for SetData, the path for
@@ -337,6 +368,8 @@ class Session:
             reason = _REASONS.get(type(result))
             if reason is not None:
                 return OperationFailed(index, reason)
+            if isinstance(result, ACCESS_ERRORS):
+                raise SessionLostError(_describe_refusal(result, operations[index].path, "changed"))
         for result in results:
             if isinstance(result, CONNECTION_ERRORS):
                 raise SessionLostError(f"no response from ZooKeeper: {result!r}")
@@ -345,16 +378,13 @@ class Session:
         return list(results)
 
 
-def _security_options(security: Security) -> dict[str, Any]:
-    """KazooClient's options for TLS and the login. Raises ConfigError."""
-    options: dict[str, Any] = {}
-    tls, login = security.tls, security.login
-    if tls is not None:
-        options |= {"use_ssl": True, "ca": tls.truststore, "check_hostname": tls.check_hostname}
-        if tls.keystore is not None:
-            options |= {"certfile": tls.keystore, "keyfile": tls.keystore, "keyfile_password": tls.password}
-    if login is not None:
-        if importlib.util.find_spec("puresasl") is None:
-            raise ConfigError("a login with ZooKeeper needs pure-sasl: pip install pure-sasl")
-        options["sasl_options"] = {"mechanism": "DIGEST-MD5", "username": login.username, "password": login.password}
-    return options
+def _describe_refusal(error: Exception, path: str, verb: str) -> str:
+    if isinstance(error, exceptions.InvalidACLError):
+        return (
+            f"znode {path} cannot be {verb}: zookeeper.set.acl needs an identity, and ZooKeeper knows none of this"
+            " client; use a login, or let ZooKeeper ask for certificates (ssl.clientAuth=need)"
+        )
+    return (
+        f"znode {path} cannot be {verb} with this login to ZooKeeper: with zookeeper.set.acl all brokers need the same"
+        " login in KAFKA_OPTS, or certificates with the same subject in zookeeper.ssl.keystore.location"
+    )

@@ -463,7 +463,7 @@ class ServerConfig:
                 self.warnings.append(f"zookeeper.connect: {doubt}")
         except InvalidConfigError as error:
             self._fault("zookeeper.connect", str(error))
-        self.zookeeper_security = zookeeper_security(self.value, os.environ, self._fault)
+        self.zookeeper_security = zookeeper_security(self.given, os.environ, self._fault, self.warnings.append)
 
     def _check_broker_id(self) -> None:
         """Validates the broker id.

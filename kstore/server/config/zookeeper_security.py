@@ -3,6 +3,8 @@
 Files are PEM: `keystore` has the key and its certificates, `truststore` the trusted certificates. Kafka reads the same
 files (type PEM). TLS 1.2 and 1.3 are available, as in Python's ssl module.
 
+A key that is not set takes the value of ZooKeeper's system property in KAFKA_OPTS (KIP-515; ZkConfigs.java).
+
 Name and password come from the section Client of the JAAS file that KAFKA_OPTS names. `-Dzookeeper.sasl.clientconfig`
 names another section, `-Dzookeeper.sasl.client=false` none (JaasUtils.java).
 """
@@ -13,8 +15,28 @@ from kstore.cluster.zk.connection_diagnosis import check_files
 from kstore.cluster.zk.security import NO_SECURITY, Login, Security, Tls
 from kstore.config_def import KeyValue
 from kstore.errors import ConfigError
+from kstore.server.config.config_keys import broker_key
 
 PREFIX = "zookeeper.ssl."
+ENABLE, TRUSTSTORE = f"{PREFIX}client.enable", f"{PREFIX}truststore.location"
+IDENTIFICATION = f"{PREFIX}endpoint.identification.algorithm"
+SECURE = "zookeeper.client.secure"
+# Kafka's key -> ZooKeeper's system property.
+SYSTEM_PROPERTIES = {
+    ENABLE: SECURE,
+    IDENTIFICATION: f"{PREFIX}hostnameVerification",
+    f"{PREFIX}cipher.suites": f"{PREFIX}ciphersuites",
+    f"{PREFIX}crl.enable": f"{PREFIX}crl",
+    f"{PREFIX}enabled.protocols": f"{PREFIX}enabledProtocols",
+    f"{PREFIX}keystore.location": f"{PREFIX}keyStore.location",
+    f"{PREFIX}keystore.password": f"{PREFIX}keyStore.password",
+    f"{PREFIX}keystore.type": f"{PREFIX}keyStore.type",
+    f"{PREFIX}ocsp.enable": f"{PREFIX}ocsp",
+    f"{PREFIX}protocol": f"{PREFIX}protocol",
+    TRUSTSTORE: f"{PREFIX}trustStore.location",
+    f"{PREFIX}truststore.password": f"{PREFIX}trustStore.password",
+    f"{PREFIX}truststore.type": f"{PREFIX}trustStore.type",
+}
 OFFERED = {"TLSv1.2", "TLSv1.3"}
 # The JAAS login modules from which ZooKeeper takes name and password.
 LOGIN_MODULES = ("DigestLoginModule", "PlainLoginModule", "ScramLoginModule")
@@ -22,15 +44,49 @@ LOGIN_MODULES = ("DigestLoginModule", "PlainLoginModule", "ScramLoginModule")
 Fault = Callable[[str, str], None]
 
 
-def zookeeper_security(value: Callable[[str], KeyValue], environment: Mapping[str, str], fault: Fault) -> Security:
+class _Settings:
+    """The `zookeeper.*` keys, with the system properties in the place of those that are not set."""
+
+    def __init__(self, given: Mapping[str, str], properties: Mapping[str, str], tell: Fault) -> None:
+        self.given = given
+        self.properties = properties
+        self.has_faults = False
+        self._tell = tell
+
+    def is_from_property(self, name: str) -> bool:
+        return name not in self.given and SYSTEM_PROPERTIES.get(name) in self.properties
+
+    def value(self, name: str) -> KeyValue:
+        """Raises ConfigError for an invalid system property."""
+        key = broker_key(name)
+        assert key is not None
+        if not self.is_from_property(name):
+            return key.parse(self.given.get(name, key.default))
+        text = self.properties[SYSTEM_PROPERTIES[name]]
+        if (name == IDENTIFICATION or key.default == "false") and text.lower() not in ("true", "false"):
+            raise ConfigError(f"KAFKA_OPTS: -D{SYSTEM_PROPERTIES[name]}: {text!r} is neither true nor false")
+        if name == IDENTIFICATION:
+            return "HTTPS" if text.lower() == "true" else ""
+        return key.parse(text)
+
+    def fault(self, name: str, description: str) -> None:
+        self.has_faults = True
+        source = f"from -D{SYSTEM_PROPERTIES[name]} in KAFKA_OPTS: " if self.is_from_property(name) else ""
+        self._tell(name, source + description)
+
+
+def zookeeper_security(
+    given: Mapping[str, str], environment: Mapping[str, str], fault: Fault, warn: Callable[[str], None]
+) -> Security:
     """The security settings for `zookeeper.connect`. Calls `fault(key, description)` for each unsupported one."""
-    tls = _tls(value, fault) if value("zookeeper.ssl.client.enable") else None
     try:
         login = login_from(environment)
+        settings = _Settings(given, _system_properties(environment), fault)
+        tls = _tls_if_enabled(settings, warn)
     except ConfigError as error:
         fault("zookeeper.connect", str(error))
         return NO_SECURITY
-    set_acl = bool(value("zookeeper.set.acl"))
+    set_acl = bool(settings.value("zookeeper.set.acl"))
     if set_acl and login is None and (tls is None or tls.keystore is None):
         fault(
             "zookeeper.set.acl",
@@ -45,11 +101,10 @@ def login_from(environment: Mapping[str, str]) -> Login | None:
 
     None if no JAAS file is named, or it has no section for ZooKeeper. Raises ConfigError.
     """
-    if "KAFKA_OPTS" not in environment:
+    if not (properties := _system_properties(environment)):
         return None
-    from kstore.security.jaas import LOGIN_FILE, login_of, read_section, system_properties
+    from kstore.security.jaas import LOGIN_FILE, login_of, read_section
 
-    properties = system_properties(environment)
     if properties.get("zookeeper.sasl.client", "true").lower() == "false":
         return None
     section = properties.get("zookeeper.sasl.clientconfig", "Client")
@@ -63,14 +118,45 @@ def login_from(environment: Mapping[str, str]) -> Login | None:
     return Login(login.username, login.password)
 
 
-def _tls(value: Callable[[str], KeyValue], tell: Fault) -> Tls:
-    faults = 0
+def _system_properties(environment: Mapping[str, str]) -> dict[str, str]:
+    if "KAFKA_OPTS" not in environment:
+        return {}
+    from kstore.security.jaas import system_properties
 
-    def fault(key: str, what: str) -> None:
-        nonlocal faults
-        faults += 1
-        tell(key, what)
+    return system_properties(environment)
 
+
+def _tls_if_enabled(settings: _Settings, warn: Callable[[str], None]) -> Tls | None:
+    """Raises ConfigError."""
+    properties = [name for name in settings.properties if name.startswith(PREFIX) or name == SECURE]
+    if not settings.value(ENABLE):
+        unused = [name for name, text in settings.given.items() if name.startswith(PREFIX) and name != ENABLE and text]
+        unused += [f"-D{name}" for name in properties if name != SECURE or settings.properties[name].lower() == "true"]
+        if unused:
+            warn(f"the connection to ZooKeeper has no TLS without {ENABLE}=true; no effect: {', '.join(unused)}")
+        return None
+    for name in properties:
+        if name not in SYSTEM_PROPERTIES.values():
+            raise ConfigError(f"KAFKA_OPTS: kstore does not support -D{name}; leave it out")
+    if settings.is_from_property(f"{PREFIX}protocol"):
+        warn(f"-D{PREFIX}protocol has no effect: kstore offers TLSv1.2 and TLSv1.3")
+    if settings.value(TRUSTSTORE) == "":
+        warn(f"{TRUSTSTORE} is empty, so ZooKeeper's certificate may be from any public authority")
+    return _tls(settings)
+
+
+def _default_trust(properties: Mapping[str, str]) -> str | None:
+    """The certificates of `-Djavax.net.ssl.trustStore`. Raises ConfigError."""
+    if not properties:
+        return None
+    from kstore.security.stores import read_trust_store, with_java_trust_store
+
+    store = read_trust_store(with_java_trust_store({}, properties))
+    return None if store is None else store.pem
+
+
+def _tls(settings: _Settings) -> Tls:
+    value, fault = settings.value, settings.fault
     files = {}
     for name in ("keystore", "truststore"):
         location, kind = value(f"{PREFIX}{name}.location"), value(f"{PREFIX}{name}.type")
@@ -88,10 +174,12 @@ def _tls(value: Callable[[str], KeyValue], tell: Fault) -> Tls:
         fault(f"{PREFIX}enabled.protocols", "kstore offers TLSv1.2 and TLSv1.3, neither alone; leave it out")
     if value(f"{PREFIX}cipher.suites"):
         fault(f"{PREFIX}cipher.suites", "kstore offers those that Python's ssl module does; leave it out")
-    algorithm = str(value(f"{PREFIX}endpoint.identification.algorithm") or "")
+    algorithm = str(value(IDENTIFICATION) or "")
     if algorithm.upper() not in ("", "HTTPS"):
-        fault(f"{PREFIX}endpoint.identification.algorithm", f"{algorithm!r} is neither HTTPS nor empty")
+        fault(IDENTIFICATION, f"{algorithm!r} is neither HTTPS nor empty")
     tls = Tls(files["keystore"], value(f"{PREFIX}keystore.password"), files["truststore"], algorithm.upper() == "HTTPS")
-    if not faults and (wrong := check_files(tls)):
-        fault(f"{PREFIX}client.enable", wrong)
+    if tls.truststore is None:
+        tls = tls._replace(default_trust=_default_trust(settings.properties))
+    if not settings.has_faults and (wrong := check_files(tls)):
+        fault(ENABLE, wrong)
     return tls

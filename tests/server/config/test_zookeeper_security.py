@@ -79,8 +79,44 @@ def test_zookeeper_tls_is_configured_with_pem_files(tmp_path: Path) -> None:
     assert member(tmp_path, *lines).zookeeper_security == Security(wanted, None, set_acl=True)
     careless = member(tmp_path, *lines, "zookeeper.ssl.endpoint.identification.algorithm=").zookeeper_security
     assert careless.tls == wanted._replace(check_hostname=False)
-    # What is not enabled is not looked at, as with Kafka.
-    assert member(tmp_path, *lines[2:5]).zookeeper_security == NO_SECURITY
+    disabled = member(tmp_path, *lines[2:5])
+    assert disabled.zookeeper_security == NO_SECURITY
+    assert any("has no TLS without zookeeper.ssl.client.enable=true" in each for each in disabled.warnings)
+
+
+def test_system_properties_stand_in_for_keys_that_are_not_set(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    authority = Authority(tmp_path / "tls")
+    keystore = authority.sign("broker")
+    monkeypatch.setenv(
+        "KAFKA_OPTS",
+        f"-Dzookeeper.client.secure=true -Dzookeeper.ssl.keyStore.location={keystore}"
+        f" -Dzookeeper.ssl.trustStore.location={authority.trust} -Dzookeeper.ssl.hostnameVerification=false",
+    )
+    wanted = Tls(str(keystore), None, str(authority.trust), check_hostname=False)
+    assert member(tmp_path, "zookeeper.set.acl=true").zookeeper_security == Security(wanted, None, set_acl=True)
+    careful = member(tmp_path, "zookeeper.ssl.endpoint.identification.algorithm=HTTPS")
+    assert careful.zookeeper_security.tls == wanted._replace(check_hostname=True)
+    disabled = member(tmp_path, "zookeeper.ssl.client.enable=false")
+    assert disabled.zookeeper_security == NO_SECURITY
+    assert any("no effect: -Dzookeeper.client.secure" in each for each in disabled.warnings)
+
+
+@pytest.mark.parametrize(
+    ("option", "said"),
+    [
+        ("-Dzookeeper.ssl.keyStore.location=/k.jks", "from -Dzookeeper.ssl.keyStore.location in KAFKA_OPTS: /k.jks"),
+        ("-Dzookeeper.ssl.crl=true", "from -Dzookeeper.ssl.crl in KAFKA_OPTS: kstore does not ask"),
+        ("-Dzookeeper.ssl.keyStore.passwordPath=/p", "does not support -Dzookeeper.ssl.keyStore.passwordPath"),
+        ("-Dzookeeper.ssl.hostnameVerification=yes", "'yes' is neither true nor false"),
+        ("-Dzookeeper.client.secure=on", "'on' is neither true nor false"),
+    ],
+)
+def test_unsupported_system_property_is_refused_by_name(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, option: str, said: str
+) -> None:
+    monkeypatch.setenv("KAFKA_OPTS", f"-Dzookeeper.client.secure=true {option}")
+    (fault,) = faults(tmp_path)
+    assert said in fault
 
 
 @pytest.mark.parametrize(
