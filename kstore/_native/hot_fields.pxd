@@ -63,7 +63,6 @@ cdef class LogFields:
     cdef public bint flushes_by_time_only
     cdef public object topic_id
     cdef public object topic_partition
-    cdef public object _refused
     cdef public object _hw_segment
     # Its last small batches (recent_records.pyx), or None.
     cdef public object _tail

@@ -138,7 +138,6 @@ cdef ProducerBatches marked_producer_entry(LogFields log, RecordBatch batch):
         or memcmp(data + MARKER_VALUE, b"\x0c\0\0", 3) != 0
         or ks_load16(data + KS_BATCH_PRODUCER_EPOCH) < (<ProducerBatches>entry).epoch
         or ks_load32(data + MARKER_COORDINATOR_EPOCH) < entry.coordinator_epoch
-        or log._refused._first
     ):
         return None
     return entry
@@ -154,8 +153,6 @@ cdef ProducerBatches next_producer_entry(LogFields log, RecordBatch batch, bint 
     entry = log.producer_state.producers.get(producer_id)
     # Without an epoch the sequences may have any order, and the next one may be a duplicate.
     if entry is None or epoch < 0 or entry.epoch != epoch:
-        return None
-    if log._refused._first and producer_id in log._refused._first:
         return None
     if entry.current_txn_first_offset >= 0 and not is_transactional:
         return None

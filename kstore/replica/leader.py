@@ -163,8 +163,6 @@ class Leader(LeaderFields):
         """
         log = self.log
         if required_acks == -1 and not self.has_min_isr():
-            if origin == CLIENT:
-                log.on_refusal(buffer, position, size)
             raise NotEnoughReplicasError(
                 f"{log.topic_partition} has {len(self.isr)} in-sync replicas, fewer than min.insync.replicas"
             )

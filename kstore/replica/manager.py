@@ -14,6 +14,7 @@ from kstore.model import TopicPartition
 from kstore.replica.effects import NO_EFFECTS, Effect
 from kstore.replica.leader import LAG_TIME_MAX_MS
 from kstore.replica.partition import Partition
+from kstore.replica.refused_batches import RefusedBatches
 from kstore.replica.throttle import ReplicationQuotas
 
 logger = logging.getLogger(__name__)
@@ -33,6 +34,7 @@ class ReplicaManager:
         self.is_elsewhere: Callable[[str, int], bool] = lambda _topic, _partition: False
         self.lag_time_max_ms = LAG_TIME_MAX_MS
         self.quotas = ReplicationQuotas(broker_id)
+        self.refused_batches = RefusedBatches()
         # Changes of the ISR since the start, by the controller's responses.
         self.isr_expands = 0
         self.isr_shrinks = 0

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kstore.errors import KafkaError, KafkaStorageError, OutOfOrderSequenceError
+from kstore.errors import KafkaError, KafkaStorageError
 from kstore.log.config import LogConfig
 from tests.log.build import NOW, TP, append, batch, batches_of, content, fill, offsets_of, open_log
 from tests.log.memory_directory import MemoryDirectory
@@ -103,33 +103,6 @@ def test_full_disk_refuses_reads_on_and_accepts_when_there_is_room() -> None:
     assert log.log_dir.failure is None
     log.memory.room = None
     assert append(log, batch()).first_offset == 3
-
-
-@pytest.mark.parametrize("known", [True, False])
-def test_what_follows_a_batch_that_the_full_disk_did_not_take_is_no_gap(known: bool) -> None:
-    """Told of a gap, librdkafka began a new epoch and sent again what other partitions had appended (found with three
-    brokers and random faults)."""
-    log = MemoryLog.create(TP, LogConfig(), now_ms=NOW)
-    first = 3 if known else 0
-
-    def send(sequence: int, epoch: int = 0) -> int:
-        return append(log, batch(producer_id=7, producer_epoch=epoch, base_sequence=sequence)).first_offset
-
-    for sequence in range(first):
-        send(sequence)
-    log.memory.fault = lambda kind, name: errno.ENOSPC if kind == "write" else None
-    with pytest.raises(KafkaStorageError):
-        send(first)
-    log.memory.fault = None
-    for sequence in (first + 1, first + 2):
-        with pytest.raises(KafkaStorageError, match=f"must wait for sequence {first}, which was refused"):
-            send(sequence)
-    # Another producer has nothing to do with it; all goes on in order, and a repetition is known again.
-    other = append(log, batch(producer_id=8, producer_epoch=0, base_sequence=0)).first_offset
-    assert [send(first + each) for each in range(3)] == [other + 1, other + 2, other + 3]
-    assert send(first) == other + 1
-    with pytest.raises(OutOfOrderSequenceError):
-        send(first + 9)
 
 
 @pytest.mark.parametrize("from_leader", [False, True])

@@ -8,12 +8,10 @@ import pytest
 from kstore._native.builder import BatchBuilder
 from kstore.errors import (
     FencedLeaderEpochError,
-    KafkaStorageError,
     NotEnoughReplicasError,
     NotLeaderOrFollowerError,
     OffsetNotAvailableError,
     OffsetOutOfRangeError,
-    OutOfOrderSequenceError,
     UnknownLeaderEpochError,
 )
 from kstore.log.config import LogConfig
@@ -166,13 +164,10 @@ def lead_after_another(partition: Partition, epoch: int, *, monotonic_ms: int = 
 
 
 def test_new_leader_refuses_later_batches_before_first_batch_of_producer(partition: Partition) -> None:
-    """Its second was taken, the first refused when it came again from the leader before; the client then began a new
-    epoch and sent all once more: twice."""
+    """Otherwise the first batch is refused when it comes again, and the client sends both twice in a new epoch."""
     lead_after_another(partition, 3)
     with pytest.raises(NotLeaderOrFollowerError, match="producer 3000 starts with sequence 1"):
         send(partition, 1)
-    with pytest.raises(KafkaStorageError, match="sequence 2 must wait for sequence 1"):
-        send(partition, 2)
     assert partition.log.log_end_offset == 0
     for sequence in (0, 1, 2):
         send(partition, sequence)
@@ -188,48 +183,6 @@ def test_unknown_producer_may_start_anywhere_after_30_seconds(partition: Partiti
     leader = lead_after_another(partition, 4, monotonic_ms=1000 + PREVIOUS_LEADER_MS - 1)
     leader.maybe_shrink_isr(ID, 1000 + PREVIOUS_LEADER_MS)
     send(partition, 7)
-
-
-def test_refused_batch_still_comes_first_after_30_seconds(partition: Partition) -> None:
-    """What was on its way behind it was taken, and it was a gap when it came again."""
-    leader = lead_after_another(partition, 3)
-    with pytest.raises(NotLeaderOrFollowerError):
-        send(partition, 1)
-    leader.maybe_shrink_isr(ID, 1000 + PREVIOUS_LEADER_MS)
-    with pytest.raises(KafkaStorageError):
-        send(partition, 2)
-    for sequence in (0, 1, 2):
-        send(partition, sequence)
-    assert partition.log.log_end_offset == 3
-
-
-def test_batches_wait_for_one_that_was_refused_below_min_insync_replicas(partition: Partition) -> None:
-    """An OUT_OF_ORDER_SEQUENCE_NUMBER would make librdkafka start a new epoch and repeat batch 0, which is stored."""
-    partition.log.update_config(LogConfig(min_insync_replicas=2))
-    lead(partition, replicas=(ME, 2), isr=(ME, 2))
-    send(partition, 0, acks=-1)
-    lead(partition, epoch=1, replicas=(ME, 2), isr=(ME,))
-    for sequence in (0, 1):
-        with pytest.raises(NotEnoughReplicasError):
-            send(partition, sequence, acks=-1)
-    lead(partition, epoch=2, replicas=(ME, 2), isr=(ME, 2))
-    with pytest.raises(KafkaStorageError, match="sequence 2 must wait for sequence 0"):
-        send(partition, 2, acks=-1)
-    for sequence in (0, 1, 2):
-        send(partition, sequence, acks=-1)
-    assert partition.log.log_end_offset == 3
-
-
-def test_next_batch_is_accepted_after_a_stored_one_was_repeated_and_refused(partition: Partition) -> None:
-    lead(partition)
-    send(partition, 0)
-    data = batch_of_producer(0)
-    partition.log.on_refusal(data, 0, len(data))
-    with pytest.raises(KafkaStorageError):
-        send(partition, 2)
-    send(partition, 1)
-    send(partition, 2)
-    assert partition.log.log_end_offset == 3
 
 
 @pytest.mark.parametrize(("epoch", "replicas"), [(0, (ME, 2)), (3, (ME,))], ids=["the first", "the only one"])
@@ -451,17 +404,3 @@ def test_under_replicated_and_min_isr_metrics(partition: Partition) -> None:
     ):
         partition.become_leader(broker_id=ME, epoch=0, replicas=(ME, 2, 3), isr=frozenset(isr), alive={ME, 2, 3})
         assert told() == expected
-
-
-def test_stored_batch_does_not_wait_for_a_refused_duplicate(partition: Partition) -> None:
-    """The duplicate is never appended, so the wait would not end. The log remembers only the last five batches."""
-    lead(partition)
-    for sequence in range(7):
-        send(partition, sequence)
-    duplicate = batch_of_producer(0, 3000)
-    partition.log.on_refusal(duplicate, 0, len(duplicate))
-    with pytest.raises(OutOfOrderSequenceError):
-        send(partition, 1)
-    with pytest.raises(KafkaStorageError, match="must wait"):
-        send(partition, 8)
-    assert partition.log.log_end_offset == 7

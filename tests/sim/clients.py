@@ -49,6 +49,7 @@ class Client:
         self._clients: dict[str, BrokerClient] = {}
         self._leaders: dict[TopicPartition, tuple[int, int]] = {}
         self._silent = ""
+        self.request_timeout_ms = TIMEOUT_MS
         self.is_done = False
 
     def start(self) -> None:
@@ -70,7 +71,7 @@ class Client:
         if client is None:
             client = self._clients[host] = BrokerClient(host, PORT, client_id=self.name)
         try:
-            answer = await client.ask(request, version, timeout_ms=TIMEOUT_MS)
+            answer = await client.ask(request, version, timeout_ms=self.request_timeout_ms)
         except (BrokerUnreachableError, InvalidRequestError):
             self._silent = host
             return None
@@ -203,7 +204,8 @@ class Producer(Client):
                 raise Violation(f"{self.name} is told: {FATAL[codes[0]]} (sequence {first.sequence} of {self.key})")
             if self.world.judge.is_committed(self.key, offset + len(first.values)):
                 first.offset = offset
-        while self._window and self._window[0].offset >= 0:
+        # Like librdkafka, take a success for the acknowledgement of all earlier batches.
+        while any(batch.offset >= 0 for batch in self._window):
             batch = self._window.pop(0)
             if self.idempotent and self.acks == -1:
                 self.world.ledger.is_next(self.name, self.key, batch.values)

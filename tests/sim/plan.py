@@ -44,6 +44,7 @@ class Plan(NamedTuple):
     # How one broker goes away when all is quiet: the others go on, and take acks=all.
     closing: str = ""
     transactional_ids: int = 0
+    has_slow_producers: bool = False
 
 
 KINDS = (
@@ -121,4 +122,5 @@ def plan_of(seed: int, kinds: frozenset[str] | None = None) -> Plan:
         closing=choose.choice(("", "", "kill", "pause", "isolate")),
         # With its own chance, so that the rest of each plan is as it was before there were transactions.
         transactional_ids=random.Random(f"transactions {seed}").choice((0, 0, 1, 2)),
+        has_slow_producers=random.Random(f"slow producers {seed}").random() < 0.5,
     )

@@ -39,6 +39,7 @@ def shrink(plan: Plan, fails: Callable[[Plan], Outcome | None] | None = None, *,
             break
         size = max(size // 2, 1) if not shrunk or size > 1 else 1
     for less in (
+        {"has_slow_producers": False},
         {"transactional_ids": 0},
         {"transactional_ids": min(plan.transactional_ids, 1)},
         {"brokers": 3},

@@ -92,6 +92,12 @@ def test_a_broken_rule_is_found() -> None:
     assert "committed" in found
 
 
+def test_slow_producers_find_a_batch_that_overtakes_a_refused_one() -> None:
+    found = broken("refused-batch-first", range(12, 200))
+    assert found is not None
+    assert "which is idempotent, lies at []" in found
+
+
 @pytest.mark.parametrize("mutant", MUTANTS, ids=[mutant.rule for mutant in MUTANTS])
 def test_every_mutant_has_its_place_in_the_source(mutant: object) -> None:
     assert mutant.made() is not None  # type: ignore[attr-defined]

@@ -15,6 +15,7 @@ def plan_with(*events: Event, seed: int) -> Plan:
         producers=((-1, True), (-1, False)),
         closing="",
         transactional_ids=0,
+        has_slow_producers=False,
         events=events,
     )
 

@@ -103,6 +103,7 @@ class TransactionalProducer(Client):
         self.is_replaced = False
         self._number = number
         self._left = transactions
+        self._late_share = LATE_SHARE
         self._producer = ProducerEpoch(NO_PRODUCER_ID, NO_PRODUCER_EPOCH)
         self._timeout_ms = self.choose.choice((3000, 8000, 20_000))
         self._coordinators: dict[int, str] = {}
@@ -136,7 +137,7 @@ class TransactionalProducer(Client):
 
     async def ask(self, host: str, request: Any, version: int) -> Any:
         """Sometimes the request is held up in the network, and the producer repeats it over a new connection."""
-        if self.world.is_quiet or self.choose.random() > LATE_SHARE:
+        if self.world.is_quiet or self.choose.random() >= self._late_share:
             return await super().ask(host, request, version)
         asyncio.get_running_loop().create_task(self._arrive_late(host, request, version))
         return None
@@ -158,10 +159,7 @@ class TransactionalProducer(Client):
         keys = choose.sample(self.world.transaction_keys, choose.randint(1, 3))
         try:
             await self._add_partitions(keys)
-            for _ in range(choose.choice((1, 1, 2, 4))):
-                await self._produce(transaction, choose.choice(keys), gives_up_at_s)
-                if choose.random() < 0.4:  # so that faults find open transactions
-                    await asyncio.sleep(2 * choose.random())
+            await self._write(transaction, keys, gives_up_at_s)
             if choose.random() < 0.4:
                 await self._commit_offsets(transaction)
         except TransactionFailed as error:
@@ -173,6 +171,13 @@ class TransactionalProducer(Client):
             return
         await self._maybe_be_replaced()
         await self._end(transaction, commit=choose.random() < 0.7)
+
+    async def _write(self, transaction: Transaction, keys: list[TopicPartition], gives_up_at_s: float) -> None:
+        choose = self.choose
+        for _ in range(choose.choice((1, 1, 2, 4))):
+            await self._produce(transaction, choose.choice(keys), gives_up_at_s)
+            if choose.random() < 0.4:  # so that faults find open transactions
+                await asyncio.sleep(2 * choose.random())
 
     async def _maybe_be_replaced(self) -> None:
         """Sometimes the producer dies and leaves its transaction open, or another one starts with its id while it goes
@@ -221,6 +226,7 @@ class TransactionalProducer(Client):
             await self.back_off()
         if code:
             raise TransactionFailed(f"Produce {code}")
+        self.world.ledger.is_next(self.name, key, values)
         self._sequences[key] = sequence + len(values)
 
     async def _send(self, transaction: Transaction, key: TopicPartition, sequence: int, values: list[bytes]) -> int:
@@ -249,7 +255,6 @@ class TransactionalProducer(Client):
         code: int = result.error_code
         if code == 0:
             self.world.ledger.was_acknowledged(self.name, key, result.base_offset, values)
-            self.world.ledger.is_next(self.name, key, values)
             transaction.partitions.add(key)
         return code
 

@@ -23,6 +23,7 @@ from tests.sim.ledger import Ledger, values
 from tests.sim.loop import NOBODY, Process, SimLoop
 from tests.sim.network import Network
 from tests.sim.plan import PATIENCE_S, Event, Plan
+from tests.sim.slow_producers import LEAD_S, SlowProducer, SlowTransactionalProducer
 from tests.sim.transactional_producer import TransactionalProducer
 from tests.sim.transactions import Transactions
 from tests.sim.zookeeper import SimSession, ZooKeeper
@@ -35,6 +36,8 @@ REPLICAS = 3
 LOOK_EVERY_S = 5.0
 # How long markers may take to reach all partitions.
 MARKERS_S = 5.0
+# The transactional ids of slow producers follow those of the others.
+FIRST_SLOW_ID = 100
 
 
 class Outcome(NamedTuple):
@@ -238,8 +241,10 @@ class World:
             self.later(2.0, consumer.start)
         if plan.transactional_ids:
             self._start_transactions()
-        for event in plan.events:
+        for number, event in enumerate(plan.events):
             self.later(event.at_s, self.faults.apply, event)
+            if plan.has_slow_producers:
+                self.later(event.at_s - LEAD_S, self._start_slow_producers, number)
         self.later(LOOK_EVERY_S, self._look_around)
         if not self._pass(plan.quiet_at_s):
             return
@@ -268,6 +273,14 @@ class World:
         self.producers.append(producer)
         producer.start()
         return producer
+
+    def _start_slow_producers(self, number: int) -> None:
+        started: list[Producer | TransactionalProducer] = [SlowProducer(self, f"slow{number}")]
+        if self.plan.transactional_ids:
+            started.append(SlowTransactionalProducer(self, f"t{FIRST_SLOW_ID + number}"))
+        for producer in started:
+            self.producers.append(producer)
+            producer.start()
 
     def _look_around(self) -> None:
         """Where nothing has been out of order for long, everybody is in sync."""

@@ -15,6 +15,7 @@ from kstore.protocol.messages.produce import ProduceRequest
 from kstore.protocol.schema import parse_table, within
 from kstore.server.dispatch import APIS
 from kstore.testing.faults.layouts import TOPIC, WITHOUT_ERRORS, has_level
+from tests.fix_broker import batch
 from tests.judge.java import wait_until
 from tests.testing.helpers import RawClient, member, new_producer, send, values
 
@@ -254,3 +255,16 @@ def test_every_version_of_every_api_can_get_an_error(kstore_broker, raw, api_key
 def test_impossible_fault_is_refused(kstore_broker, arguments, message):
     with pytest.raises((TypeError, ValueError), match=message):
         kstore_broker.faults.error(**{"error": CODE, **arguments})
+
+
+def test_batches_do_not_overtake_one_with_an_injected_error(kstore_broker, raw):
+    def send_batch(sequence):
+        request, version = produce(b"")
+        data = batch(b"%d" % sequence, producer_id=7, producer_epoch=0, base_sequence=sequence)
+        request.topic_data[0].partition_data[0].records = data
+        return codes(raw.call(request, version))[0]
+
+    kstore_broker.create_topic("t")
+    kstore_broker.faults.error("NOT_ENOUGH_REPLICAS", client_id="raw", times=1)
+    assert [send_batch(sequence) == 0 for sequence in (0, 1, 0, 1)] == [False, False, True, True]
+    assert [record.value for record in kstore_broker.read("t")] == [b"0", b"1"]

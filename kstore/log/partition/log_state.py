@@ -18,7 +18,6 @@ from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.loading import LoadedLog
 from kstore.log.producers.producer_entry import ProducerEntry
-from kstore.log.producers.refused_appends import RefusedAppends
 from kstore.log.segment.segment import Segment
 from kstore.log.storage.directory import PARTITION_METADATA, format_partition_metadata
 from kstore.model import uuid_to_text
@@ -66,7 +65,6 @@ class LogState(LogFields):
         # Covers all records below the log end (rule producer-state).
         self.producer_state = loaded.producer_state
         # Producers whose batch was refused by a full disk and is expected again.
-        self._refused = RefusedAppends()
         # True once a transaction index has an entry. Reads skip those indexes until then.
         self._has_aborted = any(segment.txn_index.exists for segment in loaded.segments)
 

@@ -13,7 +13,6 @@ An append that fails changes nothing, except that the log may have rolled.
 """
 
 import logging
-from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from kstore._native.batch import RecordBatch
@@ -24,7 +23,6 @@ from kstore.errors import (
     CorruptRecordError,
     InvalidRecordError,
     KafkaError,
-    KafkaStorageError,
     NotLeaderOrFollowerError,
     RecordListTooLargeError,
 )
@@ -89,15 +87,11 @@ def append_as_leader(
     batch_size = batch.size_in_bytes
     last_offset = batch.last_offset
     max_timestamp = batch.max_timestamp
-    try:
-        if leader_epoch != log.leader_epoch_cache.latest_epoch or log._unsynced:
-            _sync_before_append(log, leader_epoch, first_offset)
-        segment = log._active
-        if not segment.fits(batch_size, last_offset, max_timestamp, now_ms):
-            segment = _roll_for(log, batch_size, first_offset, now_ms)
-    except KafkaStorageError:
-        _record_refused(log, batch, origin)
-        raise
+    if leader_epoch != log.leader_epoch_cache.latest_epoch or log._unsynced:
+        _sync_before_append(log, leader_epoch, first_offset)
+    segment = log._active
+    if not segment.fits(batch_size, last_offset, max_timestamp, now_ms):
+        segment = _roll_for(log, batch_size, first_offset, now_ms)
 
     producer_id = batch.producer_id
     if producer_id >= 0:
@@ -118,7 +112,6 @@ def append_as_leader(
     try:
         start = segment.append(batch.buffer, batch.position, batch_size, last_offset, max_timestamp)
     except OSError as error:
-        _record_refused(log, batch, origin)
         raise _append_error(log, error) from error
     log.log_end_offset = last_offset + 1
     if producer_id >= 0:
@@ -255,17 +248,6 @@ def _roll_for(log: LogState, size: int, first_offset: int, now_ms: int) -> Segme
     return roll(log, now_ms=now_ms, expected_next_offset=first_offset)
 
 
-def on_refusal(log: LogState, records: "Buffer", position: int, size: int) -> None:
-    """Records a batch that the leader refused before `append_as_leader`. The producer's later batches then wait."""
-    with suppress(KafkaError):  # a damaged batch
-        _record_refused(log, single_batch(records, position, size), CLIENT)
-
-
-def _record_refused(log: LogState, batch: RecordBatch, origin: str) -> None:
-    if batch.producer_id >= 0 and origin == CLIENT:
-        log._refused.add(batch.producer_id, batch.producer_epoch, batch.base_sequence)
-
-
 def _check_producer(
     log: LogState, batch: RecordBatch, offset: int, origin: str, *, previous_leader_may_hold_batches: bool
 ) -> BatchMetadata | None:
@@ -285,11 +267,7 @@ def _check_producer(
         duplicate = state.find_duplicate(producer_id, epoch, first_sequence, batch.last_sequence)
         if duplicate is not None:
             return duplicate
-        is_next = state.is_next(producer_id, epoch, first_sequence)
-        if not is_next and not state.is_stored(producer_id, epoch, first_sequence):
-            log._refused.check(producer_id, epoch, first_sequence)
         if previous_leader_may_hold_batches and first_sequence > 0 and producer_id not in state.producers:
-            _record_refused(log, batch, origin)
             raise NotLeaderOrFollowerError(
                 f"{log.topic_partition}: producer {producer_id} starts with sequence {first_sequence} at a new"
                 " leader; the previous leader may still have the batches before it"
@@ -309,7 +287,6 @@ def _check_producer(
 def _update_producer(log: LogState, batch: RecordBatch, segment: Segment, position: int) -> None:
     """Adds a written batch to the producer state."""
     state = log.producer_state
-    log._refused.remove(batch.producer_id)
     if batch.is_control:
         marker = batch.control_record()
         if marker is not None and marker[0] in (ABORT_MARKER, COMMIT_MARKER):
@@ -378,4 +355,3 @@ def copy_state_from(log: LogState, other: LogState) -> None:
     log.producer_state.copy_from(other.producer_state)
     log._update_first_unstable_offset()
     log.first_dirty_offset = other.first_dirty_offset
-    log._refused = other._refused

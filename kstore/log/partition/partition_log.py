@@ -59,7 +59,6 @@ class PartitionLog(LogState):
     warmup_view = log_reader.warmup_view
 
     append_as_leader = log_writer.append_as_leader
-    on_refusal = log_writer.on_refusal
     append_as_follower = log_writer.append_as_follower
     roll = log_writer.roll
     skip_to = log_writer.skip_to

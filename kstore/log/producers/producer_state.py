@@ -101,11 +101,6 @@ class ProducerState(ProducerStateFields):
             return False
         return sequence <= entry.batches[-1].last_sequence
 
-    def is_next(self, producer_id: int, epoch: int, first_sequence: int) -> bool:
-        """True if a batch with this sequence follows the last one of a known producer."""
-        entry = self.producers.get(producer_id)
-        return entry is not None and entry.epoch == epoch and follows(entry, first_sequence)
-
     def check_data(
         self,
         producer_id: int,

@@ -46,6 +46,7 @@ from kstore.log.partition.append import CheckedBatch, LogAppendInfo, SlowBatchEr
 from kstore.model import TopicPartition
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.partition import Partition
+from kstore.replica.refused_batches import producer_batch
 from kstore.server.access.actions import WRITE_TOPIC, WRITE_TRANSACTIONAL_ID
 from kstore.server.access.authorizer import Authorizer
 from kstore.server.context import Context
@@ -332,13 +333,15 @@ class ProduceOperation:
         context, request, acks = self._context, self._request, self._acks
         now_ms = context.clock.now_ms()
         partitions, buffer = context.replicas.partitions, self._buffer
+        waiting = context.replicas.refused_batches.waiting
         # Attribute bits for which a batch may be refused. `check_attributes` runs only if one is set.
         refusable = TRANSACTIONAL if request.api_version >= ZSTD_FROM else TRANSACTIONAL | ZSTD
         slow: list[SlowAppend] = []
         for topic, batches in self._payload.topics:
             if topic in self._denials:
                 self.has_failed = True
-                self.topics.append((topic, [refused(index, self._denials[topic]) for index, _, _ in batches]))
+                denied = [refuse_batch(context, topic, buffer, each, self._denials[topic]) for each in batches]
+                self.topics.append((topic, denied))
                 continue
             results: list[ProduceResult] = []
             is_closed = topic in INTERNAL_TOPICS and request.client_id != ADMIN_CLIENT
@@ -352,6 +355,8 @@ class ProduceOperation:
                         raise context.replicas.missing_error(topic, index)
                     if is_closed:
                         raise InvalidTopicError(f"{topic!r} is an internal topic, clients cannot write to it")
+                    if waiting:
+                        self._check_order(partition, position, size)
                     if size > ATTRIBUTES and buffer[position + ATTRIBUTES] & refusable:
                         check_attributes(buffer[position + ATTRIBUTES], request.api_version)
                         found = self._verify_transaction(partition, position, size)
@@ -366,7 +371,7 @@ class ProduceOperation:
                         context.deliver(effects)
                     results.append(self._on_append(partition, info))
                 except KafkaError as error:
-                    results.append(self._on_refusal(topic, index, partition, error))
+                    results.append(self._on_refusal(topic, index, partition, position, size, error))
                 except SlowBatchError as error:
                     assert partition is not None
                     slow.append(SlowAppend(partition, results, len(results), position, size, error.check))
@@ -393,10 +398,19 @@ class ProduceOperation:
             (key.partition, NONE, info.first_offset, info.log_append_time, info.log_start_offset, None, None, None),
         )
 
-    def _on_refusal(self, topic: str, index: int, partition: Partition | None, error: KafkaError) -> ProduceResult:
+    def _check_order(self, partition: Partition, position: int, size: int) -> None:
+        """Raises KafkaError if the batch would overtake a refused one (rule refused-batch-first)."""
+        context, batch = self._context, producer_batch(self._buffer, position, size)
+        if batch is not None and partition.leader is not None:
+            context.replicas.refused_batches.check(batch, partition.log.producer_state, context.clock.monotonic_ms())
+
+    def _on_refusal(
+        self, topic: str, index: int, partition: Partition | None, position: int, size: int, error: KafkaError
+    ) -> ProduceResult:
         self.has_failed = True
+        result = refuse_batch(self._context, topic, self._buffer, (index, position, size), error)
         if partition is None:
-            return refused(index, error)
+            return result
         stats = self._context.traffic[topic]
         stats.produces += 1
         stats.failed_produces += 1
@@ -405,8 +419,8 @@ class ProduceOperation:
             message = "%s-%d: produce refused, %s: %s"
             refusals.log((topic, reason), logging.WARNING, message, topic, index, reason, error)
         if isinstance(error, NO_LOG_START) and not isinstance(error, DecompressionError):
-            return refused(index, error)
-        return refused(index, error, partition.log.log_start_offset)
+            return result
+        return result._replace(log_start_offset=partition.log.log_start_offset)
 
     async def _append_slow_batches(self, slow: list[SlowAppend]) -> None:
         """Appends the batches after they are verified and checked, then responds."""
@@ -446,6 +460,7 @@ class ProduceOperation:
                     verification.check()
                 if has_lost_session(context, self._acks):
                     raise session_expired()
+                self._check_order(partition, append.position, append.size)
                 info, effects = partition.append_as_leader(
                     buffer,
                     position,
@@ -459,7 +474,7 @@ class ProduceOperation:
                 check = error.check  # the topic's configuration has changed since the first check
                 continue
             except KafkaError as error:
-                return self._on_refusal(*partition.topic_partition, partition, error)
+                return self._on_refusal(*partition.topic_partition, partition, append.position, append.size, error)
             context.deliver(effects)
             return self._on_append(partition, info)
 
@@ -490,7 +505,7 @@ class ProduceOperation:
 
         def replaced(topic: str, result: ProduceResult) -> ProduceResult:
             error = errors.get(TopicPartition(topic, result.partition))
-            return result if error is None or result.error_code else refused(result.partition, error)
+            return result if error is None or result.error_code else failed(result.partition, error)
 
         return [(topic, [replaced(topic, result) for result in results]) for topic, results in self.topics]
 
@@ -586,23 +601,33 @@ def respond(context: Context, request: Request, topics: list[tuple[str, list[Pro
     return encode_produce_response(request.correlation_id, request.api_version, hinted, 0, endpoints)
 
 
-def refused(index: int, error: KafkaError, log_start_offset: int = -1) -> ProduceResult:
+def refuse_batch(
+    context: Context, topic: str, buffer: "Buffer", place: tuple[int, int, int], error: KafkaError
+) -> ProduceResult:
+    """The result of a batch that is not appended. Every refusal goes through here, so that later batches of the
+    producer wait for this one (rule refused-batch-first). `place` is partition, position and size."""
+    index, position, size = place
+    batch = producer_batch(buffer, position, size)
+    if batch is not None:
+        partition = context.replicas.partitions.get((topic, index))
+        producers = None if partition is None else partition.log.producer_state
+        context.replicas.refused_batches.add((topic, index), batch, error, producers, context.clock.monotonic_ms())
+    return failed(index, error)
+
+
+def failed(index: int, error: KafkaError) -> ProduceResult:
     errors = getattr(error, "record_errors", None)
-    return ProduceResult(index, error.code, -1, -1, log_start_offset, errors, str(error) or None)
+    return ProduceResult(index, error.code, -1, -1, -1, errors, str(error) or None)
 
 
 def refuse_all(context: Context, request: Request, payload: ProducePayload, denials: Denials) -> object:
     """The response to a request that may append nothing. An error of a single partition comes before the common one."""
-    topics = [
-        (
-            topic,
-            [
-                refused(index, denials.get(topic) or refusal(context, request, payload, topic, index, position, size))
-                for index, position, size in batches
-            ],
-        )
-        for topic, batches in payload.topics
-    ]
+
+    def result(topic: str, index: int, position: int, size: int) -> ProduceResult:
+        error = denials.get(topic) or refusal(context, request, payload, topic, index, position, size)
+        return refuse_batch(context, topic, request.buffer, (index, position, size), error)
+
+    topics = [(topic, [result(topic, *batch) for batch in batches]) for topic, batches in payload.topics]
     if payload.acks == 0:
         request.connection.close("a produce with acks=0 was refused")
         return None

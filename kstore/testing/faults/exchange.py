@@ -7,10 +7,11 @@ the connection are never handled before a delayed one.
 from collections.abc import Callable
 
 from kstore._native.connection import PENDING, Request
-from kstore.errors import InvalidRequestError
+from kstore.errors import InvalidRequestError, error_of
 from kstore.protocol.api_keys import FETCH, METADATA, PRODUCE
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import Message
+from kstore.server.handlers.produce import refuse_batch
 from kstore.server.responses.respond import respond
 from kstore.testing.faults.error_response import add_error, whole_request_error
 from kstore.testing.faults.fault import DELAY, ERROR, NO_ANSWER, WRONG_CHECKSUM, Fault, FaultList
@@ -123,6 +124,8 @@ class Exchange:
         request, header = self._request, self._request.header
         whole = self._whole_request_error(fault)
         targets = self._targets_of(fault) if whole is None else []
+        if header.api_key == PRODUCE and not fault.action.after_work:
+            self._refuse_batches(targets, fault.action.error_code)
 
         def send(response: Message) -> None:
             if header.api_key == PRODUCE and request.body.acks == 0:
@@ -143,3 +146,12 @@ class Exchange:
             for target in targets:
                 request.remove(target)
         self._work(lambda frame: send(empty if frame is None else decode_response(header, frame)), request.body)
+
+    def _refuse_batches(self, targets: list[Target], error_code: int) -> None:
+        """Makes later batches of the producer wait, as after a refusal by the broker itself."""
+        error = error_of(error_code, "injected by a fault")
+        for target in targets:
+            assert target.topic is not None
+            assert target.partition is not None
+            records = target.elements[-1].records or b""
+            refuse_batch(self._request.context, target.topic, records, (target.partition, 0, len(records)), error)

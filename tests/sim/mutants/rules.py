@@ -366,6 +366,13 @@ MUTANTS = (
         ("tests/replica/test_partition.py",),
     ),
     Mutant(
+        "refused-batch-first",
+        "a later batch overtakes a refused one",
+        "replica.refused_batches:RefusedBatches.check",
+        "if refusal is not None and _comes_before(refusal, batch):",
+        "if False:",
+    ),
+    Mutant(
         "compare-and-set/1",
         "partition states are written whatever is there",
         "cluster.zk.store:_state_write",
