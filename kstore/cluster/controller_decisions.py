@@ -138,7 +138,8 @@ class ControllerDecisions:
     ) -> Plan:
         """Records which replicas a broker reported as online or offline.
 
-        Those without a log directory cannot lead and leave the ISR.
+        Those without a log directory cannot lead and leave the ISR. Those of a full disk return (rule full-disk), and
+        lead if their partition has no leader and they are in its ISR.
         """
         before = frozenset(self.offline.get(broker_id, ()))
         after = (before - frozenset(online)) | frozenset(offline)
@@ -146,10 +147,17 @@ class ControllerDecisions:
             self.offline[broker_id] = set(after)
         else:
             self.offline.pop(broker_id, None)
-        if not after - before:
+        if after == before:
             return Plan()
-        plan = self._reconcile(f"broker {broker_id} lost a log directory", only=after - before)
-        return plan._replace(sends_live_brokers=True)
+        returned = frozenset(key for key in before - after if self.state(key) and key.topic not in self.deleting)
+        leaderless = {key for key in returned if self._known(key).leader == NO_LEADER}
+        event = "has a failed or full log directory" if after - before else "has replicas online again"
+        plan = self._reconcile(
+            f"broker {broker_id} {event}",
+            only=(after - before) | leaderless,
+            newly_registered_of=lambda key: (broker_id,) if key in leaderless else (),
+        )
+        return plan._replace(sends_live_brokers=True, returned=returned)
 
     def on_topics_created(self, topics: Mapping[str, TopicImage]) -> Plan:
         """Topics were created or have more partitions. Elects the first leaders."""
@@ -519,7 +527,7 @@ class ControllerDecisions:
             if plan.sends_leader_and_isr:
                 self._add_leader_and_isr(requests, key, before[key], state, is_created=key in plan.created)
         if written or plan.newly_registered or plan.sends_live_brokers:
-            requests.update_metadata(brokers, written)
+            requests.update_metadata(brokers, [*written, *sorted(plan.returned)])
         if plan.newly_registered:
             partitions = list(self._partitions_with_state())
             requests.update_metadata(plan.newly_registered & frozenset(brokers), [key for key, _ in partitions])

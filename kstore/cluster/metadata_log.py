@@ -28,9 +28,10 @@ from kstore.log.partition.append import COORDINATOR
 from kstore.log.partition.flush import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import fsync_directory
+from kstore.log.storage.disk_space import SMALL_LOAN_BYTES
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import TopicPartition
-from kstore.protocol.messages.metadata_records import AbortTransactionRecord, encode_record
+from kstore.protocol.messages.metadata_records import AbortTransactionRecord, PartitionRecord, encode_record
 from kstore.protocol.schema import Message
 
 logger = logging.getLogger(__name__)
@@ -43,6 +44,8 @@ SEGMENT_BYTES = 1024 * 1024 * 1024
 SNAPSHOT_BYTES = 20 * 1024 * 1024
 # Time until the next attempt after a full disk refused a snapshot.
 SNAPSHOT_RETRY_MS = 60_000
+# A start after a crash writes a record of at most this size for each partition.
+LOAN_BYTES_PER_RECORD = 128
 
 
 class MetadataWrite:
@@ -194,6 +197,10 @@ class MetadataLog:
         return self._log.directory.path
 
     @property
+    def log_dir(self) -> LogDir:
+        return self._log.log_dir
+
+    @property
     def directory_id(self) -> bytes:
         """The id of this voter's metadata directory (KIP-853)."""
         return self._controller.directory_id
@@ -233,6 +240,13 @@ class MetadataLog:
         Raises KafkaStorageError if the write failed. The log is unchanged then.
         """
         assert self._writing is None, "one change of the metadata log at a time"
+        if any(isinstance(message, PartitionRecord) for message in messages):
+            # New partitions get nothing of the reserve, because they need more space than their records.
+            return self._append(messages, now_ms)
+        with self.log_dir.space.loan(SMALL_LOAN_BYTES + LOAN_BYTES_PER_RECORD * len(messages)):
+            return self._append(messages, now_ms)
+
+    def _append(self, messages: Sequence[Message], now_ms: int) -> MetadataWrite:
         self._lead()
         builder = ImageBuilder(self.image)
         batch = BatchBuilder(partition_leader_epoch=self.epoch)
@@ -353,7 +367,8 @@ class MetadataLog:
     def close(self, *, now_ms: int) -> None:
         """Flushes and closes the files."""
         if self._log.log_dir.failure is None:
-            job = self._log.begin_close()
+            with self.log_dir.space.loan():
+                job = self._log.begin_close()
             if job is not None:
                 job.run()
                 self._log.complete_flush(job, now_ms=now_ms)

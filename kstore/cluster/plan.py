@@ -35,6 +35,8 @@ class Plan(NamedTuple):
     sends_leader_and_isr: bool = True
     # Send the list of live brokers even if no partition has changed.
     sends_live_brokers: bool = False
+    # Partitions whose metadata all brokers get even without a new state, because a replica is online again.
+    returned: frozenset[TopicPartition] = frozenset()
     # The cause of the plan, for log lines.
     reason: str = ""
 

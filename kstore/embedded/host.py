@@ -271,6 +271,7 @@ class LocalHost(Guard):
         The slow parts run without the lock.
         """
         with self._tending:
+            self.check_space()
             self._do_due_work()
             while True:
                 with self.lock:
@@ -279,6 +280,14 @@ class LocalHost(Guard):
                 if cleaning is None:
                     return
                 self._clean(cleaning)
+
+    def check_space(self) -> None:
+        """Finds out whether the disk is full. A single log has no reserve, because it has no metadata to write."""
+        for check in self.logs.space_checks(keeps_reserve=False):
+            with self.lock:
+                self.check()
+                check.run()
+                check.complete()
 
     def run_due_work(self) -> None:
         """Does the work that is due, without compaction, which may take long. This also starts the intervals."""

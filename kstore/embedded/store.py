@@ -85,6 +85,7 @@ class StoreHost(LocalHost):
             undo.pop_all()
         super().__init__(name, logs, clock, background=background)
         self.partitions = self.replicas.partitions
+        self.check_space()
         self.run_due_work()  # starts the intervals of the background work
 
     def change(self, decide: Decision) -> ClusterImage:
@@ -98,7 +99,22 @@ class StoreHost(LocalHost):
                     self.wake(partition)
             return image
 
-        return self.do(do)
+        image = self.do(do)
+        self.check_space()
+        if any(log_dir.space.is_full for log_dir in self.logs.dirs):
+            # Free the space now, because the background thread starts only with an append.
+            self.do(self.logs.free_space_soon)
+            self.run_due_work()
+        return image
+
+    def check_space(self) -> None:
+        """Finds out whether the disk is full, and fills its reserve."""
+        with self.lock:
+            self.check()
+            for check in self.logs.space_checks():
+                check.run()
+                if check.complete():
+                    self.topics.create_missing_logs()
 
     def due(self) -> list[Work]:
         return [*super().due(), *self._snapshot()]

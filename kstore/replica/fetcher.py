@@ -4,6 +4,10 @@ Each partition is in one of these states: fetched; delayed after an error; waiti
 its offset was out of range; throttled; or failed, which lasts until the controller sends the partition again. A
 response only counts for partitions that have not changed since the request: the same leader epoch and the same offset
 (rules no-later-epoch and follower-out-of-range; AbstractFetcherThread.scala, ReplicaFetcherThread.scala).
+
+A partition on a full disk is not fetched, because it would join the ISR again (rule full-disk). It only asks for the
+leader's log bounds. When the log start has moved, it fetches to take it over and to report it, so that DeleteRecords
+succeeds and frees space here too.
 """
 
 import logging
@@ -46,6 +50,8 @@ LIST_OFFSETS_VERSION = 9
 
 # How often the log starts are checked: retention moves them, and the leader has to know (rule offset-order).
 LOG_START_CHECK_MS = 1000
+# How often a partition on a full disk asks for the leader's log bounds.
+FULL_DISK_BOUNDS_MS = 1000
 
 
 class FetchLimits(NamedTuple):
@@ -60,9 +66,22 @@ class FetchLimits(NamedTuple):
 
 class PartitionFetchState:
     """From which offset a partition is fetched, and in which leader epoch. `lag` is the number of records behind the
-    leader's high watermark, -1 while unknown."""
+    leader's high watermark, -1 while unknown.
 
-    __slots__ = ("delayed_until_ms", "lag", "leader_epoch", "needs_bounds", "offset")
+    On a full disk `leader_start` is the leader's log start at `bounds_asked_ms`, -1 before. `reports_start` is true
+    from a move of that start until the leader has got a fetch with the follower's new one.
+    """
+
+    __slots__ = (
+        "bounds_asked_ms",
+        "delayed_until_ms",
+        "lag",
+        "leader_epoch",
+        "leader_start",
+        "needs_bounds",
+        "offset",
+        "reports_start",
+    )
 
     def __init__(self, leader_epoch: int, offset: int) -> None:
         self.leader_epoch = leader_epoch
@@ -70,6 +89,9 @@ class PartitionFetchState:
         self.delayed_until_ms = 0
         self.needs_bounds = False
         self.lag = -1
+        self.leader_start = -1
+        self.bounds_asked_ms = -FULL_DISK_BOUNDS_MS
+        self.reports_start = False
 
 
 class LogBounds(NamedTuple):
@@ -131,6 +153,7 @@ class Fetcher:
     def remove(self, topic_partition: TopicPartition) -> None:
         self.fetch_states.pop(topic_partition, None)
         self.failed_partitions.discard(topic_partition)
+        self._unflushed.pop(topic_partition, None)
         self._changed[topic_partition] = None
         self._added.discard(topic_partition)
 
@@ -225,7 +248,11 @@ class Fetcher:
     def _may_fetch(
         self, key: TopicPartition, state: PartitionFetchState, partition: Partition, monotonic_ms: int
     ) -> bool:
-        if state.needs_bounds or monotonic_ms < state.delayed_until_ms:
+        if state.needs_bounds or monotonic_ms < state.delayed_until_ms or key in self._unflushed:
+            return False
+        if partition.log.log_dir.space.is_full and not state.reports_start:
+            if monotonic_ms - state.bounds_asked_ms >= FULL_DISK_BOUNDS_MS:
+                state.needs_bounds, state.bounds_asked_ms = True, monotonic_ms
             return False
         throttled = partition.log.config.follower_replication_throttled_replicas
         if not throttled or self._quotas is None or state.lag == 0:
@@ -326,7 +353,8 @@ class Fetcher:
             return NO_EFFECTS
         if state.offset != log.log_end_offset:
             raise AssertionError(f"{log} was fetched from {state.offset}, not from its end")
-        records = data.records or b""
+        start_offset = log.log_start_offset
+        records = b"" if log.log_dir.space.is_full else data.records or b""
         effects = partition.append_as_follower(
             records,
             leader_epoch=state.leader_epoch,
@@ -335,6 +363,7 @@ class Fetcher:
             now_ms=now_ms,
         )
         state.offset = log.log_end_offset
+        state.reports_start &= log.log_start_offset != start_offset
         state.lag = max(0, data.high_watermark - state.offset)
         if log.must_flush:
             self._unflushed[partition.topic_partition] = partition
@@ -346,6 +375,12 @@ class Fetcher:
         replicated."""
         unflushed, self._unflushed = list(self._unflushed.values()), {}
         return unflushed
+
+    def on_flush_refused(self, partition: Partition) -> None:
+        """Fetches the partition only after another flush, because a full disk has refused this one."""
+        if partition.topic_partition in self.fetch_states:
+            self._unflushed[partition.topic_partition] = partition
+            self._changed[partition.topic_partition] = None
 
     def _record_size(self, partition: Partition, size: int, monotonic_ms: int) -> None:
         self.bytes_in += size
@@ -410,12 +445,18 @@ class Fetcher:
                 state.needs_bounds = False
                 continue
             try:
-                if not self._fit_to_bounds(partition, LogBounds(start, end), now_ms):
+                if partition.log.log_dir.space.is_full and not state.reports_start:
+                    state.reports_start = start > partition.log.log_start_offset or 0 <= state.leader_start < start
+                    state.leader_start = start
+                elif not self._fit_to_bounds(partition, LogBounds(start, end), now_ms):
                     state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
             except KafkaError as error:
-                logger.error("%s: replication stopped: %s", topic_partition, error)
-                self.mark_failed(topic_partition)
-                continue
+                if not isinstance(error, KafkaStorageError) or partition.log.log_dir.failure is not None:
+                    logger.error("%s: replication stopped: %s", topic_partition, error)
+                    self.mark_failed(topic_partition)
+                    continue
+                logger.error("%s: truncation failed, retrying: %s", topic_partition, error)
+                state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
             state.needs_bounds = False
             state.offset = partition.log.log_end_offset
 

@@ -45,6 +45,11 @@ class ReplicaManager:
     def __iter__(self) -> Iterator[Partition]:
         return iter(self.partitions.values())
 
+    @property
+    def without_log(self) -> list[tuple[str, int]]:
+        """The offline partitions whose log could not be created, for example on a full disk."""
+        return [key for key in self.offline if key not in self.logs.offline]
+
     def get(self, topic: str, partition: int) -> Partition:
         found = self.partitions.get((topic, partition))
         if found is None:

@@ -11,13 +11,14 @@ from typing import TYPE_CHECKING
 from kstore._native.hot_fields import PartitionFields
 from kstore.errors import (
     FencedLeaderEpochError,
+    KafkaStorageError,
     NotLeaderOrFollowerError,
     OffsetNotAvailableError,
     OffsetOutOfRangeError,
     PolicyViolationError,
     UnknownLeaderEpochError,
 )
-from kstore.log.partition.append import CLIENT, CheckedBatch, LogAppendInfo
+from kstore.log.partition.append import CLIENT, COORDINATOR, CheckedBatch, LogAppendInfo
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.partition.partition_log import (
     HIGH_WATERMARK,
@@ -57,6 +58,9 @@ DEBUGGING_CONSUMER = -2
 # The fetch offset with which the controller asks a replica only for the end of an epoch.
 BEYOND_LOG_END = 2**62
 
+# Besides its batch, an append may write a leader epoch and an entry of the transaction index.
+COORDINATOR_LOAN_BYTES = 16 * 1024
+
 READ_UNCOMMITTED = 0
 READ_COMMITTED = 1
 
@@ -65,10 +69,10 @@ class Partition(PartitionFields):
     """One partition on this broker.
 
     `leader` is None while this broker is not the leader. It then follows `leader_id`, or waits for a leader
-    (NO_LEADER). `leader_epoch` is the latest one from the controller.
+    (NO_LEADER). `leader_epoch` is the latest one from the controller. A leader that `awaits_epoch` accepts no records.
     """
 
-    __slots__ = ("leader_id",)
+    __slots__ = ("awaits_epoch", "leader_id")
 
     def __init__(self, log: PartitionLog) -> None:
         self.log = log
@@ -76,6 +80,7 @@ class Partition(PartitionFields):
         self.leader: Leader | None = None
         self.leader_id = NO_LEADER
         self.leader_epoch = NO_EPOCH
+        self.awaits_epoch = False
 
     # --- roles ---
 
@@ -116,7 +121,13 @@ class Partition(PartitionFields):
             monotonic_ms=monotonic_ms,
         )
         self.leader_id, self.leader_epoch = broker_id, epoch
+        self.awaits_epoch = False
         return (*began, *self.leader.start())
+
+    def wait_for_epoch(self) -> None:
+        """Refuses records until the next epoch, because the last ones of this epoch may be lost (KIP-320)."""
+        self.awaits_epoch = True
+        self.log.leave_short_path()
 
     def become_follower(self, *, leader_id: int, epoch: int) -> tuple[Effect, ...]:
         """Follows `leader_id` from `epoch` on, or waits for a leader if `leader_id` is NO_LEADER. The log is not
@@ -208,6 +219,22 @@ class Partition(PartitionFields):
         leader = self.leader
         if leader is None:
             raise self._not_leader()
+        if self.awaits_epoch:
+            raise KafkaStorageError(f"{self.topic_partition} needs a new leader epoch, which the full disk has refused")
+        if origin == COORDINATOR and self.log.log_dir.space.is_short:
+            # Groups and the markers of transactions may use the reserve, because consumers need them to read.
+            space, needed = self.log.log_dir.space, size + COORDINATOR_LOAN_BYTES
+            with space.loan(needed if space.can_spare(needed) else 0):
+                return leader.append(
+                    buffer,
+                    position,
+                    size,
+                    required_acks=required_acks,
+                    now_ms=now_ms,
+                    wait=wait,
+                    checked=checked,
+                    origin=origin,
+                )
         return leader.append(
             buffer,
             position,

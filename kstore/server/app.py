@@ -31,7 +31,7 @@ from kstore.log.dirs.manager import LogManager
 from kstore.replica.manager import ReplicaManager
 from kstore.replica.throttle import ReplicationQuotas
 from kstore.server.access_setup import load_access
-from kstore.server.background_tasks import Tasks
+from kstore.server.background_tasks import Tasks, space_checks
 from kstore.server.config.endpoints import Endpoint
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.context import Context
@@ -115,6 +115,9 @@ class App:
                 await context.cluster.connect(self.logs)
             with loading or contextlib.nullcontext():
                 self._load(context, now_ms, undo)
+            for check in space_checks(context):
+                check.run()
+                check.complete()
             await load_access(context)
             self.listeners = Listeners(
                 context.config,
@@ -262,7 +265,8 @@ class App:
     async def stop(self) -> None:
         """Stops serving, flushes all logs, and marks the directories as cleanly closed.
 
-        Work in threads is finished first, because a file must not be closed during its fsync.
+        Work in threads is finished first, because a file must not be closed during its fsync. If a directory
+        cannot be closed cleanly, `failure` says why.
         """
         cluster = self.context.cluster
         if cluster is not None:
@@ -283,13 +287,17 @@ class App:
         while self._background:
             await asyncio.gather(*self._background, return_exceptions=True)
         self.context.cold_reads.close()
+        errors: list[str] = []
         try:
             if self.context.metadata is not None:
                 self.context.metadata.close(now_ms=self.clock.now_ms())
         except (KstoreError, OSError) as error:
             # Only log the error, so that the partitions' logs are still closed.
             log.error("the metadata log is not closed cleanly: %s", error)
-        self.logs.close(self.clock.now_ms())
+            errors.append(str(error))
+        errors += self.logs.close(self.clock.now_ms())
+        if errors and self.failure is None:
+            self.failure = f"the stop was not clean, and the next start recovers the logs: {'; '.join(errors)}"
 
     def ask_to_stop(self, exit_now: Callable[[int], object] = os._exit) -> None:
         """Begins a clean shutdown. A second call ends the broker at once, and the next start recovers the logs."""

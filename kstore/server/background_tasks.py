@@ -14,19 +14,32 @@ from concurrent.futures import ThreadPoolExecutor
 from kstore.log.cleaner.cleaner import CleaningWork
 from kstore.log.dirs.background_work import FlushWork, RetentionWork, Work
 from kstore.log.dirs.incarnation import end_incarnation
+from kstore.log.dirs.space_check import SpaceCheck
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.storage.disk_space import RESERVE_BYTES
 from kstore.server.context import Context
 from kstore.server.network.listener import SWEEP_MS, Listeners
+from kstore.server.topics.catalog import Topics
 from kstore.server.topics.metadata_snapshot import write_snapshot
 
 log = logging.getLogger(__name__)
 
 LOG_TICK_MS = 500
+SPACE_CHECK_MS = 500
 MOST_CLEANERS = 64
 METADATA_CHECK_MS = 1000
 CLEANER_CHECK_MS = 250
 # Work of a tick that runs in a thread for this long is then completed on the event loop.
 RUN_MS = 20
+
+
+def space_checks(context: Context) -> list[SpaceCheck]:
+    """The checks of `log.dirs` and of `metadata.log.dir`."""
+    logs, metadata = context.replicas.logs, context.metadata
+    checks = logs.space_checks()
+    if metadata is not None and metadata.failure is None and metadata.log_dir not in logs.dirs:
+        checks.append(SpaceCheck(metadata.log_dir, RESERVE_BYTES))
+    return checks
 
 
 class Tasks:
@@ -49,7 +62,7 @@ class Tasks:
 
     def start(self) -> None:
         context = self._context
-        wanted = [(SWEEP_MS, self.sweep_connections), (LOG_TICK_MS, self.tend_logs)]
+        wanted = [(SWEEP_MS, self.sweep_connections), (LOG_TICK_MS, self.tend_logs), (SPACE_CHECK_MS, self.check_space)]
         if context.metadata is not None:
             wanted.append((METADATA_CHECK_MS, self.tend_metadata))
         if context.config.log_cleaner_enable:  # this key cannot change at run time
@@ -104,6 +117,18 @@ class Tasks:
         self._context.deliver.end_turn()
         if not replicas.logs.live_dirs:
             self._stop("every log directory has failed")
+
+    async def check_space(self) -> None:
+        """Finds full disks, and those that have space again. It is a task of its own, because flushes may take long."""
+        context = self._context
+        has_space_again = False
+        for check in space_checks(context):
+            await context.loop.run_in_executor(None, check.run)
+            has_space_again |= check.complete()
+        if isinstance(context.topics, Topics):
+            await context.topics.resume(has_space_again=has_space_again)
+        else:
+            context.require_cluster().full_disk_handover.check(has_space_again=has_space_again)
 
     def _run_some(self, waiting: deque[Work]) -> list[Work]:
         """Runs work in a thread until `RUN_MS` have passed, and returns it.

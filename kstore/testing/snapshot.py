@@ -9,6 +9,7 @@ import shutil
 from typing import TYPE_CHECKING
 
 from kstore._native.system_clock import SystemClock
+from kstore.log.storage.disk_space import RESERVE_FILE
 from kstore.protocol.messages.metadata_records import ProducerIdsRecord
 from kstore.testing.expiry import expire_all_members
 from kstore.testing.node import Node
@@ -89,6 +90,7 @@ def _kind(ids: list[int], znodes: "ZnodeTree | None") -> str:
 
 def _read(directory: str) -> Files:
     paths = [os.path.join(parent, name) for parent, _, names in os.walk(directory) for name in names]
+    paths = [path for path in paths if os.path.basename(path) != RESERVE_FILE]
     return {os.path.relpath(path, directory): _read_file(path) for path in paths}
 
 

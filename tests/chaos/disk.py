@@ -1,4 +1,4 @@
-"""Disks that fail while brokers use them: made to (failing_disk.c), or small and so soon full (a tmpfs).
+"""Disks that fail while brokers use them: made to (failing_disk.c), or small and so soon full (tmpfs or ext4).
 
 disk = Disk(directory)
 KstoreServer(..., environment=environment_of([disk]))
@@ -6,6 +6,7 @@ disk.fail(errno.EIO)      # what would change anything on it fails from now on
 disk.mend()
 """
 
+import errno
 import os
 import shutil
 import subprocess
@@ -58,11 +59,36 @@ def why_no_small_disk() -> str | None:
     return None if os.geteuid() == 0 else "only root mounts a tmpfs"
 
 
+def why_no_ext4() -> str | None:
+    if not shutil.which("mkfs.ext4") or not os.access("/dev/loop-control", os.W_OK):
+        return "ext4 needs mkfs.ext4 and a loop device"
+    return why_no_small_disk()
+
+
+def fill(file: Path) -> None:
+    """Appends to a file until its disk has no block left."""
+    # ext4 gives back blocks that it has set aside when it writes the data, so a second round may find some.
+    for size in (1 << 20, 4096, 1024, 1024):
+        with file.open("ab", buffering=0) as filler:
+            try:
+                while filler.write(bytes(size)):
+                    pass
+            except OSError as error:
+                if error.errno != errno.ENOSPC:
+                    raise
+            os.fsync(filler.fileno())
+
+
 @contextmanager
-def small_disk(directory: Path, mebibytes: int) -> Iterator[Path]:
-    """A file system of its own at `directory`."""
+def small_disk(directory: Path, mebibytes: int, kind: str = "tmpfs") -> Iterator[Path]:
+    """A file system of its own at `directory`: tmpfs, or ext4 on a loop device."""
     directory.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m", "tmpfs", str(directory)], check=True)
+    if kind == "ext4":
+        image = str(directory.with_name(f"{directory.name}.ext4"))
+        subprocess.run(["mkfs.ext4", "-q", "-b", "4096", image, f"{mebibytes}M"], check=True, capture_output=True)
+        subprocess.run(["mount", "-o", "loop", image, str(directory)], check=True)
+    else:
+        subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m", "tmpfs", str(directory)], check=True)
     try:
         yield directory
     finally:

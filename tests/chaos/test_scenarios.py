@@ -3,7 +3,6 @@
 Not here: those of transactions, quotas and security, which kstore does not have yet.
 """
 
-import contextlib
 import json
 import subprocess
 import time
@@ -14,7 +13,7 @@ import pytest
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
 from tests.chaos.cluster import CLIENTS, GROUPS_TOPIC, Cluster, StartCluster, eventually
-from tests.chaos.disk import small_disk, why_disks_cannot_fail, why_no_small_disk
+from tests.chaos.disk import fill, small_disk, why_disks_cannot_fail, why_no_small_disk
 from tests.chaos.faults import (
     Bounces,
     Cut,
@@ -175,7 +174,7 @@ def test_a_directory_that_fails_costs_only_its_own_replicas(
 @pytest.mark.skipif(why_no_small_disk() is not None, reason=str(why_no_small_disk()))
 @pytest.mark.parametrize("leads", [False, True], ids=["follows", "leads"])
 def test_a_broker_whose_disk_is_full_goes_on_when_there_is_room_again(tmp_path: Path, leads: bool) -> None:
-    """A follower leaves the ISR, and nobody else notices. A leader refuses what it is sent for so long."""
+    """It hands over what it leads and leaves the ISRs, and the clients go on meanwhile."""
     cluster = Cluster(tmp_path, overrides={"log.index.size.max.bytes": "65536"})
     directory = cluster.brokers[3].disks[0].directory
     replicas = [[3, 1, 2]] if leads else [[1, 2, 3], [2, 3, 1], [1, 3, 2]]
@@ -183,25 +182,15 @@ def test_a_broker_whose_disk_is_full_goes_on_when_there_is_room_again(tmp_path: 
         story.wait_for_progress()
         filler = directory / "filler"
         fill(filler)
-        if leads:
-            eventually(lambda: "No space left" in cluster.brokers[3].server.log_text(), wanted=bool, what="it is told")
-        else:
-            eventually(
-                lambda: [cluster.state(TOPIC, index) for index in range(3)],
-                wanted=lambda found: all(state is not None and 3 not in state.isr for state in found),
-                what="broker 3 is in sync for nothing",
-            )
-            story.wait_for_progress(1000)
+        eventually(
+            lambda: [cluster.state(TOPIC, index) for index in range(len(replicas))],
+            wanted=lambda found: all(state is not None and 3 not in state.isr for state in found),
+            what="broker 3 is in sync for nothing",
+        )
+        story.wait_for_progress(1000)
         filler.unlink()
         in_sync(cluster)
         story.wait_for_progress(1000)
-
-
-def fill(file: Path) -> None:
-    """Writes until there is no room."""
-    with file.open("wb", buffering=0) as filler, contextlib.suppress(OSError):
-        while filler.write(b"\0" * 4096):
-            pass
 
 
 # --- client/truncation_test.py ---

@@ -238,6 +238,20 @@ def test_offline_replica_loses_leadership(controller: ControllerDecisions) -> No
     assert controller.offline == {}
 
 
+def test_replica_that_is_online_again_leads_its_leaderless_partition(controller: ControllerDecisions) -> None:
+    for broker_id in (1, 2):
+        apply_writes(controller, controller.on_replica_states(broker_id, online=[], offline=[KEY]))
+    assert (state(controller).leader, state(controller).isr) == (-1, (2,))
+    requests = apply_writes(controller, controller.on_replica_states(1, online=[KEY], offline=[]))
+    assert state(controller).leader == -1
+    metadata = next(request.message for request in requests if isinstance(request.message, UpdateMetadataRequest))
+    assert metadata.topic_states[0].partition_states[0].offline_replicas == [2]
+    apply_writes(controller, controller.on_replica_states(2, online=[KEY], offline=[]))
+    # These brokers have no incarnation, so their logs are compared first.
+    apply_writes(controller, report_log_ends(controller, {1: LogEnd(0, 5), 2: LogEnd(0, 5)}))
+    assert (state(controller).leader, state(controller).isr) == (2, (2,))
+
+
 # --- elections ---
 
 

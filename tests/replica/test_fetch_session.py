@@ -246,3 +246,22 @@ def test_recreated_topic_is_another_partition_for_the_session() -> None:
     assert session.request(KEYS[0], new) == (True, old)
     assert session.forget(KEYS[0]) == new
     assert session.forget(KEYS[0]) is None
+
+
+def test_partition_on_a_full_disk_only_asks_for_bounds(fetcher: Fetcher, partitions: Any) -> None:
+    space = partitions[KEYS[0]].log.log_dir.space
+    space.is_full = True
+    assert named(ask(fetcher)) == [1, 2]
+    assert [key for key, state in fetcher.fetch_states.items() if state.needs_bounds] == [KEYS[0]]
+    answer(fetcher)
+    fetcher.on_request_failed(START)
+    space.is_full = False
+    assert named(ask(fetcher, START + fetcher.limits.backoff_ms)) == [0, 1, 2]
+
+
+def test_partition_is_not_fetched_until_a_refused_flush_is_repeated(fetcher: Fetcher, partitions: Any) -> None:
+    fetcher.on_flush_refused(partitions[KEYS[0]])
+    assert named(ask(fetcher)) == [1, 2]
+    answer(fetcher)
+    assert fetcher.take_unflushed() == [partitions[KEYS[0]]]
+    assert named(ask(fetcher)) == [0]

@@ -1,7 +1,8 @@
 """The disks of the brokers: directories in memory whose unflushed ends a power loss takes, and that can fail.
 
 What of a segment or its transaction index was not synced may be gone: all of it, a part, none. A file that was replaced
-without a sync may be the old one again. A disk that has failed refuses every write and sync with EIO.
+without a sync may be the old one again. A disk that has failed refuses every write and sync with EIO. A full
+disk refuses records.
 """
 
 import errno
@@ -13,6 +14,7 @@ from typing import Any
 
 from kstore._native.records import FileRecords
 from kstore.log.storage.directory import LOG_SUFFIX, TXN_INDEX_SUFFIX, DiskDirectory
+from kstore.log.storage.disk_space import DiskSpace
 
 EPOCHS = "leader-epoch-checkpoint"
 
@@ -27,6 +29,7 @@ class Disks:
         # Path -> what the file said before it was replaced without a sync.
         self.replaced: dict[str, bytes | None] = {}
         self.failed: set[str] = set()
+        self.full: set[str] = set()
 
     def directory_of(self, name: str, number: int = 0) -> str:
         return os.path.join(self.root, name, f"d{number}")
@@ -36,6 +39,9 @@ class Disks:
         for failed in self.failed:
             if path.startswith(failed):
                 raise OSError(errno.EIO, "injected: the disk has failed", path)
+
+    def is_full(self, path: str) -> bool:
+        return any(path.startswith(full) for full in self.full)
 
     def lose_power(self, name: str, choose: random.Random) -> int:
         """What was not synced of a broker's logs is lost, or not. How many bytes went."""
@@ -87,6 +93,8 @@ class SimRecords(FileRecords):
     def append(self, buffer: Any, position: int = 0, size: int = -1) -> int:
         if disks is not None and disks.failed:
             disks.check(str(self.path))
+        if disks is not None and disks.full and disks.is_full(str(self.path)):
+            raise OSError(errno.ENOSPC, "injected: the disk is full", str(self.path))
         return super().append(buffer, position, size)
 
     def truncate_to(self, size: int) -> int:
@@ -104,6 +112,13 @@ class SimRecords(FileRecords):
         disks.check(path)
         # What is appended while a sync goes on is none of its business; here nothing can be.
         disks.synced[path] = self.size_in_bytes
+
+
+def measure(space: DiskSpace, _reserve_bytes: int) -> bool:
+    """`DiskSpace.measure` without a look at the real file system."""
+    assert disks is not None
+    space.was_refused = False
+    return disks.is_full(space._path)
 
 
 def patched_methods() -> dict[str, Callable[..., Any]]:

@@ -49,6 +49,7 @@ class Faults:
             "expire": self._expire,
             "drop session": self._drop_session,
             "disk fails": self._disk_fails,
+            "disk full": self._disk_full,
             "make topic": self._make_topic,
             "delete topic": self._delete_topic,
             "depose": self._depose,
@@ -323,6 +324,15 @@ class Faults:
 
         self._for(event.for_s, mend)
         return f"disk 0 of {who.name} fails, for {event.for_s} s"
+
+    def _disk_full(self, event: Event, who: SimBroker) -> str | None:
+        disks = self._world.disks
+        path = disks.directory_of(who.name, 0)
+        if path in disks.full:
+            return None
+        disks.full.add(path)
+        self._for(event.for_s, lambda: disks.full.discard(path))
+        return f"disk 0 of {who.name} is full, for {event.for_s} s"
 
     # --- topics ---
 

@@ -76,6 +76,18 @@ KINDS = (
 PARTS = ("leader", "leader", "follower", "follower", "controller")
 
 
+def full_disks(seed: int, names: list[str]) -> list[Event]:
+    """In a fifth of the seeds some disks fill at about the same time. Their own chance leaves the rest of a plan."""
+    choose = random.Random(f"full disks {seed}")
+    if choose.random() >= 0.2:
+        return []
+    at_s = 6 + (QUIET_AT_S - 16) * choose.random()
+    return [
+        Event(round(at_s + 4 * choose.random() ** 4, 2), "disk full", name, round(choose.uniform(0.3, 20), 2))
+        for name in choose.sample(names, choose.randint(1, len(names)))
+    ]
+
+
 def plan_of(seed: int, kinds: frozenset[str] | None = None) -> Plan:
     """The plan that belongs to a seed."""
     choose = random.Random(f"plan {seed}")
@@ -106,6 +118,8 @@ def plan_of(seed: int, kinds: frozenset[str] | None = None) -> Plan:
             event._replace(at_s=round(first.at_s + 4 * choose.random(), 2)) if choose.random() < 0.3 else event
             for event in events
         ]
+    if kinds is None or "disk full" in kinds:
+        events += full_disks(seed, names)
     producers = [(-1, True), (-1, False)]
     if choose.random() < 0.5:
         producers.append((1, False))

@@ -16,6 +16,7 @@ import kstore.server.app
 from kstore.log.partition.log_state import LogState
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.directory import DiskDirectory
+from kstore.log.storage.disk_space import DiskSpace
 from kstore.replica.partition import Partition
 from tests.sim import disk, kazoo_client, listeners
 from tests.sim.broker import Complaints
@@ -69,6 +70,7 @@ def simulated(
         enter(patch.object(kstore.cluster.zk.session, "KazooClient", kazoo_client.SimKazooClient))
         enter(patch.object(kstore.server.app, "Listeners", listeners.SimListeners))
         enter(patch.object(kstore.log.storage.directory, "FileRecords", disk.SimRecords))
+        enter(patch.object(DiskSpace, "measure", disk.measure))
         for name, method in disk.patched_methods().items():
             enter(patch.object(DiskDirectory, name, method))
 

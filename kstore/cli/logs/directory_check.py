@@ -33,6 +33,7 @@ from kstore.log.storage.directory import (
     STRAY_DIR_SUFFIX,
     parse_partition_dir_name,
 )
+from kstore.log.storage.disk_space import PROBE_FILE, RESERVE_FILE
 from kstore.log.storage.log_dir import INCARNATION_FILE
 from kstore.model import TopicPartition, uuid_to_text
 
@@ -46,6 +47,8 @@ KNOWN_ROOT_FILES = {
     "cleaner-offset-checkpoint",
     ".kafka_cleanshutdown",
     INCARNATION_FILE,
+    RESERVE_FILE,
+    PROBE_FILE,
     BOOTSTRAP_CHECKPOINT,
 }
 

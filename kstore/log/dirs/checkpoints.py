@@ -80,6 +80,9 @@ class Checkpoints:
             ):
                 self.write(log_dir, name)
 
+    def has_changed(self, log_dir: LogDir, name: str) -> bool:
+        return log_dir.checkpoints[name].offsets != self._offsets(log_dir, name)
+
     def begin_write(self, log_dir: LogDir, name: str) -> CheckpointWork | None:
         """Returns work that replaces a checkpoint file in another thread. None if the file would not change."""
         checkpoint = log_dir.checkpoints[name]

@@ -49,6 +49,10 @@ class DeletedPartitions:
             self._waiting = [deleted for deleted in self._waiting if deleted.due_ms > now_ms]
         return [RemoveDirectoryWork(self, deleted) for deleted in due]
 
+    def end_delays(self, log_dir: LogDir) -> None:
+        """Makes the removals in a log directory due."""
+        self._waiting = [each._replace(due_ms=0) if each.log_dir is log_dir else each for each in self._waiting]
+
     def retry(self, deleted: DeletedDirectory, now_ms: int) -> None:
         self._waiting.append(deleted._replace(due_ms=now_ms + RETRY_MS))
 

@@ -127,7 +127,8 @@ def _write(log_dir: LogDir, content: bytes) -> None:
         if read_file(path) == content:
             return
         try:
-            replace_file(path, content)
+            with log_dir.space.loan():
+                replace_file(path, content)
         except OSError as error:
             if error.errno not in TRANSIENT_ERRNOS:
                 raise

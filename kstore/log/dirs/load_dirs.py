@@ -37,6 +37,7 @@ from kstore.log.storage.directory import (
     parse_partition_dir_name,
     parse_partition_metadata,
 )
+from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import OUT_OF_DESCRIPTORS, LogDir
 from kstore.model import TopicPartition
@@ -199,6 +200,10 @@ class LogDirLoader:
                 raise ConfigError(
                     f"the limit of open files (ulimit -n) is too low for {self.loaded} partitions: {error}"
                 ) from error
+            if error.errno in NO_SPACE:
+                with self._lock:
+                    self._mark_offline(found, log_dir.io_error(f"loading {directory.path}", error))
+                return
             log_dir.fail(f"loading {directory.path}", error)
             self.offline[key] = str(error)
             return
@@ -220,7 +225,10 @@ class LogDirLoader:
             rename_to_stray(log_dir, directory, key, f"the unfinished copy is damaged: {error}")
             return
         except OSError as error:
-            log_dir.fail(f"loading {directory.path}", error)
+            if error.errno in NO_SPACE:
+                rename_to_stray(log_dir, directory, key, f"the unfinished copy cannot be loaded: {error}")
+            else:
+                log_dir.fail(f"loading {directory.path}", error)
             return
         with self._lock:
             if self.futures.setdefault(key, log) is log:

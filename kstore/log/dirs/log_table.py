@@ -17,7 +17,9 @@ from kstore.log.dirs.deleted_partitions import DeletedPartitions
 from kstore.log.dirs.load_dirs import IsStray, LogDirLoader
 from kstore.log.dirs.log_dirs import LogDirs
 from kstore.log.dirs.log_moves import LogMoves
+from kstore.log.dirs.space_check import large_loans
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.segment.page_cache_warmup import DetachedLogDir
 from kstore.log.storage.directory import DiskDirectory, partition_dir_name
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import TopicPartition
@@ -127,18 +129,19 @@ class LogTable:
             producer_id_expiration_ms=self.producer_id_expiration_ms,
             now_ms=now_ms,
         )
-        try:
-            load.run(self.live_dirs, self.recovery_threads)
-        finally:
-            self.logs.update(load.logs)
-            self.offline.update(load.offline)
-            self.moves.futures.update(load.futures)
-            self._clean.update(load.clean)
-        for log_dir in self.live_dirs:
+        with large_loans(self.live_dirs):
             try:
-                self._checkpoints.correct(log_dir)
-            except OSError as error:
-                log_dir.io_error("correcting the checkpoints", error)
+                load.run(self.live_dirs, self.recovery_threads)
+            finally:
+                self.logs.update(load.logs)
+                self.offline.update(load.offline)
+                self.moves.futures.update(load.futures)
+                self._clean.update(load.clean)
+            for log_dir in self.live_dirs:
+                try:
+                    self._checkpoints.correct(log_dir)
+                except OSError as error:
+                    log_dir.io_error("correcting the checkpoints", error)
         for log_dir, directory in load.deleted:
             self._deleted.add_directory(log_dir, directory, now_ms)
         logger.info(
@@ -201,7 +204,10 @@ class LogTable:
         raise KafkaStorageError(f"no log directory can take {topic_partition}")
 
     def _candidates(self, dirs: list[LogDir], directory_id: bytes | None, path: str) -> list[LogDir]:
-        """Directories for a new partition: the requested one first, or else sorted by their number of partitions."""
+        """Directories for a new partition: the requested one first, or else sorted by their number of partitions.
+
+        Full ones come last.
+        """
         if len(dirs) == 1:
             return dirs
         if directory_id is not None or path:
@@ -210,7 +216,7 @@ class LogTable:
             if wanted:
                 return wanted + [each for each in dirs if each is not wanted[0]]
         counts = self._partitions_by_dir()
-        return sorted(dirs, key=lambda log_dir: counts[log_dir.path])
+        return sorted(dirs, key=lambda log_dir: (log_dir.space.is_full, counts[log_dir.path]))
 
     def _partitions_by_dir(self) -> dict[str, int]:
         counts = {log_dir.path: 0 for log_dir in self.live_dirs}
@@ -225,11 +231,12 @@ class LogTable:
         The function raises KafkaStorageError if no directory is online.
         """
         counts = self._partitions_by_dir()
+        full = {log_dir.path for log_dir in self.dirs if log_dir.space.is_full}
 
         def choose() -> bytes:
             if not counts:
                 raise KafkaStorageError("no log directory is online")
-            path = min(counts, key=counts.__getitem__)
+            path = min(counts, key=lambda each: (each in full, counts[each]))
             counts[path] += 1
             return self.directory_ids[path]
 
@@ -279,11 +286,14 @@ class LogTable:
             return False
         del self.logs[topic_partition]
         try:
-            log.rename_for_delete()
+            has_files = log.rename_for_delete()
         finally:
             for segment in log.segments:
                 segment.drop_handles()
-        self.delete_later(log, now_ms)
+        if has_files:
+            self.delete_later(log, now_ms)
+        else:
+            log.log_dir = DetachedLogDir(log.log_dir.path)
         return True
 
     def delete_later(self, log: PartitionLog, now_ms: int) -> None:

@@ -7,8 +7,8 @@ calls `complete`. A directory has `.kafka_cleanshutdown` only after a clean shut
 
 import logging
 import os
-from collections import deque
-from collections.abc import Sequence
+from collections import Counter, deque
+from collections.abc import Iterable, Sequence
 from functools import partial
 
 from kstore.errors import KafkaError, KafkaStorageError, NotCachedError
@@ -26,6 +26,7 @@ from kstore.log.dirs.incarnation import end_incarnation
 from kstore.log.dirs.load_dirs import CLEAN_SHUTDOWN_FILE, IsStray
 from kstore.log.dirs.log_table import LogTable
 from kstore.log.dirs.parallel import run_all
+from kstore.log.dirs.space_check import SpaceCheck, large_loans
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import (
     CLEANER_OFFSET_CHECKPOINT,
@@ -34,6 +35,7 @@ from kstore.log.storage.checkpoint_file import (
     RECOVERY_POINT_CHECKPOINT,
     replace_file,
 )
+from kstore.log.storage.disk_space import NO_SPACE, RESERVE_BYTES, RESERVE_BYTES_PER_PARTITION
 from kstore.log.storage.log_dir import CHECKPOINTS, LogDir
 from kstore.rate_limited_logger import RateLimitedLogger
 
@@ -41,6 +43,8 @@ logger = logging.getLogger(__name__)
 
 # Interval in which files of old segments are closed. To open one again costs some microseconds.
 DESCRIPTOR_SWEEP_MS = 60_000
+# Interval of retention on a full disk.
+FULL_DISK_RETENTION_MS = 1000
 # Threads that flush the logs at a stop. They mostly wait, and simultaneous fsyncs share one write of the journal.
 CLOSING_THREADS = 32
 
@@ -97,6 +101,7 @@ class LogManager(LogTable):
             "retention": retention_check_ms,
             "producers": producer_id_expiration_check_ms,
             "descriptors": DESCRIPTOR_SWEEP_MS,
+            "full_disk": FULL_DISK_RETENTION_MS,
         }
         self._due: dict[str, int] = {}
 
@@ -114,7 +119,9 @@ class LogManager(LogTable):
             for log in self.logs.values():
                 log.remove_expired_producers(now_ms)
         if self._is_due("retention", monotonic_ms):
-            work += self._delete_old_segments(now_ms)
+            work += self._delete_old_segments(self.logs.values(), now_ms)
+        if self._is_due("full_disk", monotonic_ms):
+            work += self._free_space(now_ms)
         if self._is_due("descriptors", monotonic_ms):
             self._to_release = list(self.logs.values())
         self._release_descriptors()
@@ -145,9 +152,52 @@ class LogManager(LogTable):
         self._due[name] = monotonic_ms + self._intervals[name]
         return True
 
-    def _delete_old_segments(self, now_ms: int) -> list[Work]:
+    def space_checks(self, *, keeps_reserve: bool = True) -> list[SpaceCheck]:
+        """The checks of all directories that are online. They find out whether a disk is full, and fill its reserve."""
+        if not keeps_reserve:
+            return [SpaceCheck(log_dir, 0) for log_dir in self.live_dirs]
+        if len(self.dirs) == 1:
+            counts = {self.dirs[0]: len(self.logs)}
+        else:
+            counts = Counter(log.log_dir for log in self.logs.values())
+        return [
+            SpaceCheck(log_dir, RESERVE_BYTES + counts[log_dir] * RESERVE_BYTES_PER_PARTITION)
+            for log_dir in self.live_dirs
+        ]
+
+    def free_space_soon(self) -> None:
+        """Lets the next tick free space on full disks, without waiting for its interval."""
+        if self._due:
+            self._due["full_disk"] = 0
+
+    def _free_space(self, now_ms: int) -> list[Work]:
+        """Applies retention on full disks, and ends the delays of their deleted files."""
         work: list[Work] = []
-        for log in list(self.logs.values()):
+        for log_dir in self.live_dirs:
+            if not log_dir.space.is_full:
+                continue
+            work += self._delete_old_segments(self.logs_in(log_dir), now_ms)
+            log_dir.files_to_unlink[:] = [files._replace(due_ms=0) for files in log_dir.files_to_unlink]
+            self._deleted.end_delays(log_dir)
+            if self._checkpoints.has_changed(log_dir, LOG_START_OFFSET_CHECKPOINT):
+                self._write_log_starts(log_dir)
+        return work
+
+    def _write_log_starts(self, log_dir: LogDir) -> None:
+        """Writes the log starts of a full disk, so that deleted records do not return after a crash.
+
+        This thread does it, because appends would take the lent space meanwhile.
+        """
+        try:
+            with log_dir.space.loan(None):
+                self._checkpoints.write(log_dir, HIGH_WATERMARK_CHECKPOINT)
+                self._checkpoints.write(log_dir, LOG_START_OFFSET_CHECKPOINT)
+        except OSError as error:
+            log_dir.io_error(f"writing {LOG_START_OFFSET_CHECKPOINT}", error)
+
+    def _delete_old_segments(self, logs: Iterable[PartitionLog], now_ms: int) -> list[Work]:
+        work: list[Work] = []
+        for log in list(logs):
             if not self._may_delete(log):
                 continue
             try:
@@ -248,15 +298,28 @@ class LogManager(LogTable):
 
     # --- stopping ---
 
-    def close(self, now_ms: int) -> None:
+    def close(self, now_ms: int) -> list[str]:
         """Flushes and closes all logs, and writes the checkpoints and `.kafka_cleanshutdown`.
 
-        A directory with an error gets no `.kafka_cleanshutdown`, so the next start recovers it. All compactions must
-        have ended before.
+        A directory with an error gets no `.kafka_cleanshutdown`, so the next start recovers it. Returns these errors,
+        one for each directory that was online. All compactions must have ended before.
         """
         self.cleaner.stop()
+        online = self.live_dirs
+        with large_loans(online):
+            not_closed = self._close_logs(now_ms)
+        if len(self.live_dirs) < len(self.dirs):
+            end_incarnation(self.dirs)
+        self.logs.clear()
+        self.moves.futures.clear()
+        self._log_dirs.unlock()
+        not_closed |= {log_dir: f"{log_dir.path} failed {log_dir.failure}" for log_dir in online if log_dir.failure}
+        return list(not_closed.values())
+
+    def _close_logs(self, now_ms: int) -> dict[LogDir, str]:
+        """Returns the first error of each directory that has refused an operation."""
         closing: list[FlushWork] = []
-        not_closed: set[LogDir] = set()
+        not_closed: dict[LogDir, str] = {}
         futures = list(self.moves.futures.values())
         for log in [*self.logs.values(), *futures]:
             if log.log_dir.failure is None:
@@ -264,7 +327,7 @@ class LogManager(LogTable):
                     job = log.begin_close()
                 except KafkaStorageError as error:
                     logger.error("closing %s: %s", log.topic_partition, error)
-                    not_closed.add(log.log_dir)
+                    not_closed.setdefault(log.log_dir, str(error))
                     continue
                 if job is not None:
                     closing.append(FlushWork(self.flushing, log, job))
@@ -280,18 +343,16 @@ class LogManager(LogTable):
             try:
                 self._close_dir(log_dir, is_clean=log_dir not in not_closed)
             except OSError as error:
-                log_dir.fail("closing the log directory", error)
+                # Without space nothing is lost, and the incarnation goes on.
+                report = log_dir.io_error if error.errno in NO_SPACE else log_dir.fail
+                not_closed.setdefault(log_dir, str(report("closing the log directory", error)))
         for log in [*self.logs.values(), *futures]:
             try:
                 log.close()
             except OSError as error:
                 # Only log the error: the disk was too full for the end of an index, which the next start rebuilds.
                 logger.error("closing %s: %s", log.topic_partition, error)
-        if len(self.live_dirs) < len(self.dirs):
-            end_incarnation(self.dirs)
-        self.logs.clear()
-        self.moves.futures.clear()
-        self._log_dirs.unlock()
+        return not_closed
 
     def _close_dir(self, log_dir: LogDir, *, is_clean: bool) -> None:
         for name in CHECKPOINTS:

@@ -29,6 +29,7 @@ from kstore.log.storage.checkpoint_file import (
     RECOVERY_POINT_CHECKPOINT,
 )
 from kstore.log.storage.directory import DELETED_SUFFIX, SWAP_SUFFIX, DiskDirectory, delete_dir_name
+from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import DeletedFiles, LogDir
 from kstore.model import TopicPartition
@@ -103,7 +104,15 @@ class PartitionLog(LogState):
             producer_id_expiration_ms,
             is_durable,
         )
-        return cls(options, load(options), topic_id=topic_id)
+        log = cls(options, load(options), topic_id=topic_id)
+        if log_dir.space.was_refused:
+            # The next flush writes the index entries for which recovery found no space.
+            log._sealed = [segment for segment in log.segments if segment.is_writable and segment is not log._active]
+        return log
+
+    def leave_short_path(self) -> None:
+        """Makes the next append take the general path, through `Partition.append_as_leader`."""
+        self._unsynced = True
 
     # --- compaction ---
 
@@ -181,6 +190,7 @@ class PartitionLog(LogState):
                 retention_ms=config.retention_ms,
                 delete_policy=config.delete,
                 now_ms=now_ms,
+                needs_space=self.log_dir.space.is_full,
             )
         except NotCachedError as error:
             self.attach_warmup(error, _read_timestamps)
@@ -204,7 +214,8 @@ class PartitionLog(LogState):
             self._remove_segments(segments[:sealed], now_ms)
         if sealed < verdict.segments:
             # Roll and delete the active segment last, because rolling needs space, which a full disk may have only now.
-            self.roll(now_ms=now_ms)
+            with self.log_dir.space.loan():
+                self.roll(now_ms=now_ms)
             self.maybe_increment_log_start_offset(ends[sealed])
             self._remove_segments(segments[sealed:], now_ms)
         return verdict.segments
@@ -217,12 +228,12 @@ class PartitionLog(LogState):
             for segment in segments:
                 self.segments.remove(segment)
                 for name in segment.file_names():
-                    if self.directory.rename(name, name + DELETED_SUFFIX):
+                    if self._mark_deleted(name):
                         names.append(name + DELETED_SUFFIX)
                 segment.drop_handles()
                 if segment.base_offset == keep_snapshot_at:
                     continue
-                snapshot = self.producer_state.snapshots.mark_deleted(segment.base_offset)
+                snapshot = self._mark_snapshot_deleted(segment.base_offset)
                 if snapshot is not None:
                     names.append(snapshot)
         except OSError as error:
@@ -232,6 +243,27 @@ class PartitionLog(LogState):
                 self.log_dir.files_to_unlink.append(
                     DeletedFiles(self.directory, names, now_ms + self.config.file_delete_delay_ms)
                 )
+
+    def _mark_deleted(self, name: str) -> bool:
+        """Gives a file its `.deleted` name, and returns true if it has it. Raises OSError."""
+        try:
+            return self.directory.rename(name, name + DELETED_SUFFIX)
+        except OSError as error:
+            if error.errno not in NO_SPACE:
+                raise
+        # The longer name needs a block that the disk does not have.
+        self.directory.delete(name)
+        return False
+
+    def _mark_snapshot_deleted(self, offset: int) -> str | None:
+        """As `_mark_deleted`, for the producer snapshot at `offset`. Returns its new name."""
+        try:
+            return self.producer_state.snapshots.mark_deleted(offset)
+        except OSError as error:
+            if error.errno not in NO_SPACE:
+                raise
+        self.producer_state.snapshots.delete(offset)
+        return None
 
     def truncate_to(self, offset: int, *, now_ms: int) -> bool:
         """Removes all records from `offset` on. False if there were none (rule truncation-point).
@@ -257,6 +289,11 @@ class PartitionLog(LogState):
         except OSError as error:
             raise self.log_dir.io_error(f"truncating {self.topic_partition}", error) from error
         logger.info("%s: truncating to offset %d, log_end_offset=%d", self.topic_partition, offset, self.log_end_offset)
+        with self.log_dir.space.loan():
+            self._truncate(offset, now_ms)
+        return True
+
+    def _truncate(self, offset: int, now_ms: int) -> None:
         self._durable_end_offset = -1
         self._prepare_truncation(offset, min(offset, self.log_start_offset))
         above = self.segments.above(offset)
@@ -271,13 +308,16 @@ class PartitionLog(LogState):
         except OSError as error:
             raise self.log_dir.fail(f"truncating {self.topic_partition}", error) from error
         self._after_truncation(offset, min(offset, self.log_start_offset), now_ms)
-        return True
 
     def truncate_fully_and_start_at(self, offset: int, *, now_ms: int, log_start_offset: int | None = None) -> None:
         """Deletes all records. The next record will have offset `offset`."""
         self.log_dir.check()
         logger.info("%s: deleting all records and starting at offset %d", self.topic_partition, offset)
-        self._prepare_truncation(offset, offset if log_start_offset is None else log_start_offset)
+        with self.log_dir.space.loan():
+            self._start_at(offset, offset if log_start_offset is None else log_start_offset, now_ms)
+
+    def _start_at(self, offset: int, log_start_offset: int, now_ms: int) -> None:
+        self._prepare_truncation(offset, log_start_offset)
         self._remove_segments(list(self.segments), now_ms)
         try:
             segment = create_segment(self.directory, offset, self.config, now_ms)
@@ -288,7 +328,7 @@ class PartitionLog(LogState):
         except OSError as error:
             raise self.log_dir.fail(f"truncating {self.topic_partition}", error) from error
         self._sync_names()
-        self._after_truncation(offset, offset if log_start_offset is None else log_start_offset, now_ms)
+        self._after_truncation(offset, log_start_offset, now_ms)
 
     def _prepare_truncation(self, end_offset: int, log_start_offset: int) -> None:
         """Lowers all checkpoints to the truncation point before anything is removed.
@@ -510,13 +550,24 @@ class PartitionLog(LogState):
         for segment in self.segments:
             segment.close_handles()
 
-    def rename_for_delete(self) -> None:
-        """Gives the directory its `-delete` name. From then on the partition does not exist, even if its files do."""
+    def rename_for_delete(self) -> bool:
+        """Gives the directory its `-delete` name. From then on the partition does not exist, even if its files do.
+
+        A disk without space for the longer name loses the directory at once. The result is false then.
+        """
         self.log_dir.check()
         try:
-            self.directory.rename_self(delete_dir_name(self.topic_partition))
+            try:
+                with self.log_dir.space.loan():
+                    self.directory.rename_self(delete_dir_name(self.topic_partition))
+            except OSError as error:
+                if error.errno not in NO_SPACE:
+                    raise
+                self.directory.delete_self()
+                return False
         except OSError as error:
             raise self.log_dir.fail(f"renaming the directory of {self.topic_partition}", error) from error
+        return True
 
 
 def _read_timestamps(log: LogState) -> None:

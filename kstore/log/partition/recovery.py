@@ -21,6 +21,7 @@ from kstore.log.segment.damaged_end import keep_damaged_end, keep_segment
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.segments import Segments
 from kstore.log.storage.directory import DELETED_SUFFIX
+from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import CheckedHeaders, Header
 from kstore.log.storage.log_dir import DeletedFiles
 
@@ -115,9 +116,7 @@ class Recovery:
                 self.state.map_end_offset = segment.base_offset
                 take_snapshot(self.state, self.log_dir)
             removed, end_offset = self._read_segment(segment, max(first_offset, segment.base_offset), self.state)
-            segment.write_last_time_entry()
-            segment.flush_indexes()
-            if segment is not unflushed[-1]:
+            if self._write_indexes(segment) and segment is not unflushed[-1]:
                 segment.become_sealed()
             following = unflushed[index + 1 :]
             if not removed and not self._is_hole(end_offset, following):
@@ -134,9 +133,20 @@ class Recovery:
         """Completes the indexes of a sealed segment that ends at `end_offset`. Its batches are trusted."""
         segment.become_writable()
         self._read_segment(segment, end_offset, self.state, truncate=False)
+        if self._write_indexes(segment):
+            segment.become_sealed()
+
+    def _write_indexes(self, segment: Segment) -> bool:
+        """False if the disk is full. The entries then stay in memory until a flush, and the log can be read."""
         segment.write_last_time_entry()
-        segment.flush_indexes()
-        segment.become_sealed()
+        try:
+            segment.flush_indexes()
+        except OSError as error:
+            if error.errno not in NO_SPACE:
+                raise
+            self.log_dir.io_error(f"writing the indexes of {self.topic_partition}", error)
+            return False
+        return True
 
     def _is_hole(self, end_offset: int, following: list[Segment]) -> bool:
         """True if records are missing between `end_offset` and the next segment.

@@ -5,6 +5,8 @@ Its offsets lie between `base_offset` and `base_offset` + 2^31 - 1, because inde
 `SegmentFiles` has the files, the indexes and all attributes. Searches are functions on it, in `segment_reader`.
 """
 
+import logging
+from functools import partial
 from typing import TYPE_CHECKING
 
 from kstore._native import leader_append
@@ -19,13 +21,17 @@ from kstore.log.storage.directory import (
     OFFSET_INDEX_SUFFIX,
     TIME_INDEX_SUFFIX,
 )
+from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 from kstore.model import NO_TIMESTAMP
+from kstore.rate_limited_logger import RateLimitedLogger
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
 
 __all__ = ["LONG_MAX", "MAX_RELATIVE_OFFSET", "NOT_LOADED", "Segment", "create_segment", "roll_jitter"]
+
+_rarely = RateLimitedLogger(logging.getLogger(__name__))
 
 
 class Segment(SegmentFiles):
@@ -228,15 +234,23 @@ class Segment(SegmentFiles):
 
 def create_segment(directory: Directory, base_offset: int, config: LogConfig, now_ms: int) -> Segment:
     """Creates the active segment of a log. Raises OSError."""
-    segment = Segment.create(
+    create = partial(
+        Segment.create,
         directory,
         base_offset,
         index_interval_bytes=config.index_interval_bytes,
         max_index_bytes=config.segment_index_bytes,
         roll_jitter_ms=roll_jitter(config),
         now_ms=now_ms,
-        preallocate=config.segment_bytes if config.preallocate else 0,
     )
+    try:
+        segment = create(preallocate=config.segment_bytes if config.preallocate else 0)
+    except OSError as error:
+        if not config.preallocate or error.errno not in NO_SPACE:
+            raise
+        # Retention needs a new segment before it can delete the active one.
+        _rarely.log("preallocate", logging.WARNING, "%s: new segment is not preallocated: %s", directory.path, error)
+        segment = create()
     segment.set_roll_limits(config.segment_bytes, config.max_segment_ms)
     return segment
 

@@ -281,6 +281,10 @@ class SegmentFiles(SegmentFields):
             self._time_index.flush(sync=False)
         self.txn_index.flush()
 
+    @property
+    def is_writable(self) -> bool:
+        return self._writable
+
     def become_writable(self) -> None:
         """Reopens the indexes for writing, because this segment becomes the active one or is recovered."""
         if not self._writable:

@@ -20,6 +20,7 @@ from kstore.log.storage.checkpoint_file import (
     RECOVERY_POINT_CHECKPOINT,
     fsync_directory,
 )
+from kstore.log.storage.disk_space import NO_SPACE, DiskSpace
 from kstore.log.storage.files import Directory
 from kstore.log.storage.offset_checkpoint import OffsetCheckpoint
 from kstore.model import TopicPartition
@@ -44,8 +45,7 @@ OUT_OF_DESCRIPTORS = (errno.EMFILE, errno.ENFILE)
 # Errors after which the directory stays online: the disk is full, the process has reached a limit, another process uses
 # the file, or the file or its name is too long for the file system.
 TRANSIENT_ERRNOS = (
-    errno.ENOSPC,
-    errno.EDQUOT,
+    *NO_SPACE,
     errno.ENOMEM,
     *OUT_OF_DESCRIPTORS,
     errno.EAGAIN,
@@ -79,7 +79,7 @@ class LogDir(LogDirFields):
 
     `partition_dirs_synced` is the number of partition directories that existed at the last fsync of this directory.
     `checkpoints` are its checkpoint files by name. `has_flush_interval` is true once a log in it had `flush.ms`.
-    `needs_descriptors` asks the logs to close files that are not in use.
+    `needs_descriptors` asks the logs to close files that are not in use. `space` says whether the disk is full.
     """
 
     __slots__ = (
@@ -93,6 +93,7 @@ class LogDir(LogDirFields):
         "partition_dirs_created",
         "partition_dirs_synced",
         "path",
+        "space",
         "unflushed_partitions",
         "unsynced_partitions",
     )
@@ -110,6 +111,7 @@ class LogDir(LogDirFields):
         self.files_to_unlink: list[DeletedFiles] = []
         self.has_flush_interval = False
         self.needs_descriptors = False
+        self.space = DiskSpace(path)
         self._rarely = RateLimitedLogger(logger)
         self._deletions = RateLimitedLogger(logger, seconds=600)
         self.checkpoints = {name: OffsetCheckpoint(path, name) for name in CHECKPOINTS}
@@ -140,6 +142,8 @@ class LogDir(LogDirFields):
         """
         if error.errno in TRANSIENT_ERRNOS:
             self.needs_descriptors |= error.errno in OUT_OF_DESCRIPTORS
+            if error.errno in NO_SPACE:
+                self.space.was_refused = True
             self._rarely.log(error.errno, logging.WARNING, "%s: %s", doing, error)
             return KafkaStorageError(f"{self.path} failed {doing}: {error.strerror}")
         return self.fail(doing, error)

@@ -36,6 +36,7 @@ from kstore.replica.effects import IsrProposed
 from kstore.server.cluster.alter_partition_manager import AlterPartitionManager
 from kstore.server.cluster.config_listener import ConfigListener
 from kstore.server.cluster.controller_request_handler import ControllerRequestHandler
+from kstore.server.cluster.full_disk_handover import FullDiskHandover
 from kstore.server.cluster.peer_check import check_peers
 from kstore.server.cluster.replica_fetchers import ReplicaFetchers
 from kstore.server.config.control_plane import control_plane_endpoint, inter_broker_endpoint
@@ -102,6 +103,7 @@ class ClusterMember:
         self.configs = ConfigStore(self.session)
         self.admin_znodes = AdminZnodes(self.session)
         self.controller = ControllerElection(context, self)
+        self.full_disk_handover = FullDiskHandover(context, self, self.session)
         self.controller_request_handler = ControllerRequestHandler(context, self)
         self.config_listener = ConfigListener(context, self, self.controller.watches.on_configs_changed)
         self.fetchers = ReplicaFetchers(context, self)
@@ -195,6 +197,7 @@ class ClusterMember:
         """Asks the controller to move leadership to other in-sync replicas. After some failures the broker stops
         without it (KafkaServer.controlledShutdown)."""
         config = self._config
+        self.full_disk_handover.stop()
         if not config.controlled_shutdown_enable:
             return
         self._is_handing_over = True

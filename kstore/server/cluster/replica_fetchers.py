@@ -184,16 +184,17 @@ class FetchTask:
         self._has_work.clear()
         monotonic_ms = context.clock.monotonic_ms()
         request = self.fetcher.fetch_request(broker_epoch=self._broker.broker_epoch, monotonic_ms=monotonic_ms)
-        if request is None:
-            await self._pause(context.config.replica_fetch_backoff_ms)
-            return
+        self._was_cancelled = False
         try:
-            response = await self._send(request)
-            self._logged_error = ""
-            now_ms, monotonic_ms = context.clock.now_ms(), context.clock.monotonic_ms()
-            context.deliver(self.fetcher.on_fetch_response(response, now_ms=now_ms, monotonic_ms=monotonic_ms))
+            if request is not None:
+                response = await self._send(request)
+                self._logged_error = ""
+                now_ms, monotonic_ms = context.clock.now_ms(), context.clock.monotonic_ms()
+                context.deliver(self.fetcher.on_fetch_response(response, now_ms=now_ms, monotonic_ms=monotonic_ms))
             await self._flush()
             await self._request_bounds()
+            if request is None:
+                await self._pause(context.config.replica_fetch_backoff_ms)
         except (BrokerUnreachableError, InvalidRequestError) as error:
             self._close()
             if self._was_cancelled:
@@ -211,12 +212,14 @@ class FetchTask:
             try:
                 await self._context.flusher.flush_follower(partition)
             except KafkaStorageError as error:
+                if partition.log.log_dir.failure is None:
+                    self.fetcher.on_flush_refused(partition)
+                    continue
                 log.error("%s: replication stopped: %s", partition.topic_partition, error)
                 self.fetcher.mark_failed(partition.topic_partition)
 
     async def _send(self, request: Message) -> Response:
         """Sends a fetch to the leader and returns the response. Raises BrokerUnreachableError, InvalidRequestError."""
-        self._was_cancelled = False
         self._is_fetching = True
         try:
             timeout_ms = self._context.config.replica_socket_timeout_ms

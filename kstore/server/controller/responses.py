@@ -32,6 +32,7 @@ class BrokerResponses:
         self._broker = broker
         self._term = term
         self._executor = executor
+        self._waiting_updates = 0
 
     def handle(self, broker_id: int, request: BrokerRequest, response: Message) -> None:
         api_key = type(request.message).api_key
@@ -83,7 +84,8 @@ class BrokerResponses:
                         offline.append(key)
                     elif part.error_code == NONE:
                         online.append(key)
-        if offline or decisions.offline.get(broker_id):
+        # An update that waits for its turn may be about to mark the same replicas as offline.
+        if offline or decisions.offline.get(broker_id) or self._waiting_updates:
             self._update_replicas(decisions, broker_id, online, offline)
 
     def _update_replicas(
@@ -98,4 +100,11 @@ class BrokerResponses:
             if plan.sends_live_brokers:
                 await self._executor.execute_and_follow_up(plan)
 
-        self._context.start_task(self._term.run(update, only_for=term))
+        async def run() -> None:
+            try:
+                await self._term.run(update, only_for=term)
+            finally:
+                self._waiting_updates -= 1
+
+        self._waiting_updates += 1
+        self._context.start_task(run())

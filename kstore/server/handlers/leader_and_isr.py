@@ -52,7 +52,9 @@ def apply(context: Context, topic: MessageStruct, state: MessageStruct) -> int:
     if context.node_id not in state.replicas:
         return UnknownTopicOrPartitionError.code
     key = TopicPartition(topic.topic_name, state.partition_index)
+    cluster = context.require_cluster()
     try:
-        return context.require_cluster().controller_request_handler.apply_leader_and_isr(key, topic.topic_id, state)
+        error_code = cluster.controller_request_handler.apply_leader_and_isr(key, topic.topic_id, state)
     except KafkaError as error:
         return error.code
+    return cluster.full_disk_handover.error_for(key, state, error_code)

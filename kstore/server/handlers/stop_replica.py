@@ -44,7 +44,9 @@ def handle(context: Context, request: Request) -> object:
 def stop(context: Context, key: TopicPartition, state: MessageStruct) -> int:
     """Stops one replica. Returns NONE also if this broker does not have it (rule stale-requests)."""
     replicas = context.replicas
-    if key in replicas.offline and state.delete_partition:
+    # An offline replica may have files that cannot be deleted, unless a full disk has refused to create them.
+    may_have_files = key in replicas.logs.offline or len(replicas.logs.live_dirs) < len(replicas.logs.dirs)
+    if key in replicas.offline and state.delete_partition and may_have_files:
         return KafkaStorageError.code
     held = replicas.partitions.get(key)
     if held is not None and state.leader_epoch not in ANY_EPOCH and state.leader_epoch < held.leader_epoch:

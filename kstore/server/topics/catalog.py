@@ -24,7 +24,7 @@ from kstore.cluster.topic_changes import (
     moved_partitions,
 )
 from kstore.config_def import ConfigValue
-from kstore.errors import InvalidConfigError, KafkaError
+from kstore.errors import InvalidConfigError, KafkaError, KafkaStorageError
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.config import LogConfig
 from kstore.log.topic_keys import TOPIC_KEYS
@@ -164,6 +164,8 @@ class Topics(Catalog):
         self._changing = asyncio.Lock()
         # Partitions whose log directory differs from the image.
         self._moved: dict[TopicPartition, bytes] = {}
+        # The decision of the start, until a full disk has taken its records.
+        self._postponed_start: Decision | None = None
 
     @property
     def image(self) -> ClusterImage:
@@ -173,10 +175,43 @@ class Topics(Catalog):
         raise AssertionError(f"{name} is made here: no other broker decides")
 
     async def start(self, decide: Decision) -> None:
-        """Writes the records that `decide` returns, and applies the image to the replicas for the first time."""
-        await self._write(decide)
+        """Writes the records that `decide` returns, and applies the image to the replicas for the first time.
+
+        If the disk is too full for them, `resume` writes them later. Until then the logs can be read.
+        """
+        try:
+            await self._write(decide)
+        except KafkaStorageError as error:
+            if self.metadata.failure is not None:
+                raise
+            log.warning("recovered partitions accept no records until their leader epochs can be written: %s", error)
+            self._postponed_start = decide
         await self._apply(ClusterImage(), self.metadata.image, starting=True)
+        if self._postponed_start is not None:
+            for partition in self._replicas:
+                if partition.log.recovered_from_crash:
+                    partition.wait_for_epoch()
         await self._tell_directories()
+
+    async def resume(self, *, has_space_again: bool) -> None:
+        """Repeats what a full disk has refused: the records of the start, and the creation of logs."""
+        if self._postponed_start is not None:
+            with contextlib.suppress(KafkaStorageError):  # logged by the log directory
+                await self.change(self._postponed_start)
+                self._postponed_start = None
+        if has_space_again:
+            async with self._changing:
+                self.create_missing_logs()
+            self._deliver.end_turn()
+
+    def create_missing_logs(self) -> None:
+        """Leads the partitions whose logs could not be created."""
+        image, missing = self.image, set(self._replicas.without_log)
+        for name in sorted({name for name, _ in missing} & image.topics.keys()):
+            topic = image.topics[name]
+            present = {index: each for index, each in topic.partitions.items() if (name, index) not in missing}
+            for _ in self._lead(topic, present, image, starting=True):
+                pass
 
     async def change(self, decide: Decision) -> ClusterImage:
         """Writes the records that `decide` returns, waits until they are durable, and applies them.

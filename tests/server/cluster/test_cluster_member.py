@@ -30,6 +30,7 @@ def member() -> ClusterMember:
     found.broker_epoch = 10
     found._incarnation = ""
     found.on_connected = []
+    found.full_disk_handover = SimpleNamespace(stop=lambda: None)  # type: ignore[assignment]
     found.config_listener = SimpleNamespace(on_session_lost=lambda: None)  # type: ignore[assignment]
     found.controller = SimpleNamespace(resign=lambda reason: None)  # type: ignore[assignment]
     found._context = SimpleNamespace(  # type: ignore[assignment]

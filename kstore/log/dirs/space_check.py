@@ -1,0 +1,47 @@
+"""The regular check whether the disk of a log directory is full (storage/disk_space.py)."""
+
+import logging
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager
+
+from kstore.log.storage.log_dir import LogDir
+
+logger = logging.getLogger(__name__)
+
+
+class SpaceCheck:
+    """Measures one directory and fills its reserve. Any thread calls `run`, then the owner of the logs `complete`."""
+
+    __slots__ = ("_is_full", "_log_dir", "_reserve_bytes", "_was_short")
+
+    def __init__(self, log_dir: LogDir, reserve_bytes: int) -> None:
+        self._log_dir = log_dir
+        self._reserve_bytes = reserve_bytes
+        self._is_full = self._was_short = False
+
+    def run(self) -> None:
+        self._was_short = self._log_dir.space.is_short
+        self._is_full = self._log_dir.space.measure(self._reserve_bytes)
+
+    def complete(self) -> bool:
+        """Returns true if there is space again, so that refused operations can be repeated."""
+        path, space = self._log_dir.path, self._log_dir.space
+        if self._is_full and not space.is_full:
+            logger.error(
+                "%s: the disk is full. Until there is space, retention runs every second and deleted files are removed"
+                " without file.delete.delay.ms",
+                path,
+            )
+        elif space.is_full and not self._is_full:
+            logger.info("%s: the disk has space again", path)
+        space.is_full = self._is_full
+        return self._was_short and not self._is_full
+
+
+@contextmanager
+def large_loans(log_dirs: Iterable[LogDir]) -> Iterator[None]:
+    """Lends the reserves of full directories to a start or a stop."""
+    with ExitStack() as loans:
+        for log_dir in log_dirs:
+            loans.enter_context(log_dir.space.loan(None))
+        yield

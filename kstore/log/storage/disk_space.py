@@ -1,0 +1,169 @@
+"""The free space of a log directory: whether its disk is full, and the reserve that makes a full disk usable.
+
+Every way to free space needs a little space first: a start writes checkpoints, and the deletion of a topic is a record.
+So `.kstore_reserve` holds allocated blocks without content. They are lent to such an operation, and what it has not
+used is taken back at once, before records or other programs get it. Kafka ignores the file.
+
+A full disk counts as full until there is a margin of free space, so that it does not change its state with each append.
+"""
+
+import errno
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from threading import Lock
+
+RESERVE_FILE = ".kstore_reserve"
+PROBE_FILE = ".kstore_probe"
+
+NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
+
+KIB, MIB = 1024, 1024 * 1024
+BLOCK_BYTES = 4 * KIB
+# The size of the reserve. At a stop a partition may need a block for each index, its snapshot and its epochs.
+RESERVE_BYTES = MIB
+RESERVE_BYTES_PER_PARTITION = 16 * KIB
+# The loan for a change of the metadata, a new segment or a few checkpoints.
+SMALL_LOAN_BYTES = 128 * KIB
+# A start or stop leaves this much in the reserve, because another program may take what is lent.
+KEPT_BYTES = 256 * KIB
+# A disk with less free space is full, even if no write has failed yet.
+FULL_BELOW_BYTES = 64 * KIB
+# The margin is 2% of the file system, within these limits.
+MIN_MARGIN_BYTES, MAX_MARGIN_BYTES = 2 * MIB, 32 * MIB
+
+
+class FileSystemSize:
+    """`available` bytes are for any user, `free` ones include those that only root may use."""
+
+    __slots__ = ("available", "free", "total")
+
+    def __init__(self, path: str) -> None:
+        try:
+            found = os.statvfs(path)
+        except OSError:
+            found = None
+        if found is None or not found.f_blocks:
+            # Some file systems report no size. Only their refusals show that they are full.
+            self.total = self.free = self.available = 2**62
+        else:
+            self.total = found.f_blocks * found.f_frsize
+            self.free = found.f_bfree * found.f_frsize
+            self.available = found.f_bavail * found.f_frsize
+
+    @property
+    def margin(self) -> int:
+        return min(max(self.total // 50, MIN_MARGIN_BYTES), MAX_MARGIN_BYTES, self.total // 4)
+
+
+class DiskSpace:
+    """The space of one log directory. Any thread may call its methods, and they raise no OSError.
+
+    `is_full` is the result of the last measurement. `was_refused` is true if a write has found no space since then.
+    """
+
+    __slots__ = ("_loans", "_lock", "_path", "_wanted", "is_full", "was_refused")
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+        self._lock = Lock()
+        self._loans = 0
+        self._wanted = 0
+        self.is_full = False
+        self.was_refused = False
+
+    @property
+    def is_short(self) -> bool:
+        """True if the disk is full, or may be."""
+        return self.is_full or self.was_refused
+
+    def can_spare(self, size: int) -> bool:
+        """True if half of the reserve is left after a loan of `size` bytes to an operation that frees no space."""
+        return self._reserved() - size >= self._wanted // 2
+
+    def measure(self, reserve_bytes: int) -> bool:
+        """Fills the reserve up to `reserve_bytes`, and returns whether the disk is full. It may wait for the disk."""
+        with self._lock:
+            if self._loans:
+                return self.is_full  # lent space would look free
+            was_short, self.was_refused = self.is_short, False
+            size = FileSystemSize(self._path)
+            self._wanted = min(reserve_bytes, size.total // 8)
+            if self._reserved() < self._wanted:
+                self._fill(self._wanted)
+                size = FileSystemSize(self._path)
+            # Only an allocation is a proof, because the sizes show neither quotas nor a lack of inodes.
+            if was_short:
+                return size.free < size.margin or self._refuses(size.margin)
+            return size.available < FULL_BELOW_BYTES and self._refuses(FULL_BELOW_BYTES)
+
+    @contextmanager
+    def loan(self, size: int | None = SMALL_LOAN_BYTES) -> Iterator[None]:
+        """Frees `size` bytes of the reserve during the block if the disk lacks them; most of it if `size` is None."""
+        reserved = self._lend(size)
+        try:
+            yield
+        finally:
+            if reserved:
+                with self._lock:
+                    self._fill(reserved)
+                    self._loans -= 1
+
+    def _lend(self, size: int | None) -> int:
+        """Returns the size of the reserve before the loan, or 0 if nothing was lent."""
+        reserved = self._reserved()
+        if size is None:
+            size = max(reserved - KEPT_BYTES, SMALL_LOAN_BYTES)
+        if not size or not reserved or (not self.is_short and FileSystemSize(self._path).available >= size):
+            return 0
+        with self._lock:
+            reserved = self._reserved()
+            try:
+                os.truncate(os.path.join(self._path, RESERVE_FILE), max(0, reserved - size))
+            except OSError:
+                return 0
+            self._loans += bool(reserved)
+        return reserved
+
+    def _reserved(self) -> int:
+        """The allocated size of the reserve. A copy of the directory may have the file without its blocks."""
+        try:
+            found = os.lstat(os.path.join(self._path, RESERVE_FILE))
+        except OSError:
+            return 0
+        return min(found.st_size, 512 * found.st_blocks)
+
+    def _fill(self, wanted: int) -> None:
+        """Allocates as much of `wanted` bytes as the disk has."""
+        with suppress(OSError), self._opened(RESERVE_FILE) as descriptor:
+            size = self._reserved()
+            step = min(wanted - size, FileSystemSize(self._path).free)
+            while step >= BLOCK_BYTES:
+                try:
+                    os.posix_fallocate(descriptor, 0, size + step)
+                except OSError as error:
+                    if error.errno not in NO_SPACE:
+                        raise
+                    step //= 2
+                else:
+                    size += step
+                    step = min(step, wanted - size)
+
+    def _refuses(self, size: int) -> bool:
+        """True if there is no space for a new file of `size` bytes. Other errors are left to the logs."""
+        try:
+            with self._opened(PROBE_FILE) as descriptor:
+                os.unlink(os.path.join(self._path, PROBE_FILE))
+                os.posix_fallocate(descriptor, 0, size)
+        except OSError as error:
+            return error.errno in NO_SPACE
+        return False
+
+    @contextmanager
+    def _opened(self, name: str) -> Iterator[int]:
+        flags = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
+        descriptor = os.open(os.path.join(self._path, name), flags, 0o644)
+        try:
+            yield descriptor
+        finally:
+            os.close(descriptor)

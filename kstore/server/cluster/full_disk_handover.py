@@ -1,0 +1,174 @@
+"""Takes the replicas on a full disk out of their ISRs, so that the others go on (rule full-disk).
+
+The broker uses Kafka's report of a failed log directory, which every controller knows: it writes a notification, gets a
+LeaderAndIsr request, and responds KAFKA_STORAGE_ERROR for these replicas. The controller elects other leaders and
+shrinks the ISRs. Then the broker reports the replicas as online again, because a Kafka controller deletes no topic that
+has an offline replica. They stay out of the ISR, because they do not fetch (replica/fetcher.py).
+
+The last member of an ISR is never reported. The disks of a cluster often fill together, so brokers take turns: each
+holds an ephemeral znode while it reports. Otherwise the last two members could leave at once, and a Kafka controller
+would not elect one when they are online again.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from kstore.cluster.image import NO_LEADER, PartitionImage
+from kstore.cluster.zk.log_dir_events import EVENT_PREFIX, log_dir_event_json
+from kstore.cluster.zk.session import Create, Delete, OperationFailed, Session
+from kstore.cluster.zk.znodes import HANDOVER
+from kstore.errors import NONE, CorruptMetadataError, KafkaStorageError, SessionLostError, StaleControllerEpochError
+from kstore.model import TopicPartition
+from kstore.protocol.schema import MessageStruct
+from kstore.replica.partition import Partition
+from kstore.server.interfaces import ClusterBroker
+
+if TYPE_CHECKING:
+    from kstore.server.core_context import CoreContext
+
+log = logging.getLogger(__name__)
+
+POLL_S = 0.05
+# How long a broker waits for the controller before it reports again.
+CONTROLLER_WAIT_S = 2
+# How long a broker waits for one turn of another broker, which may have died with the znode.
+TURN_WAIT_S = 3
+
+
+class FullDiskHandover:
+    def __init__(self, context: "CoreContext", broker: ClusterBroker, session: Session) -> None:
+        self._context = context
+        self._broker = broker
+        self._session = session
+        self._is_running = False
+        self._is_stopped = False
+        self._has_turn = False
+        # True until the znode of this broker's turn is known to be deleted.
+        self._may_hold_znode = False
+        # Replicas that were reported as offline at any time, and those of them that were not reported as online since.
+        self._reported: set[TopicPartition] = set()
+        self._offline: set[TopicPartition] = set()
+        # True if the controller has to repeat its LeaderAndIsr request, because missing logs can be created now.
+        self._can_create_logs = False
+
+    def check(self, *, has_space_again: bool) -> None:
+        """Starts a report to the controller if one is needed. To be called after each check of the disks."""
+        self._can_create_logs |= has_space_again and bool(self._context.replicas.without_log)
+        if self._is_running or self._is_stopped or not self._broker.is_registered:
+            return
+        if self._can_create_logs or self._may_hold_znode or self._must_leave() or self._must_return():
+            self._is_running = True
+            self._context.start_task(self._run())
+
+    def stop(self) -> None:
+        """Ends the reports, because the broker shuts down and the controller stops its replicas."""
+        self._is_stopped = True
+
+    def error_for(self, key: TopicPartition, state: MessageStruct, error_code: int) -> int:
+        """The error of a partition in a LeaderAndIsr response. `error_code` is the result of applying its `state`."""
+        partition = self._context.replicas.partitions.get(key)
+        if partition is None or partition.leader_epoch != state.leader_epoch:
+            return error_code
+        if self._has_turn and self._should_leave(partition, state.leader, state.isr):
+            self._reported.add(key)
+            self._offline.add(key)
+            return KafkaStorageError.code
+        self._offline.discard(key)
+        # A repeated state is stale, but only NONE tells the controller that the replica is online.
+        return NONE if key in self._reported and error_code == StaleControllerEpochError.code else error_code
+
+    # --- what has to be reported ---
+
+    def _should_leave(self, partition: Partition, leader_id: int, isr: Collection[int]) -> bool:
+        is_one_of_several = self._context.node_id in isr and len(isr) > 1
+        return partition.log.log_dir.space.is_full and leader_id != NO_LEADER and is_one_of_several
+
+    def _must_leave(self) -> bool:
+        """True if a replica on a full disk is in an ISR that has other members."""
+        replicas = self._context.replicas
+        if not any(log_dir.space.is_full for log_dir in replicas.logs.dirs):
+            return False
+        for partition in replicas:
+            state = self._state(partition.topic_partition)
+            if state is not None:
+                isr = state.isr if partition.leader is None else partition.leader.isr
+                if self._should_leave(partition, state.leader, isr):
+                    return True
+        return False
+
+    def _must_return(self) -> bool:
+        """True if the controller takes a reported replica for offline, or has stopped it, as Kafka's does."""
+        replicas = self._context.replicas
+        self._reported = {key for key in self._reported if self._state(key) is not None and key not in replicas.offline}
+        self._offline &= self._reported
+        return bool(self._offline) or any(key not in replicas.partitions for key in self._reported)
+
+    def _state(self, key: TopicPartition) -> PartitionImage | None:
+        """The metadata of a partition, or None if this broker is not one of its replicas."""
+        topic = self._broker.image.topics.get(key.topic)
+        state = None if topic is None else topic.partitions.get(key.partition)
+        return state if state is not None and self._context.node_id in state.replicas else None
+
+    # --- reports ---
+
+    async def _run(self) -> None:
+        try:
+            if self._must_leave():
+                await self._leave()
+            if self._may_hold_znode:
+                await self._end_turn()
+            if not self._is_stopped and (self._can_create_logs or self._must_return()):
+                await self._notify_controller()
+                self._can_create_logs = False
+                await self._wait_while(self._must_return)
+        except (SessionLostError, CorruptMetadataError) as error:
+            log.warning("full disk: not reported to the controller yet: %s", error)
+        finally:
+            self._is_running = False
+
+    async def _leave(self) -> None:
+        await self._wait_for_turn()
+        if self._is_stopped or not self._must_leave():
+            return
+        log.warning("full disk: handing over leaders and leaving the ISRs, broker=%d", self._context.node_id)
+        self._has_turn = True
+        try:
+            await self._notify_controller()
+            await self._wait_while(self._must_leave)
+        finally:
+            self._has_turn = False
+
+    async def _wait_for_turn(self) -> None:
+        """Creates the znode, unless one turn of another broker lasts longer than TURN_WAIT_S."""
+        loop = self._context.loop
+        other_turn, deadline = -1, loop.time() + TURN_WAIT_S
+        self._may_hold_znode = True
+        while not self._is_stopped and loop.time() < deadline:
+            found = await self._session.get(HANDOVER)
+            if found is None:
+                with suppress(SessionLostError):  # the next read shows the result
+                    if not isinstance(await self._session.multi([Create(HANDOVER, b"", True)]), OperationFailed):
+                        return
+            elif found.owner == self._session.id:
+                return
+            elif found.created != other_turn:
+                other_turn, deadline = found.created, loop.time() + TURN_WAIT_S
+            await asyncio.sleep(POLL_S)
+
+    async def _end_turn(self) -> None:
+        found = await self._session.get(HANDOVER)
+        if found is not None and found.owner == self._session.id:
+            await self._session.multi([Delete(HANDOVER)])
+        self._may_hold_znode = False
+
+    async def _notify_controller(self) -> None:
+        await self._session.create(EVENT_PREFIX, log_dir_event_json(self._context.node_id), sequential=True)
+
+    async def _wait_while(self, is_pending: Callable[[], bool]) -> None:
+        loop = self._context.loop
+        deadline = loop.time() + CONTROLLER_WAIT_S
+        while not self._is_stopped and is_pending() and loop.time() < deadline:
+            await asyncio.sleep(POLL_S)
