@@ -36,6 +36,7 @@ class Certificate(NamedTuple):
     issuer: str
     alternative_names: frozenset[bytes]  # as they are encoded
     expiry_ms: int
+    public_key: bytes  # as it is encoded
 
 
 class _Element(NamedTuple):
@@ -49,10 +50,10 @@ def parse_certificate(der: bytes) -> Certificate:
     (certificate,) = _elements(der)
     signed, _algorithm, _signature = _elements(certificate.content)
     fields = [field for field in _elements(signed.content) if field.tag != VERSION_TAG]
-    _serial, _algorithm, issuer, validity, subject, _key, *optional = fields
+    _serial, _algorithm, issuer, validity, subject, key, *optional = fields
     _not_before, not_after = _elements(validity.content)
     names = frozenset(name for field in optional if field.tag == EXTENSIONS_TAG for name in _alternative_names(field))
-    return Certificate(der, _name(subject), _name(issuer), names, _time_ms(not_after))
+    return Certificate(der, _name(subject), _name(issuer), names, _time_ms(not_after), key.encoded)
 
 
 def _elements(data: bytes) -> list[_Element]:

@@ -10,6 +10,7 @@ import re
 import shlex
 import ssl
 import warnings
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -52,6 +53,17 @@ class TrustStore(NamedTuple):
     @property
     def pem(self) -> str:
         return _to_pem(self.certificates)
+
+    @property
+    def warnings(self) -> list[str]:
+        """One for each name of several authorities. Java tries all of them, but OpenSSL only the first that fits."""
+        keys = Counter(subject for subject, _ in {(each.subject, each.public_key) for each in self.certificates})
+        return [
+            f"{self.source}: {count} authorities have the subject {subject!r}; a certificate without an authority key"
+            " identifier is checked against only one of them, so give a new authority a new name"
+            for subject, count in sorted(keys.items())
+            if count > 1
+        ]
 
 
 @dataclass(frozen=True, repr=False)

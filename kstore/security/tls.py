@@ -71,6 +71,8 @@ class TlsConfig:
         if self.trust_store is None:
             context.set_default_verify_paths()
             return
+        for warning in self.trust_store.warnings:
+            self._warn(warning)
         # Trust every certificate in the store, also one that is not a root, as Java does.
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         try:

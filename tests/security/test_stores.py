@@ -1,6 +1,7 @@
 """Formats of key stores and trust stores, and the messages for bad ones."""
 
 import subprocess
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -13,7 +14,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from kstore.errors import ConfigError
-from kstore.security.authority import Identity
+from kstore.security.authority import Identity, create_authority
 from kstore.security.stores import CHAIN, KEY, KEY_PASSWORD, KEYSTORE, KEYSTORE_PASSWORD, TRUSTED, TRUSTSTORE
 from kstore.security.tls import TlsConfig, check_handshake
 from tests.judge.secured_listeners import PASSWORD, Pki
@@ -131,3 +132,17 @@ def test_stores_of_keytool(pki: Pki, other_pki: Pki, tmp_path: Path, contents: d
     assert chain_of(pki.stores(tmp_path / "old.p12") | {KEYSTORE_PASSWORD: PASSWORD}) == ["CN=broker", "CN=authority"]
     assert trusted("trust.jks") == ["CN=other"]
     assert trusted("old.p12") == ["CN=broker", "CN=other"]
+
+
+def test_two_authorities_with_one_name_cause_a_warning() -> None:
+    now = datetime.now(UTC)
+    old, new, other = (create_authority(name, now=now, days=1).certificate_pem for name in ("twin", "twin", "other"))
+
+    def warnings(trusted: bytes) -> list[str]:
+        found: list[str] = []
+        TlsConfig({TRUSTED: trusted.decode()}, found.append).client_context()
+        return found
+
+    assert warnings(old + other + old) == []
+    (warning,) = warnings(old + other + new)
+    assert "2 authorities have the subject 'CN=twin'" in warning

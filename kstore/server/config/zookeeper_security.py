@@ -10,6 +10,7 @@ names another section, `-Dzookeeper.sasl.client=false` none (JaasUtils.java).
 """
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 
 from kstore.cluster.zk.connection_diagnosis import check_files
 from kstore.cluster.zk.security import NO_SECURITY, Login, Security, Tls
@@ -142,7 +143,20 @@ def _tls_if_enabled(settings: _Settings, warn: Callable[[str], None]) -> Tls | N
         warn(f"-D{PREFIX}protocol has no effect: kstore offers TLSv1.2 and TLSv1.3")
     if settings.value(TRUSTSTORE) == "":
         warn(f"{TRUSTSTORE} is empty, so ZooKeeper's certificate may be from any public authority")
-    return _tls(settings)
+    tls = _tls(settings)
+    if tls.truststore and not settings.has_faults:
+        _check_authorities(tls.truststore, warn)
+    return tls
+
+
+def _check_authorities(path: str, warn: Callable[[str], None]) -> None:
+    from kstore.security import stores
+
+    # OpenSSL has accepted the file, and it knows more kinds of PEM blocks.
+    with suppress(ConfigError):
+        store = stores.read_trust_store({stores.TRUSTSTORE: path})
+        for warning in store._replace(source=TRUSTSTORE).warnings if store else ():
+            warn(warning)
 
 
 def _default_trust(properties: Mapping[str, str]) -> str | None:

@@ -140,6 +140,13 @@ def test_unsupported_zookeeper_security_is_refused_by_key(tmp_path: Path, line: 
     assert said in fault
 
 
+def test_two_authorities_with_one_name_cause_a_warning(tmp_path: Path) -> None:
+    trust = tmp_path / "trust.pem"
+    trust.write_text("".join(Authority(tmp_path / name, "twin").trust.read_text() for name in ("old", "new")))
+    config = member(tmp_path, "zookeeper.ssl.client.enable=true", f"zookeeper.ssl.truststore.location={trust}")
+    assert "zookeeper.ssl.truststore.location: 2 authorities have the subject 'CN=twin'" in " ".join(config.warnings)
+
+
 def test_a_file_that_holds_no_key_is_named(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     lines = ["zookeeper.ssl.client.enable=true", f"zookeeper.ssl.keystore.location={authority.trust}"]
