@@ -11,6 +11,7 @@ from kstore.cli.access import acls, certs, users
 from kstore.cli.arguments import Parser
 from kstore.cli.completion import complete_if_asked
 from kstore.cli.errors import CommandError
+from kstore.cli.output import one_line
 
 GROUPS = (topics, produce, consume, groups, transactions, cluster, acls, users, certs, log, completion_command)
 FAILED, USAGE = 1, 2
@@ -56,7 +57,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         status, message = FAILED, message or f"standard output: {error.strerror}"
     if message:
         try:
-            print(f"kstore: {message}", file=sys.stderr)
+            # The message of a broker may contain names that other users have chosen.
+            print("kstore:", "\n".join(map(one_line, message.split("\n"))), file=sys.stderr)
         except OSError:
             discard_output(sys.stderr)  # the terminal is closed
     return status

@@ -6,6 +6,7 @@ because importing them would take two to five times as long as a whole command.
 
 import json
 import os
+import re
 import sys
 import time
 from collections.abc import Iterable, Mapping, Sequence
@@ -18,7 +19,16 @@ Row = Mapping[str, Any]
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 # Compact JSON: without spaces after separators, the dump of a large segment is a tenth smaller.
-encode_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
+_encode_compact = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
+# JSON allows these, but terminals interpret them: DEL, the C1 controls, line separators, and changes of direction.
+TERMINAL_CONTROLS = re.compile("[\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]")
+
+
+def encode_json(value: object) -> str:
+    text = _encode_compact(value)
+    if text.isascii() and "\x7f" not in text:
+        return text
+    return TERMINAL_CONTROLS.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
 
 
 def print_json(row: Row, out: TextIO | None = None) -> None:
@@ -101,7 +111,7 @@ def uses_color(out: TextIO) -> bool:
 
 
 def heading(text: str, out: TextIO) -> str:
-    return f"\x1b[1m{text}\x1b[0m" if uses_color(out) else text
+    return f"\x1b[1m{one_line(text)}\x1b[0m" if uses_color(out) else one_line(text)
 
 
 def print_table(columns: Sequence[Column], rows: Iterable[Row], *, as_json: bool = False) -> None:

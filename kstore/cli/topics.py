@@ -10,7 +10,7 @@ from kstore.cli.connection import Connection, TopicOrClientConfig, add_connectio
 from kstore.cli.elect import add_elect
 from kstore.cli.errors import FAILED, CommandError, UsageError
 from kstore.cli.offsets import bounds
-from kstore.cli.output import Column, heading, print_json, print_table
+from kstore.cli.output import Column, heading, one_line, print_json, print_table
 from kstore.cli.reassign import add_reassign
 
 if TYPE_CHECKING:
@@ -169,7 +169,7 @@ def run_describe(options: argparse.Namespace) -> int:
             print()
         print(heading(name, sys.stdout))
         for key, value in configs.items():
-            print(f"{key}={value}")
+            print(one_line(f"{key}={value}"))
         print_table(PARTITION_COLUMNS, partitions)
     return 0
 

@@ -9,7 +9,7 @@ import io
 from collections import Counter
 from typing import TextIO
 
-from kstore.cli.output import Progress, encode_json
+from kstore.cli.output import Progress, encode_json, one_line
 from kstore.model import JsonObject
 
 DAMAGE = "damage"
@@ -49,7 +49,7 @@ class Findings:
         self._counts[file, code] += 1
         if self._counts[file, code] <= SHOWN_OF_A_KIND:
             where = "" if position is None else f" position {position}:"
-            self._out.write(f"{severity.upper()} [{code}] {file}:{where} {message}\n")
+            self._out.write(f"{severity.upper()} [{code}] {file}:{where} {one_line(message)}\n")
 
     def add(self, other: "Findings", text: str) -> None:
         """Adds the findings of `other`, whose output is `text`."""

@@ -11,7 +11,7 @@ from kstore._native.batch import COMPRESSION_NAMES, RecordBatch
 from kstore._native.record import Record
 from kstore.cli.logs.batches import Damage, OldMessage
 from kstore.cli.logs.decode import Decoded
-from kstore.cli.output import escape, timestamp_text
+from kstore.cli.output import escape, one_line, timestamp_text
 from kstore.model import JsonObject
 
 TIMESTAMP_TYPES = ("CreateTime", "LogAppendTime")
@@ -137,7 +137,7 @@ def record_line(record: Record, decoded: Decoded | str | None, *, full: bool) ->
 
 
 def fields_text(fields: JsonObject) -> str:
-    return " ".join(f"{name}={field_text(value)}" for name, value in fields.items())
+    return " ".join(f"{one_line(str(name))}={field_text(value)}" for name, value in fields.items())
 
 
 def field_text(value: Any) -> str:
