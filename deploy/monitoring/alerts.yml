@@ -9,6 +9,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the broker does not answer"
 
+      # The range covers the gaps of a broker that fails and starts again and again.
+      - alert: BrokerNotReady
+        expr: max_over_time(kstore_ready[2m]) == 0
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the broker does not finish its start"
+
       - alert: NoSingleController
         expr: (sum(kafka_controller_kafkacontroller_activecontrollercount) or vector(0)) != 1
         for: 1m
@@ -72,6 +80,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: an old transaction blocks consumers with read_committed"
 
+      - alert: TransactionHanging
+        expr: kafka_server_replicamanager_partitionswithlatetransactionscount > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: no coordinator ends a transaction; run kstore transactions hanging"
+
+      - alert: CertificateExpires
+        expr: kstore_certificate_expiry_days < 14
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the certificate {{ $labels.subject }} expires in less than 14 days"
+
       - alert: LogDirectoryOffline
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0
         for: 30s
@@ -99,6 +121,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: ZooKeeper does not run"
+
+      - alert: ServicesUnknown
+        expr: node_scrape_collector_success{collector="systemd"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: ZooKeeperDown cannot fire, because systemd does not answer through dbus"
 
       - alert: DiskAlmostFull
         expr: node_filesystem_avail_bytes / node_filesystem_size_bytes < 0.1 and node_filesystem_readonly == 0

@@ -7,6 +7,7 @@ Requests of web pages are refused, because a browser on the same machine reaches
 import inspect
 import json
 import socketserver
+import sys
 import threading
 from collections.abc import Callable
 from http import HTTPStatus
@@ -101,6 +102,11 @@ class ControlServer(socketserver.ThreadingTCPServer):
             raise OSError(f"the control API cannot listen on {LOOPBACK}:{port}: {error}") from None
         self.commands = Commands(brokers)
         self.url = f"http://{LOOPBACK}:{self.server_address[1]}"
+
+    def handle_error(self, request: Any, client_address: object) -> None:
+        """Prints no traceback for a client that has left."""
+        if not isinstance(sys.exception(), OSError):
+            super().handle_error(request, client_address)
 
 
 class ControlHandler(BaseHTTPRequestHandler):

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from kstore.server.metrics.broker_metrics import collect
+from kstore.server.metrics.metrics_server import readiness
 from tests.fix_tls import StartSecured
 
 TEXT = (Path(__file__).parents[2] / "docs" / "metrics.md").read_text()
@@ -17,7 +18,7 @@ def collected(start_secured: StartSecured) -> set[str]:
     return {
         f"{metric.name}_total" if metric.type == "counter" else metric.name
         for metric in start_secured().call(lambda app: collect(app.context, app.listeners))
-    }
+    } | {readiness(is_ready=True).name}
 
 
 def documented() -> set[str]:
@@ -45,3 +46,10 @@ def test_alerts_use_existing_metrics(collected: set[str]) -> None:
     used = set(re.findall(r"(?:kafka|kstore)_\w+", alerts))
     assert len(used) >= 8
     assert used <= collected
+
+
+def test_alert_rules_and_the_table_of_alerts_use_the_same_metrics() -> None:
+    table = TEXT[TEXT.index("## Alerts") : TEXT.index("Before a restart")]
+    rules = (Path(__file__).parents[2] / "deploy/monitoring/alerts.yml").read_text()
+    in_table, in_rules = (set(re.findall(r"(?:kafka|kstore)_\w+", text)) for text in (table, rules))
+    assert in_rules == in_table

@@ -7,6 +7,7 @@ ZERO, ONE, GROWING = "0x30", "1x30", "0+10x30"  # one value each minute
 # The series of each alert, its healthy values, and its faulty values.
 CASES = {
     "BrokerDown": ('up{job="kstore"}', ONE, ZERO),
+    "BrokerNotReady": ("kstore_ready", "1x26 0x3", " ".join(["0 stale"] * 16)),
     "NoSingleController": ("kafka_controller_kafkacontroller_activecontrollercount", ONE, "1 stale"),
     "PartitionsOffline": ("kafka_controller_kafkacontroller_offlinepartitionscount", ZERO, ONE),
     "PartitionsUnderMinIsr": ("kafka_server_replicamanager_underminisrpartitioncount", ZERO, ONE),
@@ -16,10 +17,13 @@ CASES = {
     "IsrShrinksOften": ("kafka_server_replicamanager_isrshrinks_total", "0x27 9x3", GROWING),
     "ZooKeeperUnreachable": ("kafka_server_sessionexpirelistener_sessionstate", ONE, ZERO),
     "TransactionStuck": ("kstore_oldest_open_transaction_age_seconds", "60x30", "0+60x30"),
+    "TransactionHanging": ("kafka_server_replicamanager_partitionswithlatetransactionscount", ZERO, ONE),
+    "CertificateExpires": ("kstore_certificate_expiry_days", "15x30", "13x30"),
     "LogDirectoryOffline": ("kafka_log_logmanager_offlinelogdirectorycount", ZERO, ONE),
     "PartitionsNotCompacted": ("kafka_log_logcleanermanager_uncleanable_partitions_count", ZERO, ONE),
     "MachineDown": ('up{job="node"}', ONE, ZERO),
     "ZooKeeperDown": ('node_systemd_unit_state{name="zookeeper.service",state="active"}', ONE, ZERO),
+    "ServicesUnknown": ('node_scrape_collector_success{collector="systemd"}', ONE, ZERO),
     "DiskAlmostFull": ("node_filesystem_avail_bytes", "11x30", "9x30"),
 }
 HEALTHY = {"node_filesystem_size_bytes": "100x30", "node_filesystem_readonly": ZERO} | {

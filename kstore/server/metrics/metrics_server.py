@@ -11,6 +11,7 @@ import contextlib
 import logging
 import socket
 import socketserver
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterable
@@ -19,7 +20,7 @@ from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
 from prometheus_client import CollectorRegistry, ProcessCollector
-from prometheus_client.core import Metric
+from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.exposition import make_wsgi_app
 from prometheus_client.registry import Collector
 
@@ -75,6 +76,13 @@ class _Server(socketserver.ThreadingMixIn, WSGIServer):
             deadline.cancel()
             self._free.release()
 
+    def handle_error(self, request: ServerRequest, client_address: object) -> None:
+        """Logs no traceback for a client that leaves or stays silent, because health checks and scanners do that."""
+        if isinstance(error := sys.exception(), OSError):
+            log.debug("metrics: connection from %s ended: %s", client_address, error)
+        else:
+            log.exception("metrics: request from %s failed", client_address)
+
 
 def _cut_off(request: socket.socket) -> None:
     with contextlib.suppress(OSError):
@@ -85,7 +93,11 @@ class _Handler(WSGIRequestHandler):
     timeout = CLIENT_TIMEOUT_S
 
     def log_message(self, format: str, *args: object) -> None:
-        log.debug(format, *args)
+        log.debug("%r", format % args)
+
+
+def readiness(*, is_ready: bool) -> Metric:
+    return GaugeMetricFamily("kstore_ready", "1 while the broker accepts requests", value=is_ready)
 
 
 class MetricsServer(Collector):
@@ -142,10 +154,10 @@ class MetricsServer(Collector):
     def collect(self) -> Iterable[Metric]:
         gather = self._gather
         if gather is None:
-            return []
+            return [readiness(is_ready=False)]
         with self._gathering:
             if time.monotonic() - self._gathered_at > FRESH_S:
-                self._gathered = list(self._on_loop(gather))
+                self._gathered = [readiness(is_ready=True), *self._on_loop(gather)]
                 self._gathered_at = time.monotonic()
             return self._gathered
 

@@ -1,7 +1,9 @@
 """`--metrics-port`: pages for Prometheus and for whoever asks whether the broker is well."""
 
 import asyncio
+import logging
 import socket
+import struct
 import threading
 import urllib.error
 import urllib.request
@@ -74,6 +76,17 @@ def test_a_broker_that_starts_is_alive_and_not_ready(server: MetricsServer) -> N
     assert get(server.port, "/healthz") == (200, "alive\n")
     assert get(server.port, "/readyz")[0] == 503
     assert "process_resident_memory_bytes" in get(server.port, "/metrics")[1]
+    assert "\nkstore_ready 0.0\n" in get(server.port, "/metrics")[1]
+
+
+def test_reset_connection_logs_no_traceback(
+    server: MetricsServer, caplog: pytest.LogCaptureFixture, capfd: pytest.CaptureFixture[str]
+) -> None:
+    caplog.set_level(logging.DEBUG, metrics_server.__name__)
+    with socket.create_connection(("127.0.0.1", server.port), timeout=30) as client:
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # close with a reset
+    wait_until(lambda: "Connection reset" in caplog.text, timeout=30, what="the end of the connection")
+    assert "Traceback" not in caplog.text + capfd.readouterr().err
 
 
 def test_readyz_returns_200_until_the_broker_stops(server: MetricsServer, loop: asyncio.AbstractEventLoop) -> None:
@@ -81,7 +94,9 @@ def test_readyz_returns_200_until_the_broker_stops(server: MetricsServer, loop: 
     assert get(server.port, "/readyz") == (200, "ready\n")
     assert get(server.port, "/healthz") == (200, "alive\n")
     assert "\nanswers 42.0\n" in get(server.port, "/metrics")[1]
+    assert "\nkstore_ready 1.0\n" in get(server.port, "/metrics")[1]
     server.not_ready()
+    assert "\nkstore_ready 0.0\n" in get(server.port, "/metrics")[1]
     assert get(server.port, "/readyz")[0] == 503
 
 

@@ -3,7 +3,8 @@
     name: machine
     tasks_from: packages
   vars:
-    machine_packages: [prometheus-node-exporter]
+    # The exporter asks systemd through dbus whether ZooKeeper runs.
+    machine_packages: [dbus, prometheus-node-exporter]
 
 - name: Start the node exporter
   ansible.builtin.systemd:
