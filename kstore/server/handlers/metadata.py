@@ -4,19 +4,20 @@ API 3, versions 0-13
 KIP-4 auto-creation if the client allows (4), KIP-430 authorized operations (8-10), KIP-516 topic ids (10, 12)
 Kafka: KafkaApis.handleTopicMetadataRequest, AutoTopicCreationManager.scala, MetadataRequest.json
 
-A topic that is created because a client asks for it is created after the response, which says that the topic is not
-there yet. Clients ask again.
+A topic that a client asks for is created after the response, which says LEADER_NOT_AVAILABLE, as Kafka with ZooKeeper
+does. A single broker says that too, because kafkajs does not ask again after KRaft's UNKNOWN_TOPIC_OR_PARTITION.
 """
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from kstore._native.connection import Request
 from kstore.cluster.image import TopicImage
-from kstore.cluster.topic_names import INTERNAL_TOPICS, validate_topic_name
+from kstore.cluster.topic_names import GROUPS_TOPIC, INTERNAL_TOPICS, TRANSACTIONS_TOPIC, validate_topic_name
 from kstore.errors import (
     NONE,
+    InvalidReplicationFactorError,
     InvalidRequestError,
     InvalidTopicError,
     KafkaError,
@@ -46,7 +47,7 @@ def handle(context: Context, request: Request) -> object:
     missing = missing_topics(context, asked)
     # The topics are created after the response is built, because a new task starts in a later turn.
     begin_creation(context, [name for name in missing if not denial_of(context, request, name, is_new=True)])
-    return respond(request, answer(context, request, asked, frozenset(missing)))
+    return respond(request, answer(context, request, asked, creation_codes(context, missing) if missing else {}))
 
 
 def denial_of(context: Context, request: Request, name: str, *, is_new: bool) -> KafkaError | None:
@@ -108,8 +109,31 @@ def missing_topics(context: Context, asked: Any) -> list[str]:
     ]
 
 
-def answer(context: Context, request: Request, asked: Any, missing: frozenset[str]) -> Any:
-    """Builds the response. `missing` are the topics that the request wants to be created."""
+def creation_codes(context: Context, names: Sequence[str]) -> dict[str, int]:
+    """The error code for each topic that is to be created. Clients must not wait for one that cannot be."""
+    if context.metadata is not None and context.metadata.failure is not None:
+        return dict.fromkeys(names, UnknownTopicOrPartitionError.code)
+    config = context.config
+    creation, placement = context.topics.creation(context.topics.image), context.topics.placement()
+    factors = {
+        GROUPS_TOPIC: config.offsets_topic_replication_factor,
+        TRANSACTIONS_TOPIC: config.transaction_state_log_replication_factor,
+    }
+    codes = dict.fromkeys(names, LeaderNotAvailableError.code)
+    for name in codes:
+        try:
+            creation.check_name(name)
+            if 0 < len(placement.brokers) < factors.get(name, config.default_replication_factor):
+                raise InvalidReplicationFactorError("too few brokers are alive")
+            placement.budget.take(config.num_partitions)
+        except KafkaError as error:
+            # Only Kafka with ZooKeeper tells the reason (AutoTopicCreationManager.createTopicsInZk).
+            codes[name] = UnknownTopicOrPartitionError.code if context.cluster is None else error.code
+    return codes
+
+
+def answer(context: Context, request: Request, asked: Any, missing: Mapping[str, int]) -> Any:
+    """Builds the response. `missing` has the error codes of the topics that the request wants to be created."""
     everything = asked.topics is None or (request.api_version == 0 and not asked.topics)
     image = context.topics.image
     if everything:
@@ -140,7 +164,7 @@ def answer(context: Context, request: Request, asked: Any, missing: frozenset[st
     )
 
 
-def find(context: Context, request: Request, wanted: Any, missing: frozenset[str]) -> Any:
+def find(context: Context, request: Request, wanted: Any, missing: Mapping[str, int]) -> Any:
     """Describes one topic that is requested by id or by name, or returns an entry with its error."""
     image = context.topics.image
     by_id = wanted.name is None or wanted.topic_id != ZERO_UUID
@@ -152,7 +176,7 @@ def find(context: Context, request: Request, wanted: Any, missing: frozenset[str
     elif name in image.topics:
         return describe(context, image.topics[name])
     else:
-        error_code = why_unknown(context, name, missing)
+        error_code = why_unknown(name, missing)
     return MetadataResponse.MetadataResponseTopic(
         error_code=error_code,
         name=None if by_id else wanted.name,
@@ -162,15 +186,13 @@ def find(context: Context, request: Request, wanted: Any, missing: frozenset[str
     )
 
 
-def why_unknown(context: Context, name: str, missing: frozenset[str]) -> int:
+def why_unknown(name: str, missing: Mapping[str, int]) -> int:
     """The error code for a topic that is not there."""
     try:
         validate_topic_name(name)
     except InvalidTopicError as error:
         return error.code
-    # Only with ZooKeeper the response says that the topic is being created (AutoTopicCreationManager.createTopics).
-    is_begun = context.cluster is not None and context.cluster.controller.is_active and name in missing
-    return LeaderNotAvailableError.code if is_begun else UnknownTopicOrPartitionError.code
+    return missing.get(name, UnknownTopicOrPartitionError.code)
 
 
 def describe(context: Context, topic: TopicImage) -> Any:

@@ -80,7 +80,7 @@ def test_metadata_request_creates_internal_topics(start_broker):
     broker = start_broker(overrides={"offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "5"})
     client = broker.connect()
     wanted = [MetadataRequest.MetadataRequestTopic(name=name) for name in (GROUPS_TOPIC, "__transaction_state")]
-    assert [topic.error_code for topic in client.ask(MetadataRequest(topics=wanted), 12).topics] == [3, 3]
+    assert [topic.error_code for topic in client.ask(MetadataRequest(topics=wanted), 12).topics] == [5, 5]
     broker.wait_for(lambda app: not app.context.topics.being_created)
     offsets, transactions = client.ask(MetadataRequest(topics=wanted), 12).topics
     assert (offsets.error_code, len(offsets.partitions), offsets.is_internal) == (NONE, 3, True)

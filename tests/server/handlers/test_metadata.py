@@ -8,9 +8,11 @@ from kstore.model import ZERO_UUID
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.protocol.messages.metadata_records import TopicRecord
 from kstore.server.topics.catalog import Topics
-from tests.fix_broker import batch
+from kstore.testing import EphemeralCluster
+from tests.fix_broker import Client, batch
 
 NONE, UNKNOWN_TOPIC, INVALID_TOPIC, INVALID_REQUEST, UNKNOWN_TOPIC_ID = 0, 3, 17, 42, 100
+LEADER_NOT_AVAILABLE, INVALID_REPLICATION_FACTOR = 5, 38
 VERSIONS = range(14)
 Topic = MetadataRequest.MetadataRequestTopic
 
@@ -114,11 +116,29 @@ def test_a_topic_is_made_for_who_asks_for_it(start_broker, version):
     broker = start_broker(overrides={"num.partitions": "3"})
     client = broker.connect()
     (topic,) = ask(client, "wanted", version=version, create=True).topics
-    assert (topic.error_code, topic.partitions) == (UNKNOWN_TOPIC, [])
+    assert (topic.error_code, topic.partitions) == (LEADER_NOT_AVAILABLE, [])
     broker.wait_for(lambda app: ("wanted", 2) in app.context.replicas.partitions)
     (topic,) = ask(client, "wanted", version=version, create=True).topics
     assert (topic.error_code, len(topic.partitions)) == (NONE, 3)
     assert client.produce("wanted", batch(b"x"), partition=2).error_code == NONE
+
+
+def test_every_broker_of_a_cluster_says_whether_the_topic_is_being_created():
+    with EphemeralCluster(2, config={"offsets.topic.replication.factor": 3}) as cluster:
+        cluster.create_topic("a.b")
+        for number, address in enumerate(cluster.bootstrap_servers.split(",")):
+            with Client(int(address.rpartition(":")[2])) as client:
+                topics = ask(client, f"new{number}", "a_b", "__consumer_offsets", create=True).topics
+            assert [each.error_code for each in topics] == [
+                LEADER_NOT_AVAILABLE,
+                INVALID_TOPIC,
+                INVALID_REPLICATION_FACTOR,
+            ]
+
+
+def test_a_topic_that_a_single_broker_cannot_create_stays_unknown(start_broker):
+    client = start_broker(overrides={"default.replication.factor": "2"}).connect()
+    assert ask(client, "wanted", create=True).topics[0].error_code == UNKNOWN_TOPIC
 
 
 def test_a_topic_is_made_once_however_often_it_is_asked_for(start_broker, monkeypatch):
