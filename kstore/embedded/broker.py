@@ -20,6 +20,7 @@ from kstore.clock import Clock
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize, delete_topics
 from kstore.embedded.closing import close_all
+from kstore.embedded.green_threads import refuse_green_threads
 from kstore.embedded.guard import Guard
 from kstore.embedded.host import append_to
 from kstore.embedded.log import Log
@@ -80,6 +81,7 @@ class BrokerHost(Guard):
 
         Raises the error if it cannot start.
         """
+        refuse_green_threads()
         super().__init__(name)
         self.clock = app.clock
         self.app: App

@@ -1,6 +1,6 @@
 """Waits in the thread of a test for something that brokers or clients do in other threads."""
 
-import time
+import threading
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -20,7 +20,7 @@ def poll(find: Callable[[], Value], timeout_s: float) -> Value:
     deadline_ms = clock.monotonic_ms() + 1000 * timeout_s
     pause_s = FIRST_PAUSE_S
     while not (found := find()) and clock.monotonic_ms() < deadline_ms:
-        time.sleep(pause_s)
+        threading.Event().wait(pause_s)  # not time.sleep, which the test may have mocked
         pause_s = min(1.5 * pause_s, LONGEST_PAUSE_S)
     return found
 
