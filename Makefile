@@ -13,7 +13,7 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.pyx kstore/_native/*.pxd kstore/_native/_os_build.py) setup.py pyproject.toml
 
-.PHONY: build run test test-fast docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-figures clean
+.PHONY: build run test test-fast docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-figures clean
 
 $(VENV)/.created: pyproject.toml
 	@$(PYTHON) tests/setup/prepare.py compiler
@@ -194,6 +194,11 @@ lab-down:
 lab-test: $(VENV)/.test
 	@$(PYTHON) tests/setup/prepare.py jars
 	$(BIN)/pytest -v -s --durations=0 --stepwise $(if $(CONTINUE),,--stepwise-reset) tests/lab/story.py
+
+# A cluster with kstore_secured, in a new lab. It keeps running until `make lab-down`.
+lab-test-secured: $(VENV)/.test
+	@$(PYTHON) tests/setup/prepare.py jars
+	$(BIN)/pytest -v -s --durations=0 --stepwise $(if $(CONTINUE),,--stepwise-reset) tests/lab/secured.py
 
 # Memory, CPU and disk of each machine under load, with kstore and with Kafka, in a new lab.
 lab-figures: $(VENV)/.test

@@ -12,6 +12,10 @@ from pathlib import Path
 import javaproperties
 import pytest
 
+from kstore._native.system_clock import SystemClock
+from kstore.server.authentication.secured_listeners import SecuredListeners
+from kstore.server.config.server_config import ServerConfig
+
 ROOT = Path(__file__).parents[2]
 
 
@@ -38,15 +42,23 @@ def test_syntax_and_ansible_lint(playbooks: Path) -> None:
     assert "Passed" in run(playbooks, "ansible-lint", "--offline", "--strict", "--nocolor")
 
 
-def test_broker_accepts_the_rendered_configuration(playbooks: Path) -> None:
+def render(playbooks: Path, **variables: object) -> list[bytes]:
+    """The server.properties of each broker."""
     shutil.copy(Path(__file__).with_name("render.yml"), playbooks)
+    output = run(playbooks, "ansible-playbook", "render.yml", "-e", json.dumps(variables))
+    return sorted(base64.b64decode(each) for each in re.findall(r"RENDERED (\S+)", output))
+
+
+def test_broker_accepts_the_rendered_configuration(playbooks: Path) -> None:
     own = {"auto.create.topics.enable": False, "log.cleanup.policy": ["compact", "delete"], "num.partitions": 2}
-    output = run(playbooks, "ansible-playbook", "render.yml", "-e", json.dumps({"kstore_properties": own}))
-    texts = sorted(base64.b64decode(each).decode() for each in re.findall(r"RENDERED (\S+)", output))
+    rack = 'Zürich "서울" \\ \U0001f3e0 a'
+    texts = render(playbooks, kstore_properties=own | {"broker.rack": rack})
     assert len(texts) == 3
     for number, text in enumerate(texts, 1):
-        (playbooks / "server.properties").write_text(text)
-        assert run(playbooks, "kstore-server", "--check", "server.properties") == "the configuration is valid"
+        (playbooks / "server.properties").write_bytes(text)
+        output = run(playbooks, "kstore-server", "--check", "server.properties")
+        assert f"broker.rack={rack} " in output
+        assert output.endswith("the configuration is valid")  # without warnings
         expected = {
             "broker.id": str(number),
             "listeners": f"PLAINTEXT://172.16.0.2{number}:9092",
@@ -61,12 +73,36 @@ def test_broker_accepts_the_rendered_configuration(playbooks: Path) -> None:
         assert expected.items() <= javaproperties.loads(text).items()
 
 
+def test_secured_cluster_gets_certificates_and_a_valid_configuration(playbooks: Path) -> None:
+    def make_secrets(address: str) -> str:
+        return run(playbooks, "sh", "roles/secrets/files/make_secrets.sh", "secrets", "kafka1", "kstore", address)
+
+    secrets = playbooks / "secrets"
+    assert make_secrets("old.example") == "made kafka1.kstore.pem"
+    password = (secrets / "broker.password").read_text().strip()
+    assert [make_secrets("172.16.0.21") for _ in range(2)] == ["made kafka1.kstore.pem", ""]
+    assert not any(path.stat().st_mode & 0o077 for path in (secrets, *secrets.iterdir()))
+
+    text = render(playbooks, kstore_secured=True)[0].decode()
+    for name, source in (("keystore.pem", "kafka1.kstore.pem"), ("cluster-ca.pem", "ca.pem")):
+        text = text.replace(f"/etc/kstore/{name}", str(secrets / source))
+    (playbooks / "server.properties").write_text(text)
+    config = ServerConfig.from_file(str(playbooks / "server.properties"))
+    assert config.warnings == []
+    assert config.authorizer.super_users == {"User:broker", "User:admin"}
+    assert config.zookeeper_security.set_acl
+    assert config.zookeeper_security.tls.truststore == str(secrets / "ca.pem")
+    client = SecuredListeners(config, SystemClock(), {}).client_security("SASL_SSL")  # makes a handshake with itself
+    assert (client.mechanism, client.login.password) == ("SCRAM-SHA-512", password)
+
+
 def test_faults_of_the_inventory_are_named_before_any_connection(playbooks: Path) -> None:
     inventory = playbooks / "inventory.yml"
-    text = inventory.read_text().replace("kstore_broker_id: 3", "kstore_broker_id: '1'")
+    text = inventory.read_text().replace("kstore_broker_id: 3", "kstore_broker_id: '1', kstore_secured: true")
     inventory.write_text(text.replace(", zookeeper_id: 2", "").replace("172.16.0.13", "172.16.0.11"))
     output = run(playbooks, "ansible-playbook", "site.yml", status=2)
     assert "kafka1 and kafka3 have the same kstore_broker_id 1" in output
     assert "zookeeper2 needs a zookeeper_id from 1 to 255" in output
     assert "zookeeper1 and zookeeper3 have the same address 172.16.0.11" in output
+    assert "kstore_secured must be the same for all machines" in output
     assert "UNREACHABLE" not in output

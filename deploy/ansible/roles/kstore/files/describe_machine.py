@@ -9,8 +9,13 @@ from pathlib import Path
 
 
 def read_property(path: Path, key: str) -> list[str]:
-    values = re.findall(rf"^{re.escape(key)}=(.+)", path.read_text(), re.MULTILINE) if path.exists() else []
-    return [item for value in values for item in value.split(",")]
+    values = re.findall(rf"^{re.escape(key)}=(.+)".encode(), path.read_bytes(), re.MULTILINE) if path.exists() else []
+    return [item for value in values for item in unescape(value).split(",")]
+
+
+def unescape(value: bytes) -> str:
+    """A properties file has Latin-1, and escapes for units of UTF-16."""
+    return value.decode("unicode_escape").encode("utf-16", "surrogatepass").decode("utf-16")
 
 
 current = Path("/opt/kstore/current")

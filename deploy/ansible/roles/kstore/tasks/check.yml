@@ -40,3 +40,11 @@
     quiet: true
   vars:
     kstore_faults: "{{ lookup('ansible.builtin.template', 'faults.j2') | default('', true) | trim }}"
+
+- name: Check the secrets
+  ansible.builtin.include_role:
+    name: secrets
+    tasks_from: check
+  vars:
+    secrets_service: kstore
+    secrets_has_data: "{{ kstore_machine.version != '' and kstore_machine.ids_on_disk | length > 0 }}"

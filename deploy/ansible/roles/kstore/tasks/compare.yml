@@ -9,6 +9,7 @@
     - {path: /etc/kstore/server.properties, mode: "0640"}
     - {path: /etc/systemd/system/kstore.service, mode: "0644"}
   check_mode: true
+  diff: "{{ ansible_diff_mode and not cluster_is_secured | bool }}"
   register: kstore_files
 
 - name: Compare the files with those of the running broker

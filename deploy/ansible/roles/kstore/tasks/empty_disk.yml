@@ -1,5 +1,6 @@
 - name: Ask the other brokers what the empty disk has lost (kstore_accept_data_loss skips this)
   ansible.builtin.command: "{{ kstore_release }}/bin/kstore cluster status --json -b {{ kstore_bootstrap }}"
+  environment: "{{ kstore_client_environment }}"
   register: kstore_status
   changed_when: false
   failed_when: kstore_status.stdout == '' or (kstore_status.stdout | from_json).controller is none

@@ -4,7 +4,8 @@
   ansible.builtin.include_role:
     name: machine
   vars:
-    machine_packages: [python3-venv]
+    # systemd-run needs dbus to wait for the check of the configuration.
+    machine_packages: [dbus, python3-venv]
 
 - name: Create the user
   ansible.builtin.user:
@@ -19,6 +20,22 @@
     path: /etc/kstore
     state: directory
     mode: "0755"
+
+- name: Install the secrets
+  when: cluster_is_secured | bool
+  block:
+    - name: Install the certificates
+      ansible.builtin.include_role:
+        name: secrets
+      vars:
+        secrets_service: kstore
+
+    - name: Write the login of the command kstore
+      ansible.builtin.template:
+        src: admin.properties.j2
+        dest: /etc/kstore/admin.properties
+        mode: "0600"
+      diff: false
 
 - name: Create the log directories
   ansible.builtin.file:

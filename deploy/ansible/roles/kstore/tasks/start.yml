@@ -6,6 +6,7 @@
     dest: /etc/kstore/server.properties.new
     group: kstore
     mode: "0640"
+  diff: false
 
 - name: Check the new configuration as the user of the service
   ansible.builtin.command: >-
@@ -13,6 +14,10 @@
     {{ kstore_release }}/bin/kstore-server --check /etc/kstore/server.properties.new
   changed_when: false
   when: kstore_has_check | bool
+
+- name: Store the users that brokers and playbooks need
+  ansible.builtin.include_tasks: users.yml
+  when: cluster_is_secured | bool and not kstore_machine.is_active
 
 - name: Write the unit
   ansible.builtin.template:

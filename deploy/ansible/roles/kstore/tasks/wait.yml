@@ -5,4 +5,5 @@
       {{ kstore_wait_scope | default('all') }} {{ kstore_broker_id }}
       {{ groups.kafka | zip(broker_ids) | map('join', '=') | join(' ') }}
     stdin: "{{ lookup('ansible.builtin.file', 'wait_in_sync.py') }}"
+  environment: "{{ kstore_client_environment }}"
   changed_when: false

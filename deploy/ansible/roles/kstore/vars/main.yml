@@ -21,6 +21,37 @@ kstore_default_properties:
   transaction.state.log.replication.factor: "{{ kstore_replicas }}"
   transaction.state.log.min.isr: "{{ 2 if kstore_replicas | int == 3 else 1 }}"
 
+# Later ones win.
+kstore_all_properties: >-
+  {{ kstore_default_properties
+     | combine(kstore_secured_properties if cluster_is_secured | bool else {}, kstore_properties, kstore_fixed_properties) }}
+
+kstore_secured_properties:
+  listeners: SASL_SSL://{{ machine_address }}:9092
+  inter.broker.listener.name: SASL_SSL
+  ssl.keystore.type: PEM
+  ssl.keystore.location: /etc/kstore/keystore.pem
+  ssl.truststore.type: PEM
+  ssl.truststore.location: /etc/kstore/cluster-ca.pem
+  sasl.enabled.mechanisms: SCRAM-SHA-512
+  sasl.mechanism.inter.broker.protocol: SCRAM-SHA-512
+  listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config: >-
+    org.apache.kafka.common.security.scram.ScramLoginModule required
+    username="broker" password="{{ kstore_passwords.broker }}";
+  authorizer.class.name: kafka.security.authorizer.AclAuthorizer
+  super.users: User:broker;User:admin
+  zookeeper.set.acl: true
+  zookeeper.ssl.client.enable: true
+  zookeeper.ssl.keystore.location: /etc/kstore/keystore.pem
+  zookeeper.ssl.truststore.location: /etc/kstore/cluster-ca.pem
+
+# The files of an open cluster do not exist.
+kstore_passwords:
+  admin: "{{ lookup('ansible.builtin.file', secrets_dir ~ '/admin.password') if cluster_is_secured | bool else '' }}"
+  broker: "{{ lookup('ansible.builtin.file', secrets_dir ~ '/broker.password') if cluster_is_secured | bool else '' }}"
+# For the command `kstore` of a release.
+kstore_client_environment: "{{ {'KSTORE_CLIENT_CONFIG': '/etc/kstore/admin.properties'} if cluster_is_secured | bool else {} }}"
+
 kstore_move_leaders: /usr/bin/python3 - {{ kstore_release }}/bin/kstore {{ kstore_bootstrap }} {{ kstore_wait_s }}
 kstore_has_check: "{{ kstore_chosen_version != '0.1.0' }}"
 

@@ -57,3 +57,17 @@
       {{ groups.zookeeper | map('extract', hostvars) | selectattr('zookeeper_data', 'defined')
          | map(attribute='zookeeper_data.stdout_lines') | map('first') | list }}
   when: zookeeper_data.stdout_lines[0] == 'empty'
+
+- name: Check that Java can open the data directory
+  ansible.builtin.assert:
+    that: zookeeper_data_dir is match('[ -~]+$')
+    fail_msg: "{{ inventory_hostname }}: zookeeper_data_dir may have only ASCII characters"
+    quiet: true
+
+- name: Check the secrets
+  ansible.builtin.include_role:
+    name: secrets
+    tasks_from: check
+  vars:
+    secrets_service: zookeeper
+    secrets_has_data: "{{ zookeeper_present.rc == 0 }}"

@@ -5,7 +5,7 @@
     name: machine
   vars:
     # Not the package zookeeper, because it adds only scripts and needs the Java for desktops, with GTK and Mesa.
-    machine_packages: [default-jre-headless, libzookeeper-java]
+    machine_packages: [default-jre-headless, libzookeeper-java, openssl]
 
 - name: Create the user
   ansible.builtin.user:
@@ -19,6 +19,13 @@
     path: /etc/zookeeper
     state: directory
     mode: "0755"
+
+- name: Install the certificates
+  ansible.builtin.include_role:
+    name: secrets
+  vars:
+    secrets_service: zookeeper
+  when: cluster_is_secured | bool
 
 - name: Install the command zkCli.sh
   ansible.builtin.template:
