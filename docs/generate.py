@@ -26,6 +26,8 @@ PLACE = re.compile(r"(<!-- table ([a-z-]+): .*? -->\n).*?(<!-- end of table -->\
 SUPPORTED = "honoured"
 REFUSED = "refused"
 CLUSTER_ONLY = "cluster"
+# The text of the page names these among the refused keys.
+REFUSED_IN_CLUSTER = ("zookeeper.metadata.migration.enable",)
 
 CHANGED_BY = {"ro": "restart", "broker": "each broker", "cluster": "cluster"}
 
@@ -97,7 +99,7 @@ def broker_keys_without_effect() -> str:
         (
             (f"`{key.name}`", shown_default(key), REASONS[key.effect])
             for key in broker_keys()
-            if key.effect not in others
+            if key.effect not in others and key.name not in REFUSED_IN_CLUSTER
         ),
     )
 

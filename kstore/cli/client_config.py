@@ -8,6 +8,7 @@ from kstore.errors import ConfigError
 from kstore.security.client_security import client_security
 from kstore.security.stores import read_key_store, read_trust_store
 from kstore.security.tls import IDENTIFICATION
+from kstore.server.config.mistakes.values import mistakes_in
 from kstore.server.config.properties_file import read_properties
 
 KEYS = ("security.protocol", "sasl.mechanism", "sasl.jaas.config", "ssl.key.password", IDENTIFICATION)
@@ -20,12 +21,15 @@ class ClientProperties:
     def __init__(self, path: str, *, is_for_librdkafka: bool) -> None:
         """Reads the client settings. Names the keys without effect on standard error. Raises UsageError."""
         try:
-            self._settings = {entry.key: entry.value.strip() for entry in read_properties(path)}
+            properties = read_properties(path)
+            # A line without a dot may be the rest of a JAAS entry or of a private key, and is not shown.
+            for mistake in mistakes_in([entry for entry in properties if "." in entry.key]):
+                print(f"kstore: {mistake}", file=sys.stderr)
+            self._settings = {entry.key: entry.value.strip() for entry in properties}
             self.security = client_security(self._settings, os.environ)
         except ConfigError as error:
             raise UsageError(f"{path}: {str(error).removeprefix(f'{path}: ')}") from None
         used = KEYS if is_for_librdkafka else (*KEYS, *SOCKET_KEYS)
-        # A line without a dot may be the rest of a JAAS entry or of a private key, and is not shown.
         unused = [key for key in self._settings if "." in key and key not in used and not key.startswith(KEY_PREFIXES)]
         if unused:
             print(f"kstore: {path}: without effect here: {', '.join(unused)}", file=sys.stderr)

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from kstore import __version__
 from kstore.errors import ConfigError, KstoreError
+from kstore.server.config.config_keys import without_secrets
 from kstore.server.config.server_config import ServerConfig
 
 
@@ -28,7 +29,7 @@ def new_parser() -> argparse.ArgumentParser:
         metavar="[HOST:]PORT",
         help="serve /metrics (Prometheus), /healthz and /readyz there; on localhost without a host",
     )
-    parser.add_argument("--check", action="store_true", help="only check the configuration; no log or port is opened")
+    parser.add_argument("--check", action="store_true", help="only check and print the configuration, and open nothing")
     parser.add_argument("--version", action="version", version=f"kstore-server {__version__}")
     return parser
 
@@ -57,6 +58,18 @@ def load_config(options: argparse.Namespace) -> ServerConfig:
     return ServerConfig.from_arguments(options.data_dir, options.port, options.override)
 
 
+def print_check(config: ServerConfig) -> None:
+    """Prints the values as they were read, without secrets, and then the remarks on them."""
+    values = without_secrets({entry.key: entry.value.strip() for entry in config.properties})
+    encoding = getattr(sys.stdout, "encoding", None) or "utf-8"  # standard output may be closed
+    for key, value in sorted(values.items()):
+        line = f"{key}={value if value.isprintable() else repr(value)}"
+        print(line.encode(encoding, "backslashreplace").decode(encoding), flush=True)
+    for remark in (*config.warnings, *config.notes):
+        print(f"kstore-server: {remark}", file=sys.stderr)
+    print("the configuration is valid")
+
+
 def open_standard_streams() -> None:
     """Opens /dev/null for each of descriptors 0 to 2 that is closed.
 
@@ -83,9 +96,7 @@ def run_broker(options: argparse.Namespace) -> int:
         print(f"kstore-server: {error}", file=sys.stderr)
         return 2
     if options.check:
-        for remark in (*config.warnings, *config.notes):
-            print(f"kstore-server: {remark}", file=sys.stderr)
-        print("the configuration is valid")
+        print_check(config)
         return 0
     # Imported after the options are checked, so that a mistyped option gets its error at once.
     from kstore.server.app import run

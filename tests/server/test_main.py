@@ -32,7 +32,8 @@ def test_check_opens_neither_logs_nor_ports(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = str(taken.getsockname()[1])
         done = run("--check", "--data-dir", str(tmp_path / "data"), "--port", port, "--override", "num.io.threads=4")
-    assert (done.returncode, done.stdout) == (0, "the configuration is valid\n")
+    values = [f"listeners=PLAINTEXT://127.0.0.1:{port}", f"log.dirs={tmp_path / 'data'}", "num.io.threads=4"]
+    assert (done.returncode, done.stdout.splitlines()) == (0, [*values, "the configuration is valid"])
     assert "num.io.threads" in done.stderr
     assert list(tmp_path.iterdir()) == []
 

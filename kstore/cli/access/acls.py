@@ -150,6 +150,7 @@ def run_list(options: argparse.Namespace) -> int:
 
 def run_add(options: argparse.Namespace) -> int:
     from kstore.cluster.access.records import acl_fields
+    from kstore.security.names import principal_mistake
 
     patterns = patterns_of(options, PatternType.LITERAL)
     if not patterns:
@@ -157,6 +158,9 @@ def run_add(options: argparse.Namespace) -> int:
     for _, name, _ in patterns:
         if WILDCARD in name and (name != WILDCARD or options.prefixed):
             raise UsageError(f"{name} is no pattern: use * alone, or --prefixed with a name without *")
+    for user in options.user:
+        if mistake := principal_mistake(user, may_be_mapped=False):
+            print(f"kstore: {user!r} probably matches no client: {mistake}", file=sys.stderr)
     acls = [
         Acl(pattern, user, address, wanted, options.permission or Permission.ALLOW)
         for pattern in patterns

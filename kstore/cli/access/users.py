@@ -13,6 +13,7 @@ from kstore.cluster.access.users import MECHANISM_IDS, MECHANISMS
 from kstore.protocol.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
 from kstore.protocol.messages.describe_user_scram_credentials import DescribeUserScramCredentialsRequest
 from kstore.protocol.schema import MessageStruct
+from kstore.security.names import scram_name_mistake
 from kstore.security.scram_credential import MAX_ITERATIONS, MIN_ITERATIONS, SALT_BYTES, ScramCredential, salt_password
 
 COLUMNS = (Column("USER", "user"), Column("MECHANISM", "mechanism"), Column("ITERATIONS", "iterations", right=True))
@@ -77,6 +78,8 @@ def run_list(options: argparse.Namespace) -> int:
 
 
 def run_add(options: argparse.Namespace) -> int:
+    if mistake := scram_name_mistake(options.name):
+        print(f"kstore: probably no client can log in as {options.name!r}: {mistake}", file=sys.stderr)
     password = read_password() if options.password is None else options.password
     if not password:
         raise UsageError("the password is empty")

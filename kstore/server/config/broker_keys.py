@@ -30,7 +30,7 @@ REASONS = {
     "transactions": "kstore has no two-phase commit",
     "unstable": "kstore offers no unfinished APIs",
     "versions": "ssl.enabled.protocols chooses the versions of TLS",
-    "zookeeper": "kstore speaks with ZooKeeper in its own way and has no need of it, or does not do it yet",
+    "zookeeper": "it is a setting of Java's ZooKeeper client or of the migration to KRaft, and kstore has neither",
 }
 
 SECTIONS = {

@@ -116,10 +116,15 @@ def is_security_key(name: str) -> bool:
     return key is not None and (key.name.startswith(("ssl.", "sasl.")) or key.effect == "refused")
 
 
+def is_shown(name: str) -> bool:
+    """False if the value may be a secret. An unknown key may be a secret of a plugin."""
+    key = find_broker_key(name)
+    return name in AUTHORIZER_KEYS if key is None else not key.is_sensitive
+
+
 def without_secrets(configs: Mapping[str, str]) -> dict[str, str]:
-    """A broker's configuration for the log. An unknown key may be a secret of a plugin."""
-    keys = {name: find_broker_key(name) for name in configs}
-    return {name: "(hidden)" if key is None or key.is_sensitive else configs[name] for name, key in keys.items()}
+    """A broker's configuration for the log."""
+    return {name: text if is_shown(name) else "(hidden)" for name, text in configs.items()}
 
 
 def is_plugin_key(name: str) -> bool:

@@ -37,7 +37,8 @@ def read_properties(path: str, encoding: str = "latin-1") -> list[Property]:
             if isinstance(entry, reading.KeyValue):
                 properties.append(Property(entry.key, entry.value, f"{path}:{line}"))
             # A continued line, and the comments between, count as they stand in the file.
-            line += max(1, len(entry.source.splitlines()))
+            # Count bytes, because str.splitlines also splits at 0x85, which is a part of many characters in UTF-8.
+            line += max(1, len(entry.source.encode(errors="replace").splitlines()))
     except OSError as error:
         raise ConfigError(f"{path}: cannot be read: {error.strerror}") from error
     except EncodingError as error:

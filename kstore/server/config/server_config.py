@@ -28,6 +28,7 @@ from kstore.server.config.config_keys import (
     split_listener_prefix,
 )
 from kstore.server.config.endpoints import Endpoint, parse_endpoints, parse_ip_overrides, parse_protocol_map
+from kstore.server.config.mistakes.values import mistakes_in
 from kstore.server.config.properties_file import Property, parse_overrides, read_properties
 
 # A single broker has one replica of each partition, and its few consumers wait for no others, as in Kafka's sample
@@ -183,7 +184,7 @@ class ServerConfig:
             if key := broker_key(attribute.replace("_", ".")):
                 setattr(self, attribute, self.value(key.name))
         self.notes = notes_on(properties)
-        self.warnings = []
+        self.warnings = mistakes_in(properties)
         self._faults: list[str] = []
         self._set_identity()
         self._set_listeners()
@@ -192,7 +193,7 @@ class ServerConfig:
         self._set_groups()
         self._set_storage()
         self._set_cluster()
-        self.authorizer = authorizer_config(self.static, is_in_cluster=bool(self.zookeeper_connect), fault=self._fault)
+        self._set_authorizer()
         if self._faults:
             raise ConfigError("\n".join(self._faults))
 
@@ -338,6 +339,14 @@ class ServerConfig:
             from kstore.server.config.listener_security import check_security
 
             self.warnings += check_security(self.given, self.protocols, self._fault)
+
+    def _set_authorizer(self) -> None:
+        self.authorizer = authorizer_config(self.static, is_in_cluster=bool(self.zookeeper_connect), fault=self._fault)
+        if self.authorizer is not None:
+            # Imported only with an authorizer.
+            from kstore.server.config.mistakes.super_users import super_user_mistakes
+
+            self.warnings += super_user_mistakes(self.authorizer.super_users, self.given, self.protocols.values())
 
     def _set_advertised(self, advertised: Mapping[str, Endpoint]) -> None:
         names = [endpoint.listener for endpoint in self.listeners]

@@ -1,0 +1,77 @@
+"""Mistakes that come from the habits of other formats and of shells.
+
+A properties file has no comment behind a value, no quotes, no variables and no UTF-8. A warning never shows a secret.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+
+from kstore.log.topic_keys import BROKER_SYNONYMS
+from kstore.server.config.config_keys import base_name, is_shown
+from kstore.server.config.properties_file import Property
+
+OPENING_QUOTES, CLOSING_QUOTES = "\"'\u201c\u201e\u2018", "\"'\u201d\u201c\u2019"
+DIRECTORY_KEYS = ("log.dir", "log.dirs", "metadata.log.dir")
+
+
+def mistakes_in(properties: Sequence[Property]) -> list[str]:
+    """A warning for each probable mistake in the file or the arguments."""
+    warnings = []
+    effective: dict[str, Property] = {}
+    for entry in properties:
+        earlier = effective.get(entry.key)
+        if earlier and _source(earlier) == _source(entry) and earlier.value.strip() != entry.value.strip():
+            warnings.append(f"{earlier.origin}: {entry.key}: has no effect, because {entry.origin} sets it again")
+        effective[entry.key] = entry
+    for entry in effective.values():
+        shown = f"{entry.value.strip()!r} " if is_shown(entry.key) else "the value "
+        warnings += [f"{entry.origin}: {entry.key}: {shown}{mistake}" for mistake in _mistakes_of(entry)]
+    return warnings + list(_hidden_synonyms(effective))
+
+
+def _source(entry: Property) -> str:
+    """The file or the option. A later source is meant to replace values of an earlier one."""
+    return entry.origin.rpartition(":")[0] or entry.origin
+
+
+def _hidden_synonyms(effective: dict[str, Property]) -> Iterator[str]:
+    """Keys that lose against one in another unit, although they come later."""
+    order = list(effective)
+    groups = [["log.dirs", "log.dir"], *([name for name, _ in each] for each in BROKER_SYNONYMS.values())]
+    for group in groups:
+        given = [name for name in group if name in effective and effective[name].value.strip()]
+        for name in given[1:]:
+            if order.index(name) > order.index(given[0]):
+                yield f"{effective[name].origin}: {name}: has no effect, because {given[0]} is set too"
+
+
+def _mistakes_of(entry: Property) -> Iterator[str]:
+    value, name = entry.value.strip(), base_name(entry.key)
+    is_path = name in DIRECTORY_KEYS or name.endswith(".location")
+    items = [each.strip() for each in value.split(",")] if is_path else []
+    is_utf8 = _is_utf8_read_as_latin1(entry.value)
+    if is_utf8:
+        yield r"is UTF-8, but was read as Latin-1; write such characters as \uXXXX"
+    if "#" in value and _has_comment(value) and entry.origin != "--data-dir":
+        yield "includes the text behind #; a comment needs a line of its own"
+    if any(len(each) > 1 and each[0] in OPENING_QUOTES and each[-1] in CLOSING_QUOTES for each in (value, *items)):
+        yield "includes its quotes; leave them out"
+    if is_shown(entry.key) and not is_utf8 and not value.isprintable():
+        yield r"has an invisible character; a backslash is written as \\"
+    if is_shown(entry.key) and "=" in value and re.search(r"\w\.[a-z.]+ ?=", value) and not name.endswith(".rules"):
+        yield "seems to include the next line, because its line ends with a backslash"
+    if is_path and any(each.startswith(("~", "$", "%")) or "${" in each for each in items):
+        yield "is taken as it is, without a home directory or variables; write the full path"
+    if name == "log.dirs" and any(mark in each.partition("#")[0] for each in items for mark in (";", " /", ":/")):
+        yield "has a directory with a separator in its name; only commas separate directories"
+
+
+def _has_comment(value: str) -> bool:
+    return re.search(r"(?:^|\s)#", re.sub(r'"[^"]*"', '""', value)) is not None
+
+
+def _is_utf8_read_as_latin1(value: str) -> bool:
+    try:
+        return not value.isascii() and bool(value.encode("latin-1").decode("utf-8"))
+    except UnicodeError:
+        return False
