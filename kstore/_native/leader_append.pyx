@@ -273,10 +273,12 @@ cpdef LogAppendInfo append_ordinary(
     if is_marker:
         log.end_transaction(
             segment, ks_load64(batch.data + KS_BATCH_PRODUCER_ID), ks_load16(batch.data + KS_BATCH_PRODUCER_EPOCH),
-            batch.data[MARKER_TYPE], ks_load32(batch.data + MARKER_COORDINATOR_EPOCH), base_offset, max_timestamp,
+            batch.data[MARKER_TYPE], ks_load32(batch.data + MARKER_COORDINATOR_EPOCH), base_offset, now_ms,
         )
     elif entry is not None:
-        entry.add_batch(ks_load32(batch.data + KS_BATCH_BASE_SEQUENCE) + delta, last_offset, delta, max_timestamp)
+        entry.add_batch(
+            ks_load32(batch.data + KS_BATCH_BASE_SEQUENCE) + delta, last_offset, delta, max_timestamp, now_ms
+        )
         if is_transactional and entry.current_txn_first_offset < 0:
             log.begin_transaction(entry, base_offset, segment.base_offset, start)
     state.map_end_offset = last_offset + 1

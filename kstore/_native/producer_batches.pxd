@@ -15,5 +15,5 @@ cdef class ProducerBatches:
     cdef public list batches
 
     cpdef int add_batch(
-        self, int64_t last_sequence, int64_t last_offset, int64_t offset_delta, int64_t timestamp
+        self, int64_t last_sequence, int64_t last_offset, int64_t offset_delta, int64_t timestamp, int64_t now_ms
     ) except -1

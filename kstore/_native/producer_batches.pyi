@@ -21,5 +21,5 @@ class ProducerBatches:
     """Base class of `ProducerEntry` (log/producers/producer_entry.py), with the attributes that each append of an
     idempotent producer uses."""
 
-    def add_batch(self, last_sequence: int, last_offset: int, offset_delta: int, timestamp: int) -> None:
-        """Adds an appended batch, and removes the oldest of more than five."""
+    def add_batch(self, last_sequence: int, last_offset: int, offset_delta: int, timestamp: int, now_ms: int) -> None:
+        """Adds a batch that was appended at `now_ms`, and removes the oldest of more than five."""

@@ -48,7 +48,7 @@ cdef class BatchMetadata:
 
 cdef class ProducerBatches:
     cpdef int add_batch(
-        self, int64_t last_sequence, int64_t last_offset, int64_t offset_delta, int64_t timestamp
+        self, int64_t last_sequence, int64_t last_offset, int64_t offset_delta, int64_t timestamp, int64_t now_ms
     ) except -1:
         cdef BatchMetadata batch = BatchMetadata.__new__(BatchMetadata)
         batch.last_sequence = last_sequence
@@ -58,5 +58,5 @@ cdef class ProducerBatches:
         if len(self.batches) == BATCHES_TO_RETAIN:
             del self.batches[0]
         self.batches.append(batch)
-        self.last_timestamp = timestamp
+        self.last_timestamp = now_ms
         return 0

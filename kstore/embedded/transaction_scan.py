@@ -72,7 +72,7 @@ class TransactionScan:
         # Ignore empty data batches, because compaction keeps the header of a producer's last batch, but not always the
         # marker after it.
         if batch.is_transactional and (batch.is_control or batch.count):
-            completed = apply_batch(state, batch)
+            completed = apply_batch(state, batch, now_ms=0)  # no producer expires here
             if completed is not None:
                 if completed.is_aborted:
                     self._aborted.append(state.aborted_txn(completed))

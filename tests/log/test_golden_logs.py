@@ -154,6 +154,7 @@ def entries_of(segment: Segment) -> tuple[list[tuple[int, int]], list[tuple[int,
 
 
 def as_values(entries: list[ProducerEntry]) -> list[tuple[int, ...]]:
+    """Leaves out the time of the last batch, which kstore takes from its own clock."""
     return sorted(
         (
             entry.producer_id,
@@ -161,7 +162,6 @@ def as_values(entries: list[ProducerEntry]) -> list[tuple[int, ...]]:
             entry.last_sequence,
             entry.last_offset,
             entry.last_offset_delta,
-            entry.last_timestamp,
             entry.coordinator_epoch,
             entry.current_txn_first_offset,
         )

@@ -241,12 +241,12 @@ class LogState(LogFields):
         marker_type: int,
         coordinator_epoch: int,
         offset: int,
-        timestamp: int,
+        now_ms: int,
     ) -> None:
         """Adds a marker that is in the log, and an entry of the transaction index if it aborts the transaction."""
         state = self.producer_state
         is_aborted = marker_type == ABORT_MARKER
-        completed = state.append_marker(producer_id, epoch, coordinator_epoch, offset, timestamp, aborted=is_aborted)
+        completed = state.append_marker(producer_id, epoch, coordinator_epoch, offset, now_ms, aborted=is_aborted)
         if completed is not None:
             if is_aborted:
                 self._has_aborted = True

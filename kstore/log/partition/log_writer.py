@@ -115,7 +115,7 @@ def append_as_leader(
         raise _append_error(log, error) from error
     log.log_end_offset = last_offset + 1
     if producer_id >= 0:
-        _update_producer(log, batch, segment, start)
+        _update_producer(log, batch, segment, start, now_ms)
     log.producer_state.map_end_offset = last_offset + 1
     return LogAppendInfo(
         first_offset,
@@ -171,7 +171,7 @@ def append_as_follower(
         raise _append_error(log, error) from error
     log.log_end_offset = next_offset
     for batch in batches.with_producer:
-        _update_producer(log, batch, segment, start + batch.position - position)
+        _update_producer(log, batch, segment, start + batch.position - position, now_ms)
     log.producer_state.map_end_offset = next_offset
     return LogAppendInfo(
         first_offset,
@@ -284,17 +284,15 @@ def _check_producer(
     return None
 
 
-def _update_producer(log: LogState, batch: RecordBatch, segment: Segment, position: int) -> None:
+def _update_producer(log: LogState, batch: RecordBatch, segment: Segment, position: int, now_ms: int) -> None:
     """Adds a written batch to the producer state."""
     state = log.producer_state
     if batch.is_control:
         marker = batch.control_record()
         if marker is not None and marker[0] in (ABORT_MARKER, COMMIT_MARKER):
-            log.end_transaction(
-                segment, batch.producer_id, batch.producer_epoch, *marker, batch.base_offset, batch.max_timestamp
-            )
+            log.end_transaction(segment, batch.producer_id, batch.producer_epoch, *marker, batch.base_offset, now_ms)
         return
-    apply_batch(state, batch, segment.base_offset, position)
+    apply_batch(state, batch, segment.base_offset, position, now_ms=now_ms)
     if state.ongoing or state.unreplicated or log.first_unstable_offset >= 0:
         log._update_first_unstable_offset()
 

@@ -80,7 +80,7 @@ class Recovery:
     def _load_state(self, state: ProducerState, offset: int, log_start_offset: int) -> None:
         """Loads the producer state before `offset` into `state`."""
         state.load_before(offset, log_start_offset, self.now_ms)
-        replay(state, self.segments, offset)
+        replay(state, self.segments, offset, now_ms=self.now_ms)
         # An open transaction may have started before the log start.
         state.map_end_offset = offset
 
@@ -191,7 +191,7 @@ class Recovery:
             if batch.partition_leader_epoch > epochs.latest_epoch:
                 epochs.assign(batch.partition_leader_epoch, batch.base_offset)
             if batch.producer_id >= 0 and batch.last_offset >= state.map_end_offset:
-                completed = apply_header(state, segment, batch)
+                completed = apply_header(state, segment, batch, now_ms=self.now_ms)
                 if completed is not None:
                     if completed.is_aborted and last_offset >= from_offset:
                         segment.index_aborted_txn(state.aborted_txn(completed))

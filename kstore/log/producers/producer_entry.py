@@ -37,7 +37,11 @@ class CompletedTxn(NamedTuple):
 
 
 class ProducerEntry(ProducerBatches):
-    """One producer. `epoch` is -1 if it is unknown. `current_txn_first_offset` is -1 without an open transaction."""
+    """One producer. `epoch` is -1 if it is unknown. `current_txn_first_offset` is -1 without an open transaction.
+
+    `last_timestamp` is the broker's time of the last batch or marker. Kafka takes the timestamp of the records, and so
+    forgets at once a producer that copies old ones.
+    """
 
     __slots__ = ("coordinator_epoch", "last_marker_offset", "producer_id")
 

@@ -24,7 +24,7 @@ SMALL_LOG_BYTES = 64 * 1024
 
 
 def apply_batch(
-    state: ProducerState, batch: RecordBatch, segment_base_offset: int = -1, position: int = -1
+    state: ProducerState, batch: RecordBatch, segment_base_offset: int = -1, position: int = -1, *, now_ms: int
 ) -> CompletedTxn | None:
     """Adds a batch that is in the log to the producer state. If it ends a transaction, that is returned and the caller
     completes it."""
@@ -40,7 +40,7 @@ def apply_batch(
             batch.producer_epoch,
             coordinator_epoch,
             batch.base_offset,
-            batch.max_timestamp,
+            now_ms,
             aborted=kind == ABORT_MARKER,
         )
     state.append_data(
@@ -50,6 +50,7 @@ def apply_batch(
         batch.base_offset,
         batch.last_offset,
         batch.max_timestamp,
+        now_ms=now_ms,
         transactional=batch.is_transactional,
         segment_base_offset=segment_base_offset,
         position=position,
@@ -57,13 +58,13 @@ def apply_batch(
     return None
 
 
-def apply_header(state: ProducerState, segment: Segment, header: Header) -> CompletedTxn | None:
+def apply_header(state: ProducerState, segment: Segment, header: Header, *, now_ms: int) -> CompletedTxn | None:
     """Like `apply_batch`, but reads only the header, and the whole batch only for a marker."""
     if header.attributes & CONTROL:
         if header.size_in_bytes > LARGEST_MARKER:
             return None
         batch = segment.records.read_batch(header.position)
-        return None if batch is None else apply_batch(state, batch)
+        return None if batch is None else apply_batch(state, batch, now_ms=now_ms)
     sequence = header.base_sequence
     if sequence >= 0:
         sequence += header.last_offset - header.base_offset
@@ -74,6 +75,7 @@ def apply_header(state: ProducerState, segment: Segment, header: Header) -> Comp
         header.base_offset,
         header.last_offset,
         header.max_timestamp,
+        now_ms=now_ms,
         transactional=bool(header.attributes & TRANSACTIONAL),
         segment_base_offset=segment.base_offset,
         position=header.position,
@@ -81,8 +83,9 @@ def apply_header(state: ProducerState, segment: Segment, header: Header) -> Comp
     return None
 
 
-def replay(state: ProducerState, segments: Segments, end_offset: int) -> None:
-    """Adds all batches from `map_end_offset` up to `end_offset` to the state."""
+def replay(state: ProducerState, segments: Segments, end_offset: int, *, now_ms: int) -> None:
+    """Adds all batches from `map_end_offset` up to `end_offset` to the state. Their producers count as active at
+    `now_ms`, because the log does not have the time of an append."""
     for segment in segments.between(state.map_end_offset, end_offset):
         start_offset = max(segment.base_offset, state.map_end_offset)
         _, position = segment.offset_index.lookup(start_offset)
@@ -90,7 +93,7 @@ def replay(state: ProducerState, segments: Segments, end_offset: int) -> None:
             if header.base_offset >= end_offset:
                 break
             if header.last_offset >= start_offset and header.producer_id >= 0:
-                completed = apply_header(state, segment, header)
+                completed = apply_header(state, segment, header, now_ms=now_ms)
                 if completed is not None:
                     state.complete(completed)
             if header.last_offset + 1 >= end_offset:
@@ -105,7 +108,7 @@ def rebuild_producer_state(
     was_empty = state.is_empty() and state.map_end_offset >= end_offset
     state.truncate_and_reload(log_start_offset, end_offset, now_ms)
     if end_offset > state.map_end_offset and not was_empty:
-        replay(state, segments, end_offset)
+        replay(state, segments, end_offset, now_ms=now_ms)
     state.map_end_offset = end_offset
 
 

@@ -8,7 +8,8 @@
         | coordinator epoch i32 | first offset of the open transaction i64
 
 A snapshot at offset N has the state before record N, with only the last batch of each producer. If its CRC is wrong,
-for example after a power loss, an older snapshot is used (ProducerStateManager.java).
+for example after a power loss, an older snapshot is used (ProducerStateManager.java). The timestamp is the broker's
+time of that batch, from which the producer expires.
 """
 
 from bisect import bisect_left, bisect_right, insort

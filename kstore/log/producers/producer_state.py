@@ -1,9 +1,9 @@
 """Producer state of one partition: epoch, last five batches and open transaction of each producer id.
 
 It finds duplicate batches, refuses sequence gaps and fenced epochs, and gives the first unstable offset and the
-entries of the transaction index. It depends only on the records of the log, so it can be rebuilt from a snapshot and
-the batches after it (ProducerStateManager.java, ProducerAppendInfo.java, KIP-98, KIP-360; rules producer-state and
-last-stable-offset).
+entries of the transaction index. It depends only on the records of the log and the time of their append, so it can be
+rebuilt from a snapshot and the batches after it (ProducerStateManager.java, ProducerAppendInfo.java, KIP-98, KIP-360;
+rules producer-state and last-stable-offset).
 """
 
 import logging
@@ -170,6 +170,7 @@ class ProducerState(ProducerStateFields):
         last_offset: int,
         timestamp: int,
         *,
+        now_ms: int,
         transactional: bool,
         segment_base_offset: int = -1,
         position: int = -1,
@@ -180,7 +181,7 @@ class ProducerState(ProducerStateFields):
             entry = self.producers[producer_id] = ProducerEntry(producer_id, epoch)
         elif entry.epoch != epoch:
             entry.set_epoch(epoch)
-        entry.add_batch(last_sequence, last_offset, last_offset - first_offset, timestamp)
+        entry.add_batch(last_sequence, last_offset, last_offset - first_offset, timestamp, now_ms)
         if transactional and entry.current_txn_first_offset < 0:
             self.begin_transaction(entry, first_offset, segment_base_offset, position)
 
@@ -196,7 +197,7 @@ class ProducerState(ProducerStateFields):
         epoch: int,
         coordinator_epoch: int,
         offset: int,
-        timestamp: int,
+        now_ms: int,
         *,
         aborted: bool,
     ) -> CompletedTxn | None:
@@ -214,7 +215,7 @@ class ProducerState(ProducerStateFields):
         entry.coordinator_epoch = coordinator_epoch
         entry.last_marker_offset = offset
         entry.current_txn_first_offset = -1
-        entry.last_timestamp = timestamp
+        entry.last_timestamp = now_ms
         return completed
 
     def last_stable_offset_after(self, completed: CompletedTxn) -> int:

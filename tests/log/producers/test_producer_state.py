@@ -49,7 +49,14 @@ class Machine:
         if not replica:
             state.check_data(producer_id, epoch, sequence, offset, check_sequence=client, transactional=transactional)
         state.append_data(
-            producer_id, epoch, last_sequence, offset, offset + count - 1, timestamp, transactional=transactional
+            producer_id,
+            epoch,
+            last_sequence,
+            offset,
+            offset + count - 1,
+            timestamp,
+            now_ms=timestamp,
+            transactional=transactional,
         )
         state.map_end_offset = offset + count
         return None

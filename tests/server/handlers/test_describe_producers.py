@@ -1,5 +1,6 @@
 """DescribeProducers: what a partition remembers of its producers."""
 
+from kstore.clock import ManualClock
 from kstore.protocol.messages.describe_producers import DescribeProducersRequest
 from tests.fix_broker import batch
 
@@ -15,7 +16,9 @@ def describe(client, partitions):
     return {(topic.name, each.partition_index): each for topic in answer.topics for each in topic.partitions}
 
 
-def test_describe_producers_returns_the_last_batch_of_each(client):
+def test_describe_producers_returns_the_last_batch_of_each(start_broker):
+    clock = ManualClock()
+    client = start_broker(clock=clock).connect()
     client.create_topic("produced")
     client.produce("produced", batch(b"a", b"b", timestamp=2_000, producer_id=7, producer_epoch=3, base_sequence=0))
     client.produce("produced", batch(b"c", timestamp=3_000, producer_id=7, producer_epoch=3, base_sequence=2))
@@ -26,7 +29,7 @@ def test_describe_producers_returns_the_last_batch_of_each(client):
     assert [
         (each.producer_id, each.producer_epoch, each.last_sequence, each.last_timestamp)
         for each in told.active_producers
-    ] == [(7, 3, 2, 3_000), (9, 0, 5, 4_000)]
+    ] == [(7, 3, 2, clock.now_ms()), (9, 0, 5, clock.now_ms())]
     assert {(each.coordinator_epoch, each.current_txn_start_offset) for each in told.active_producers} == {(-1, -1)}
 
 
