@@ -26,5 +26,5 @@ class RequestDispatcher:
         """Returns the handler of an API, its lowest and its highest version. Called with the first request."""
 
     def unsupported_version(self, request: Request, lowest: int, highest: int) -> InvalidRequestError: ...
-    def failure(self, request: Request, error: Exception) -> InvalidRequestError:
-        """Returns the exception that closes the connection after a handler has raised `error`."""
+    def on_failure(self, request: Request, error: Exception) -> bytes:
+        """Returns the response after a handler has raised `error`, or raises InvalidRequestError."""

@@ -30,6 +30,6 @@ cdef class RequestDispatcher:
         except InvalidRequestError:
             raise
         except Exception as error:
-            raise self.failure(request, error) from error
+            return self.on_failure(request, error)
         finally:
             changes.is_in_request = False

@@ -1,1 +1,2 @@
-"""Kafka's protocol messages and their framing. In dependency order: api_keys, schema, messages, headers, framing."""
+"""Kafka's protocol messages and their framing. In dependency order: api_keys, schema, messages, headers, framing,
+error_responses."""

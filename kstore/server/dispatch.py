@@ -19,6 +19,7 @@ from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.context import Context
 from kstore.server.network.inter_broker_listener import require_broker
 from kstore.server.network.old_clients import unsupported_version
+from kstore.server.responses.failure import failure_response
 from kstore.server.responses.respond import respond
 
 log = logging.getLogger(__name__)
@@ -139,8 +140,10 @@ class Dispatcher(RequestDispatcher):
     def unsupported_version(self, request: Request, lowest: int, highest: int) -> InvalidRequestError:
         return unsupported_version(request, lowest, highest)
 
-    def failure(self, request: Request, error: Exception) -> InvalidRequestError:
+    def on_failure(self, request: Request, error: Exception) -> bytes:
         if isinstance(error, UnsupportedVersionError):
-            return InvalidRequestError(str(error))
-        log.error("%s version %d failed", api_name(request.api_key), request.api_version, exc_info=error)
-        return InvalidRequestError(f"internal error: {error}")
+            raise InvalidRequestError(str(error)) from error
+        frame = failure_response(request, error, bytes(request.buffer[request.position : request.limit]))
+        if frame is None:
+            raise InvalidRequestError(f"internal error: {error}") from error
+        return frame

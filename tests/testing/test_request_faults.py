@@ -9,12 +9,12 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from kstore._native.builder import BatchBuilder
 from kstore.errors import NotLeaderOrFollowerError
 from kstore.protocol.api_keys import api_name
+from kstore.protocol.error_responses.layouts import TOPIC, WITHOUT_ERRORS, has_level
 from kstore.protocol.messages import schema
 from kstore.protocol.messages.fetch import FetchRequest
 from kstore.protocol.messages.produce import ProduceRequest
 from kstore.protocol.schema import parse_table, within
 from kstore.server.dispatch import APIS
-from kstore.testing.faults.layouts import TOPIC, WITHOUT_ERRORS, has_level
 from tests.fix_broker import batch
 from tests.judge.java import wait_until
 from tests.testing.helpers import RawClient, member, new_producer, send, values

@@ -42,10 +42,11 @@ from kstore.server.context import Context
 from kstore.server.network.inter_broker_listener import may_be_from_broker
 from kstore.server.requests.fetch_session import FULL_CHECK_MS, FollowerSession, PartitionKey
 from kstore.server.requests.purgatory import DelayedFetch
+from kstore.server.responses.failure import fail_request
 from kstore.server.responses.fetch_result import FetchResult, error_result, refuse_fetch, size_of
 from kstore.server.responses.leader_hints import FETCH_FROM as HINTS_FROM
 from kstore.server.responses.leader_hints import LeaderHints, is_hinted
-from kstore.server.responses.respond import complete_request, fail_request, run_for
+from kstore.server.responses.respond import complete_request, run_for
 
 # How late a follower's fetch may be.
 FETCH_SLACK_MS = 1_000

@@ -1,23 +1,22 @@
 """A response that is known at once, or later when other requests have arrived."""
 
-import logging
 from collections.abc import Callable
 from typing import Any
 
 from kstore._native.connection import PENDING, Request
 from kstore.protocol.schema import Message
+from kstore.server.responses.failure import failure_response, kept_body
 from kstore.server.responses.respond import respond
-
-log = logging.getLogger(__name__)
 
 
 class PendingResponse:
     """The response to one request. `to_response` creates it from the result or from the KafkaError."""
 
-    __slots__ = ("_frame", "_is_awaited", "_request", "_to_response")
+    __slots__ = ("_body", "_frame", "_is_awaited", "_request", "_to_response")
 
     def __init__(self, request: Request, to_response: Callable[[Any], Message]) -> None:
         self._request = request
+        self._body = kept_body(request)
         self._to_response = to_response
         self._frame: bytes | None = None
         self._is_awaited = False
@@ -28,11 +27,12 @@ class PendingResponse:
         Called exactly once. Never raises, because other requests are completed after it.
         """
         try:
-            frame = respond(self._request, self._to_response(result))
+            frame: bytes | None = respond(self._request, self._to_response(result))
         except Exception as error:
-            log.exception("a request that waited could not be answered")
-            self._request.connection.close(f"internal error: {error}")
-            return
+            frame = failure_response(self._request, error, self._body)
+            if frame is None:
+                self._request.connection.close(f"internal error: {error}")
+                return
         if self._is_awaited:
             self._request.complete(frame)
         else:

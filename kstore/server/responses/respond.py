@@ -1,6 +1,5 @@
 """Builds and sends response frames for the APIs whose messages are declared as tables."""
 
-import logging
 from collections.abc import Callable, Coroutine
 from typing import Any
 
@@ -8,8 +7,7 @@ from kstore._native.connection import PENDING, Request
 from kstore.protocol.headers import encode_response_header
 from kstore.protocol.schema import Message
 from kstore.server.context import Context
-
-log = logging.getLogger(__name__)
+from kstore.server.responses.failure import fail_request, kept_body
 
 
 def respond(request: Request, response: Message, *, version: int | None = None) -> bytes:
@@ -30,12 +28,15 @@ def respond_later(context: Context, request: Request, response: Coroutine[Any, A
 
 
 def run_for(context: Context, request: Request, work: Coroutine[Any, Any, None]) -> None:
-    """Runs `work`, which responds to `request`. If it fails, the connection is closed, so that the client does not wait
-    for ever."""
+    """Runs `work`, which responds to `request`. If it fails, the client gets an error or a closed connection, so that
+    it does not wait for ever."""
+    body = kept_body(request)
 
     async def guarded() -> None:
         try:
             await work
+        except Exception as error:
+            fail_request(request, error, body)
         except BaseException:
             request.connection.close("the request failed")
             raise
@@ -43,7 +44,7 @@ def run_for(context: Context, request: Request, work: Coroutine[Any, Any, None])
     context.start_task(guarded())
 
 
-def complete_request(request: Request, respond: Callable[[], object]) -> None:
+def complete_request(request: Request, respond: Callable[[], object], body: bytes | None = None) -> None:
     """Completes a request in purgatory with the response from `respond`, which may return PENDING if the request has to
     wait for something else. Never raises, because other requests are completed after it."""
     try:
@@ -51,15 +52,10 @@ def complete_request(request: Request, respond: Callable[[], object]) -> None:
         if response is not PENDING:
             request.complete(response)
     except Exception as error:
-        fail_request(request, error)
-
-
-def fail_request(request: Request, error: Exception) -> None:
-    """Closes the connection, because a request that waited gets no response."""
-    log.error("a request that waited could not be answered", exc_info=error)
-    request.connection.close(f"internal error: {error}")
+        fail_request(request, error, body)
 
 
 def completion(request: Request, respond: Callable[[], object]) -> Callable[[bool], None]:
     """`complete_request` as the callback of a DelayedRequest."""
-    return lambda _timed_out: complete_request(request, respond)
+    body = kept_body(request)
+    return lambda _timed_out: complete_request(request, respond, body)

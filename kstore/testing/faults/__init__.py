@@ -1,2 +1,2 @@
-"""Faults that a test asks for; in dependency order: layouts, targets, error_response, fault, frames,
-wrong_checksum, exchange, dispatcher, controls."""
+"""Faults that a test asks for; in dependency order: targets, fault, frames, wrong_checksum, exchange,
+dispatcher, controls."""

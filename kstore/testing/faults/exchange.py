@@ -9,14 +9,15 @@ from collections.abc import Callable
 from kstore._native.connection import PENDING, Request
 from kstore.errors import InvalidRequestError, error_of
 from kstore.protocol.api_keys import FETCH, METADATA, PRODUCE
+from kstore.protocol.error_responses.building import add_error, whole_request_error
+from kstore.protocol.error_responses.targets import Target
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import Message
 from kstore.server.handlers.produce import refuse_batch
 from kstore.server.responses.respond import respond
-from kstore.testing.faults.error_response import add_error, whole_request_error
 from kstore.testing.faults.fault import DELAY, ERROR, NO_ANSWER, WRONG_CHECKSUM, Fault, FaultList
 from kstore.testing.faults.frames import Frame, decode_response
-from kstore.testing.faults.targets import DecodedRequest, Target
+from kstore.testing.faults.targets import DecodedRequest
 from kstore.testing.faults.wrong_checksum import with_wrong_checksum
 
 
@@ -117,7 +118,9 @@ class Exchange:
             self._request.context.deliver.end_turn()
 
     def _whole_request_error(self, fault: Fault) -> Message | None:
-        return None if fault.selector.names_targets else whole_request_error(self._request, fault.action.error_code)
+        if fault.selector.names_targets:
+            return None
+        return whole_request_error(self._request.body, self._request.header.api_version, fault.action.error_code)
 
     def _fail(self, fault: Fault) -> None:
         """Gives the error to the selected targets. The broker handles the others."""

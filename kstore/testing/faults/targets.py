@@ -1,28 +1,15 @@
-"""The targets of a request: the partitions, topics or other things that get an error code each."""
+"""A request with its targets, including those that it only implies."""
 
 from collections.abc import Iterator
 from functools import cached_property
-from typing import NamedTuple
 
 from kstore._native.connection import Request
 from kstore._native.fetch_session import INITIAL_EPOCH
 from kstore.protocol.api_keys import FETCH, METADATA
+from kstore.protocol.error_responses.targets import Target, key_of, targets_of
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import Message, MessageStruct
 from kstore.server.context import Context
-from kstore.testing.faults.layouts import BARE, LAYOUTS, PARTITION, TOPIC, Layout
-
-
-class Target(NamedTuple):
-    layout: Layout
-    # One element of the request for each level of the layout.
-    elements: tuple[MessageStruct, ...] = ()
-    topic: str | None = None
-    partition: int | None = None
-
-
-def key_of(element: MessageStruct, field: str) -> MessageStruct:
-    return element if field == BARE else getattr(element, field)
 
 
 class DecodedRequest:
@@ -40,21 +27,7 @@ class DecodedRequest:
 
     @cached_property
     def targets(self) -> list[Target]:
-        layouts = LAYOUTS.get(self.header.api_key, ())
-        return [target for layout in layouts for target in self._walk(self._spelled_out(), Target(layout))]
-
-    def _walk(self, parent: MessageStruct, above: Target) -> Iterator[Target]:
-        if len(above.elements) == len(above.layout):
-            yield above
-            return
-        level = above.layout[len(above.elements)]
-        for element in getattr(parent, level.request_list) or ():
-            target = above._replace(elements=(*above.elements, element))
-            if level.kind == TOPIC:
-                target = target._replace(topic=self.topic_name(element, next(iter(level.keys))))
-            elif level.kind == PARTITION:
-                target = target._replace(partition=key_of(element, next(iter(level.keys))))
-            yield from self._walk(element, target)
+        return targets_of(self._spelled_out(), self.topic_name)
 
     def topic_name(self, element: MessageStruct, field: str) -> str | None:
         return key_of(element, field) or self.context.topics.name_of(getattr(element, "topic_id", None))

@@ -4,10 +4,10 @@ from functools import cache
 
 from kstore.error_names import error_codes
 from kstore.model import ZERO_UUID
-from kstore.protocol.api_keys import FETCH, METADATA, OFFSET_FETCH
+from kstore.protocol.api_keys import FETCH, METADATA, OFFSET_FETCH, PRODUCE
+from kstore.protocol.error_responses.targets import Target, key_of, targets_of
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import Field, Message, MessageStruct, parse_table, within
-from kstore.testing.faults.targets import DecodedRequest, Target, key_of
 
 # Fetch and Metadata report only these errors for the whole request, and all others for partitions or topics.
 WHOLE_REQUEST_ERRORS = {
@@ -18,23 +18,49 @@ WHOLE_REQUEST_ERRORS = {
 UNKNOWN_AFTER_ERROR = ("base_offset", "committed_offset", "high_watermark", "low_watermark", "node_id", "port")
 # Keys that a request has left out, such as the name beside a topic id.
 ABSENT = (None, "", ZERO_UUID)
+# The time to build a response grows with the square of its results.
+MAX_TARGETS = 2000
 
 
-def whole_request_error(request: DecodedRequest, code: int) -> Message | None:
-    """The response with one error for the whole request. None if the error belongs to its targets."""
-    api_key = request.header.api_key
-    kind = schema(api_key)[1]
-    if api_key == OFFSET_FETCH and request.body.groups:
-        groups = request.body.groups
-        return kind(groups=[kind.OffsetFetchResponseGroup(group_id=each.group_id, error_code=code) for each in groups])
-    field = _fields(api_key).get((kind.__name__, "error_code"))
-    if field is None or not within(request.header.api_version, field.versions):
+def error_response(api_key: int, version: int, body: bytes | None, code: int) -> Message | None:
+    """The response in which everything has the error. None if it has no place for it, or if that needs the `body` of
+    the request, which is missing. Raises InvalidRequestError."""
+    request_kind, kind = schema(api_key)
+    if _has_error_code(api_key, version) and api_key != METADATA:
+        response = kind()
+        _set_error(response, code)
+        return response
+    if body is None:
         return None
-    if api_key in WHOLE_REQUEST_ERRORS and code not in WHOLE_REQUEST_ERRORS[api_key]:
+    request = request_kind.decode(body, 0, len(body), version)
+    targets = targets_of(request)
+    if api_key == OFFSET_FETCH and request.groups:
+        return whole_request_error(request, version, code)
+    if not 0 < len(targets) <= MAX_TARGETS or (api_key == PRODUCE and request.acks == 0):
+        return None
+    response = kind()
+    for target in targets:
+        add_error(response, target, code)
+    return response
+
+
+def whole_request_error(request: Message, version: int, code: int) -> Message | None:
+    """The response with one error for the whole request. None if the error belongs to its targets."""
+    api_key = type(request).api_key
+    kind = schema(api_key)[1]
+    if api_key == OFFSET_FETCH and request.groups:
+        groups = request.groups
+        return kind(groups=[kind.OffsetFetchResponseGroup(group_id=each.group_id, error_code=code) for each in groups])
+    if not _has_error_code(api_key, version) or code not in WHOLE_REQUEST_ERRORS.get(api_key, (code,)):
         return None
     response = kind()
     _set_error(response, code)
     return response
+
+
+def _has_error_code(api_key: int, version: int) -> bool:
+    field = _fields(api_key).get((schema(api_key)[1].__name__, "error_code"))
+    return field is not None and within(version, field.versions)
 
 
 def add_error(response: Message, target: Target, code: int) -> None:
