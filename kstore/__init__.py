@@ -8,7 +8,7 @@
 
 The layers, lowest first. A layer imports only lower layers (`tests/test_layering.py` checks this):
 
-0. errors, error_names, model, clock, config_def, text_file, rate_limited_logger, _version   shared by all layers
+0. errors, error_names, model, clock, config_def, text_file, rate_limited_logger, isolation, _version   shared by all
 1. `src/`                             C, without Python
 2. _native                            typed wrappers of C, and system calls that Python lacks
 3. log, protocol, security            one partition on disk; messages and framing; certificates and logins
@@ -44,6 +44,7 @@ if TYPE_CHECKING:
         KafkaError,
         KafkaStorageError,
         KstoreError,
+        LogTruncatedError,
         MessageTooLargeError,
         OffsetConflictError,
         OffsetOutOfRangeError,
@@ -70,6 +71,7 @@ __all__ = [
     "KstoreError",
     "Log",
     "LogStore",
+    "LogTruncatedError",
     "ManualClock",
     "Message",
     "MessageTooLargeError",

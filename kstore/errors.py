@@ -86,6 +86,14 @@ class OffsetOutOfRangeError(KafkaError):
     code = 1
 
 
+class LogTruncatedError(OffsetOutOfRangeError):
+    """The log was truncated below the position of a reader. Records from `offset` on may have been replaced."""
+
+    def __init__(self, message: str, *, offset: int) -> None:
+        super().__init__(message)
+        self.offset = offset
+
+
 class CorruptRecordError(RetriableError):
     """Data does not match its checksum or its lengths. Such data is never stored and never served."""
 

@@ -22,7 +22,8 @@ from kstore.embedded.log import Log
 from kstore.embedded.message import Message
 from kstore.embedded.readonly import LONGEST_SLEEP_S, SHORTEST_SLEEP_S, ReadonlyLog
 from kstore.embedded.sending import Sent, Slice, is_plain
-from kstore.errors import NotCachedError
+from kstore.embedded.truncation_watch import TruncationWatch
+from kstore.errors import KstoreError, NotCachedError
 
 if TYPE_CHECKING:
     import socket
@@ -86,7 +87,8 @@ class AsyncReadonlyLog:
         """Reads records and waits for new ones like `Log.follow`, with `async for`; it ends when its task is
         cancelled."""
         find_committed = self._readable._isolate(isolation)
-        return self._follow(self._readable._from(offset), find_committed)
+        offset = self._readable._from(offset)
+        return self._follow(offset, find_committed, self._readable._truncation_watch(offset))
 
     async def _read(self, offset: int, until: int, find_committed: FindCommitted | None) -> AsyncIterator[Record]:
         while offset < until:
@@ -99,11 +101,16 @@ class AsyncReadonlyLog:
                         yield record
             offset = visible.end_offset
 
-    async def _follow(self, offset: int, find_committed: FindCommitted | None) -> AsyncIterator[Record]:
+    async def _follow(
+        self, offset: int, find_committed: FindCommitted | None, watch: TruncationWatch
+    ) -> AsyncIterator[Record]:
         while True:
-            await self._wait(offset, find_committed)
+            await self._wait(offset, find_committed, watch)
             visible = await _visible(find_committed, offset, self.end_offset)
-            async for batch in self._batches(offset, visible.end_offset):
+            if visible.end_offset <= offset:
+                await self._check(watch, offset)
+            async for batch in self._batches(offset, visible.end_offset, watch):
+                watch.on_batch(batch)
                 if not batch.is_control and visible.has(batch):
                     for record in reader.records_of(batch, offset, batch.next_offset):
                         yield record
@@ -112,18 +119,28 @@ class AsyncReadonlyLog:
 
     async def wait(self, offset: int) -> None:
         """Waits for a record at `offset`. Raises ClosedError if the log is closed meanwhile."""
-        await self._wait(offset, None)
+        await self._wait(offset, None, None)
 
-    async def _wait(self, offset: int, find_committed: FindCommitted | None) -> None:
+    async def _check(self, watch: TruncationWatch | None, offset: int) -> None:
+        if watch is None:
+            return
+        if isinstance(self._readable, ReadonlyLog):
+            await in_thread(watch.check, offset)  # it reads the log
+        else:
+            watch.check(offset)
+
+    async def _wait(self, offset: int, find_committed: FindCommitted | None, watch: TruncationWatch | None) -> None:
         log = self._readable
         if isinstance(log, ReadonlyLog):
             pause_s = SHORTEST_SLEEP_S
-            while (await _visible(find_committed, offset, log.end_offset)).end_offset <= offset:
+            while (await _visible(find_committed, offset, end_offset := log.end_offset)).end_offset <= offset:
+                if watch is not None and watch.is_due(offset, end_offset):
+                    return
                 await asyncio.sleep(pause_s)
                 pause_s = min(2 * pause_s, LONGEST_SLEEP_S)
             return
         loop = asyncio.get_running_loop()
-        is_visible = log._is_visible(offset, find_committed)
+        is_visible = log._is_visible(offset, find_committed, watch)
         while not log._host.do(is_visible):
             arrived = asyncio.Event()
 
@@ -160,10 +177,17 @@ class AsyncReadonlyLog:
                 await _writable(loop, sock)
         return Sent(piece.size, piece.next_offset)
 
-    async def _batches(self, offset: int, until: int) -> AsyncIterator[RecordBatch]:
+    async def _batches(
+        self, offset: int, until: int, watch: TruncationWatch | None = None
+    ) -> AsyncIterator[RecordBatch]:
         size = reader.FIRST_PIECE
         while offset < until:
-            buffer = await _content(await self._fetch(offset, size))
+            try:
+                buffer = await _content(await self._fetch(offset, size))
+            except KstoreError:
+                await self._check(watch, offset)
+                raise
+            await self._check(watch, offset)
             if not buffer:
                 return
             for batch in iter_batches(buffer, allow_partial_tail=True):

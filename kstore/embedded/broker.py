@@ -9,6 +9,7 @@ import logging
 import os
 import threading
 import time
+from collections import defaultdict
 from collections.abc import Callable, Coroutine, Mapping
 from concurrent.futures import Future
 from types import TracebackType
@@ -84,6 +85,7 @@ class BrokerHost(Guard):
         refuse_green_threads()
         super().__init__(name)
         self.clock = app.clock
+        self.truncations: defaultdict[TopicPartition, list[int]] = defaultdict(list)
         self.app: App
         self._loop = uvloop.new_event_loop()
         self._waiting: set[DelayedFetch] = set()

@@ -6,6 +6,7 @@ without the lock, so that other threads can read and append meanwhile.
 
 import threading
 import warnings
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import Protocol, TypeVar
 
@@ -38,6 +39,8 @@ class Host(Protocol):
     """Owner of partitions. After it is closed, each call but `wake_waiters` raises ClosedError."""
 
     clock: Clock
+    # The end offsets after each `truncate_to`, for readers that follow a log.
+    truncations: defaultdict[TopicPartition, list[int]]
 
     def check(self) -> None: ...
     def append(
@@ -107,6 +110,7 @@ class LocalHost(Guard):
     def __init__(self, name: str, logs: LogManager, clock: Clock, *, background: bool) -> None:
         super().__init__(name)
         self.clock = clock
+        self.truncations: defaultdict[TopicPartition, list[int]] = defaultdict(list)
         self.logs = logs
         self.partitions: dict[tuple[str, int], Partition] = {}
         self._arrived = threading.Condition(self.lock)

@@ -27,6 +27,7 @@ from kstore.embedded.options import OptionValue, codec
 from kstore.embedded.readable import ReadableLog
 from kstore.embedded.readonly import ReadonlyLog, open_readonly
 from kstore.embedded.single import open_single
+from kstore.embedded.truncation_watch import OwnTruncations, TruncationWatch
 from kstore.errors import ClosedError
 from kstore.log.config import LONG_MAX, PRODUCER_COMPRESSION
 from kstore.log.partition.partition_log import PartitionLog
@@ -227,18 +228,29 @@ class Log(ReadableLog):
 
         return lambda offset, until: self._host.do(lambda: find_committed(offset, until))
 
-    def _is_visible(self, offset: int, find_committed: FindCommitted | None) -> Callable[[], bool]:
-        """Returns a function that tells whether `offset` is readable.
+    def _truncation_watch(self, offset: int) -> TruncationWatch:
+        ends = self._host.truncations[self._topic_partition]
+        return OwnTruncations(self._topic_partition, ends, lambda function: self._host.do(function))
+
+    def _is_visible(
+        self, offset: int, find_committed: FindCommitted | None, watch: TruncationWatch | None
+    ) -> Callable[[], bool]:
+        """Returns a function that tells whether `offset` is readable, or `watch` is due.
 
         The host calls it whenever the log has changed.
         """
         partition = self._partition  # its log is replaced when it moves to another disk
-        if find_committed is None:
-            return lambda: partition.log.high_watermark > offset
-        return lambda: partition.log.last_stable_offset > offset
 
-    def _wait(self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None) -> bool:
-        is_visible = self._is_visible(offset, find_committed)
+        def is_visible() -> bool:
+            end_offset = partition.log.high_watermark if find_committed is None else partition.log.last_stable_offset
+            return end_offset > offset or (watch is not None and watch.is_due(offset, end_offset))
+
+        return is_visible
+
+    def _wait(
+        self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None, watch: TruncationWatch
+    ) -> bool:
+        is_visible = self._is_visible(offset, find_committed, watch)
         arrived = self._host.wait(self._partition, is_visible, timeout_s, lambda: self.is_closed)
         if self.is_closed:
             self._host.check()
@@ -281,9 +293,12 @@ class Log(ReadableLog):
                 log.truncate_fully_and_start_at(log.log_start_offset, now_ms=now_ms)
             else:
                 log.truncate_to(end_offset, now_ms=now_ms)
+            self._host.truncations[self._topic_partition].append(log.log_end_offset)
             return log.log_end_offset
 
-        return self._host.do(truncate)
+        end_offset = self._host.do(truncate)
+        self._host.wake_waiters(self._partition)
+        return end_offset
 
     def tend(self) -> None:
         """Does the background work that is due: flush_ms, retention, compaction, deletions, checkpoints."""

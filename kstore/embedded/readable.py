@@ -10,6 +10,7 @@ from kstore._native.records import FileSlice
 from kstore.embedded import reader
 from kstore.embedded.isolation import READ_COMMITTED, READ_UNCOMMITTED, FindCommitted, Isolation, find_visible
 from kstore.embedded.sending import Sent, Slice, send
+from kstore.embedded.truncation_watch import TruncationWatch
 from kstore.model import TopicPartition
 
 if TYPE_CHECKING:
@@ -63,8 +64,14 @@ class ReadableLog(ABC):
         increase."""
 
     @abstractmethod
-    def _wait(self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None) -> bool:
-        """Waits until the record at `offset` is visible. False after `timeout_s`."""
+    def _truncation_watch(self, offset: int) -> TruncationWatch:
+        """The watch for one follower, which starts at `offset`."""
+
+    @abstractmethod
+    def _wait(
+        self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None, watch: TruncationWatch
+    ) -> bool:
+        """Waits until the record at `offset` is visible, or `watch` is due. False after `timeout_s`."""
 
     @abstractmethod
     def _find(self, timestamp_ms: int) -> int | None:
@@ -123,26 +130,41 @@ class ReadableLog(ABC):
         """The records from `offset` (default: the current end of the log) on. At the end it waits for new records, and
         with the isolation "read_committed" also for the end of open transactions.
 
-        It ends if there is no new record for `timeout_s`, and raises ClosedError if the log is closed.
+        It ends if there is no new record for `timeout_s`, and raises ClosedError if the log is closed. After a
+        truncation below its position it raises LogTruncatedError, which has the offset to continue from.
         """
         find_committed = self._isolate(isolation)
-        return self._follow(self._from(offset), timeout_s, find_committed)
+        offset = self._from(offset)
+        return self._follow(offset, timeout_s, find_committed, self._truncation_watch(offset))
 
-    def _follow(self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None) -> Iterator[Record]:
-        while self._wait(offset, timeout_s, find_committed):
+    def _follow(
+        self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None, watch: TruncationWatch
+    ) -> Iterator[Record]:
+        def fetch(position: int, max_bytes: int) -> bytes:
+            try:
+                return reader.content(self._fetch(position, max_bytes))
+            finally:
+                watch.check(position)
+
+        while self._wait(offset, timeout_s, find_committed, watch):
             visible = find_visible(find_committed, offset, self.end_offset)
-            for batch in reader.batches(self._fetch, offset, visible.end_offset):
+            if visible.end_offset <= offset:
+                watch.check(offset)
+            for batch in reader.batches(fetch, offset, visible.end_offset):
+                watch.on_batch(batch)
                 if not batch.is_control and visible.has(batch):
                     yield from reader.records_of(batch, offset, batch.next_offset)
                 offset = batch.next_offset
             offset = self._next_after(offset, visible.end_offset)
+        watch.check(offset)
 
     def _next_after(self, offset: int, end: int) -> int:
         """The next offset to read if [offset, end) has no more records, because compaction removed them.
 
         If the log was truncated meanwhile, this is `offset`, because new records will get these offsets.
         """
-        return end if offset < end <= self.end_offset else offset
+        is_gap = offset < end <= self.end_offset and next(reader.batches(self._fetch, offset, end), None) is None
+        return end if is_gap else offset
 
     def send_slice(self, sock: "socket.socket", offset: int, max_bytes: int) -> Sent:
         """Sends whole batches with sendfile, from the one with `offset` on: at most `max_bytes`, or one batch.

@@ -21,6 +21,7 @@ from kstore.cluster.metadata_log import METADATA_PARTITION
 from kstore.embedded.isolation import FindCommitted, find_visible
 from kstore.embedded.readable import ReadableLog
 from kstore.embedded.transaction_scan import TransactionScan
+from kstore.embedded.truncation_watch import ChangedBatches, TruncationWatch
 from kstore.errors import (
     ClosedError,
     ConfigError,
@@ -182,9 +183,19 @@ class ReadonlyLog(ReadableLog):
     def _committed_finder(self) -> FindCommitted:
         return TransactionScan(self).find_committed
 
-    def _wait(self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None) -> bool:
+    def _truncation_watch(self, offset: int) -> TruncationWatch:
+        return ChangedBatches(self._topic_partition, self._fetch, self._bounds, offset)
+
+    def _has_news(self, offset: int, find_committed: FindCommitted | None, watch: TruncationWatch | None) -> bool:
+        end_offset = self.end_offset
+        is_due = watch is not None and watch.is_due(offset, end_offset)
+        return is_due or find_visible(find_committed, offset, end_offset).end_offset > offset
+
+    def _wait(
+        self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None, watch: TruncationWatch
+    ) -> bool:
         waited_s, pause_s = 0.0, SHORTEST_SLEEP_S
-        while find_visible(find_committed, offset, self.end_offset).end_offset <= offset:
+        while not self._has_news(offset, find_committed, watch):
             if timeout_s is not None:
                 pause_s = min(pause_s, timeout_s - waited_s)
                 if pause_s <= 0:
