@@ -21,7 +21,9 @@ class RateLimitedLogger:
         self._logged_at: dict[object, float] = {}
         self._left_out: dict[object, int] = {}
 
-    def log(self, subject: object, level: int, message: str, *arguments: object) -> None:
+    def log(
+        self, subject: object, level: int, message: str, *arguments: object, exc_info: Exception | None = None
+    ) -> None:
         """Logs `message`, unless a line about the same subject was logged a short time ago. Thread-safe."""
         now = time.monotonic()
         if now - self._logged_at.get(subject, -self._interval_s) < self._interval_s:
@@ -31,7 +33,8 @@ class RateLimitedLogger:
             self._forget(now)
         self._logged_at[subject] = now
         left_out = self._left_out.pop(subject, 0)
-        self._logger.log(level, message + (f" ({left_out} similar lines left out)" if left_out else ""), *arguments)
+        suffix = f" ({left_out} similar lines left out)" if left_out else ""
+        self._logger.log(level, message + suffix, *arguments, exc_info=exc_info)
 
     def _forget(self, now: float) -> None:
         """Drops old subjects, or all if none is old, because clients must not be able to fill the memory."""

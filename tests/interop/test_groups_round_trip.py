@@ -10,7 +10,10 @@ import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
+import kstore
 from kstore._native.java_hash import partition_for
+from kstore.cluster.topic_names import GROUPS_TOPIC
+from kstore.coordinator.group.records import GroupKey, StoredGroup, group_record, read_key
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
 from tests.judge.java import wait_until
@@ -150,3 +153,39 @@ def test_kafka_goes_on_with_kstores_groups_and_kstore_with_kafkas(
 
 def leave(broker: Broker, how: str) -> None:
     broker.stop() if how == "stop" else broker.kill()
+
+
+def member_of(broker: Broker, group: str, protocol: str) -> Consumer:
+    """A consumer that has got its partitions."""
+    consumer = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": group, "group.protocol": protocol})
+    consumer.subscribe([TOPIC])
+    wait_until(lambda: consumer.poll(0.1) is None and consumer.assignment(), timeout=60, what=f"{group} has partitions")
+    return consumer
+
+
+def test_kafka_43_loads_consumer_groups_that_classic_members_have_taken_over(
+    start_kafka: StartKafka, start_kstore: StartKstore
+) -> None:
+    """An earlier kstore has replaced the group `earlier` without tombstones."""
+    one_partition = KSTORE | {"offsets.topic.num.partitions": "1"}
+    kafka = start_kafka("4.3.0", overrides=one_partition)
+    create(kafka)
+    groups = ("today", "earlier")
+    members = [member_of(kafka, group, "consumer") for group in groups]
+    kafka.stop()
+    with kstore.LogStore.open(kafka.log_directory) as store:
+        classic = group_record("earlier", StoredGroup("consumer", 1, None, None, 0, []), {})
+        store.log(GROUPS_TOPIC).append(classic[1], key=classic[0])
+
+    server = start_kstore(kafka.log_directory, overrides=one_partition)
+    member_of(server, "today", "classic").close()
+    server.stop()
+    with kstore.LogStore.open(kafka.log_directory, readonly=True) as store:
+        compacted = {record.key: record.value for record in store.log(GROUPS_TOPIC).read()}
+    assert {read_key(key) for key, value in compacted.items() if value} == set(map(GroupKey, groups))
+
+    kafka.start()
+    for group in groups:
+        member_of(kafka, group, "consumer").close()
+    for member in members:
+        member.close()

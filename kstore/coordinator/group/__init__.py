@@ -1,2 +1,2 @@
 """The classic group protocol, in dependency order: config, requests, results, state, subscription, member, records,
-offsets, group, decision_context, rebalance, joining, membership, committing, cleanup, loading, shard."""
+newer_groups, offsets, group, decision_context, rebalance, joining, membership, committing, cleanup, loading, shard."""

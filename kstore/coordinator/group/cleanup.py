@@ -25,6 +25,7 @@ from kstore.errors import (
     KafkaError,
     NonEmptyGroupError,
 )
+from kstore.isolation import isolated
 
 # Maximum size of a batch of tombstones, well below the default max.message.bytes of 1 MB.
 BATCH_BYTES = 256 * 1024
@@ -122,7 +123,7 @@ def write_tombstones(
     batches = list(_batches(group.group_id, partitions)) or [([], [])]
     if deletes_group:
         group.mark_dead()
-        if group.is_stored:
+        if group.is_stored or group.group_id in context.state.newer_groups:
             batches[-1][0].append(group_tombstone(group.group_id))
         if not batches[-1][0]:
             # Drop the group without a tombstone, because the log has no record of it.
@@ -178,7 +179,8 @@ def run_expiry_step(context: DecisionContext) -> None:
         group = state.groups.get(state.expiry_queue.pop())
         if group is not None:
             budget -= 1 + len(group.offsets)
-            expire(group, context, context.wall_ms)
+            with isolated("expiry of %r", group):
+                expire(group, context, context.wall_ms)
     if state.expiry_queue:
         context.timers.set((EXPIRY,), context.monotonic_ms + 1)
     else:
@@ -187,7 +189,8 @@ def run_expiry_step(context: DecisionContext) -> None:
 
 def expire(group: Group, context: DecisionContext, wall_ms: int) -> None:
     """Deletes the offsets that have expired at `wall_ms`, and the group if nothing is left of it."""
-    if group.tombstone_write is not None:
+    newer = context.state.newer_groups.get(group.group_id)
+    if group.tombstone_write is not None or (newer is not None and (newer.is_reserved or newer.has_members)):
         return
     expired = group.expired_offsets(wall_ms=wall_ms, retention_ms=context.config.offsets_retention_ms)
     deletes_group = (
@@ -218,7 +221,7 @@ def delete_groups(
         group = context.state.groups.get(group_id)
         if group is None or group.state is DEAD:
             codes[index] = GroupIdNotFoundError.code
-        elif group.state is not EMPTY:
+        elif group.state is not EMPTY or context.is_reserved(group_id):
             codes[index] = NonEmptyGroupError.code
         else:
             write_tombstones(
@@ -231,6 +234,8 @@ def delete_offsets(group: Group, partitions: Sequence[PartitionKey], context: De
     """Handles OffsetDelete. Raises KafkaError if the whole request fails."""
     if group.state is DEAD:
         raise GroupIdNotFoundError(f"{group.group_id!r} is being deleted")
+    if context.is_reserved(group.group_id):
+        raise NonEmptyGroupError(f"{group.group_id!r} is a share or streams group of Kafka")
     if group.state is not EMPTY and not group.is_consumer_group:
         raise NonEmptyGroupError(f"{group.group_id!r} has members, and their topics are unknown")
     codes: ErrorCodes = []

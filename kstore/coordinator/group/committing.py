@@ -20,6 +20,7 @@ from kstore.coordinator.group.decision_context import (
 )
 from kstore.coordinator.group.group import Group
 from kstore.coordinator.group.membership import check_not_dead, validate_generation
+from kstore.coordinator.group.newer_groups import NewerGroup
 from kstore.coordinator.group.offsets import GroupOffsets
 from kstore.coordinator.group.rebalance import renew_session
 from kstore.coordinator.group.records import NO_EXPIRY, OffsetAndMetadata, offset_record
@@ -29,6 +30,7 @@ from kstore.coordinator.group.state import COMPLETING_REBALANCE, EMPTY
 from kstore.coordinator.writes import Marker, ProducerEpoch, Record, Ticket, is_too_long
 from kstore.errors import (
     NONE,
+    GroupIdNotFoundError,
     KafkaError,
     OffsetMetadataTooLargeError,
     RebalanceInProgressError,
@@ -65,6 +67,16 @@ def commit(group: Group, request: CommitRequest, context: DecisionContext, ticke
         context.write(OffsetWrite(group, records, entries, codes, ticket, request.producer))
     else:
         context.respond(ticket, codes)
+
+
+def check_not_reserved(newer: NewerGroup | None) -> None:
+    """Refuses a commit that Kafka refuses for its share or streams group."""
+    if newer is None:
+        return
+    if newer.is_share_group:
+        raise GroupIdNotFoundError(f"{newer.group_id!r} is a share group of Kafka, which has no offsets")
+    if newer.is_reserved and newer.has_members:
+        raise UnknownMemberIdError(f"{newer.group_id!r} is a streams group of Kafka: only its members may commit")
 
 
 def _validate_commit(group: Group, request: CommitRequest, context: DecisionContext) -> None:

@@ -8,6 +8,8 @@ from collections.abc import Iterator, Sequence
 
 from kstore.coordinator.group.config import GroupConfig
 from kstore.coordinator.group.group import Group
+from kstore.coordinator.group.newer_groups import NewerGroup
+from kstore.coordinator.group.records import group_key
 from kstore.coordinator.group.results import NO_DECISION, Decision, Response, Result
 from kstore.coordinator.timers import Timers
 from kstore.coordinator.writes import ProducerEpoch, Record, Ticket, Write, coordinator_error
@@ -40,6 +42,7 @@ class ShardState:
         "expiry_queue",
         "groups",
         "in_flight",
+        "newer_groups",
         "open_transactions",
         "timers",
         "wall_offset_ms",
@@ -48,6 +51,7 @@ class ShardState:
     def __init__(self, config: GroupConfig) -> None:
         self.config = config
         self.groups: dict[str, Group] = {}
+        self.newer_groups: dict[str, NewerGroup] = {}
         self.timers = Timers()
         self.in_flight: dict[ShardWrite, None] = {}  # in the order of the appends
         self.open_transactions: dict[int, set[str]] = {}  # producer id -> groups with offsets in its transaction
@@ -77,8 +81,23 @@ class DecisionContext:
             self.responses.append((ticket, result))
 
     def write(self, write: "ShardWrite") -> None:
+        if self.state.newer_groups and isinstance(write, GroupWrite):
+            self._end_newer_group(write)
         self.state.in_flight[write] = None
         self.writes.append(write)
+
+    def _end_newer_group(self, write: "GroupWrite") -> None:
+        """Puts the tombstones of a consumer group before the classic record, or tombstone, that replaces it."""
+        newer = self.state.newer_groups.get(write.group.group_id)
+        *others, last = write.records
+        if newer is not None and not newer.is_reserved and last[0] == group_key(newer.group_id):
+            write.records = [*others, *newer.tombstones(), last]
+            write.ends_newer_group = newer.has_classic_record = True
+
+    def is_reserved(self, group_id: str) -> bool:
+        """True if Kafka has a share or streams group with this id."""
+        newer = self.state.newer_groups.get(group_id)
+        return newer is not None and newer.is_reserved
 
     def decision(self) -> Decision:
         return Decision(self.responses, self.writes) if self.responses or self.writes else NO_DECISION
@@ -114,11 +133,12 @@ class ShardWrite(Write):
 class GroupWrite(ShardWrite):
     """A write of one group."""
 
-    __slots__ = ("group",)
+    __slots__ = ("ends_newer_group", "group")
 
     def __init__(self, group: Group, records: Sequence[Record], producer: ProducerEpoch | None = None) -> None:
         super().__init__(records, producer=producer)
         self.group = group
+        self.ends_newer_group = False
 
 
 # Errors of a write that is too large (GroupMetadataManager.storeGroup and maybeConvertOffsetCommitError).

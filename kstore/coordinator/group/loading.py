@@ -1,7 +1,7 @@
 """Restores a shard after a restart by replaying its log.
 
-- The last record of a key counts, and a tombstone removes it. Keys of unknown versions are ignored, as in Kafka,
-  because a newer version may have written them.
+- The last record of a key counts, and a tombstone removes it, also from open transactions. Keys of unknown versions
+  are ignored, as in Kafka, because a newer version may have written them.
 - A group whose record has members becomes stable. Each member has a full session timeout to come back.
 - Offsets without a group record belong to a group that never had members.
 - Offsets of a transaction count after its commit marker. Without a marker they stay unstable.
@@ -9,12 +9,14 @@
 (GroupMetadataManager.doLoadGroupsAndOffsets, GroupCoordinator.onGroupLoaded.)
 """
 
-from kstore.coordinator.group.decision_context import DecisionContext, ShardState
+from kstore.coordinator.group.decision_context import DecisionContext, GroupWrite, ShardState
 from kstore.coordinator.group.group import Group
+from kstore.coordinator.group.newer_groups import NewerGroup
 from kstore.coordinator.group.rebalance import prepare_rebalance, renew_session
 from kstore.coordinator.group.records import (
     NO_STATE_TIMESTAMP,
     GroupKey,
+    NewerKey,
     OffsetKey,
     StoredGroup,
     read_group_value,
@@ -36,6 +38,18 @@ def replay(state: ShardState, key: bytes, value: bytes | None, *, offset: int, p
         _replay_group(state, read.group_id, None if value is None else read_group_value(value))
     elif isinstance(read, OffsetKey):
         _replay_offset(state, read, value, offset, producer_id)
+    elif isinstance(read, NewerKey):
+        _replay_newer(state, read, is_tombstone=value is None)
+
+
+def _replay_newer(state: ShardState, key: NewerKey, *, is_tombstone: bool) -> None:
+    newer = state.newer_groups.setdefault(key.group_id, NewerGroup(key.group_id))
+    if is_tombstone:
+        newer.keys.discard(key)
+    else:
+        newer.keys.add(key)
+    if not newer.keys:
+        del state.newer_groups[key.group_id]
 
 
 def _group(state: ShardState, group_id: str) -> Group:
@@ -85,6 +99,7 @@ def _replay_offset(
     if producer_id is None:
         if committed is None:
             offsets.remove(topic, partition)
+            offsets.drop_transactional(topic, partition)
         else:
             offsets.put(topic, partition, committed)
     elif committed is None:
@@ -104,9 +119,20 @@ def finish_loading(context: DecisionContext) -> None:
     """Starts the sessions after the last record. A group with more members than group.max.size rebalances, so that its
     members can commit before some of them are removed (KIP-389)."""
     for group in list(context.state.groups.values()):
+        if group.is_stored:
+            _end_replaced_group(group, context)
         if group.protocol_type is None and group.state is EMPTY:
             group.state_timestamp_ms = context.wall_ms
         for member in group.members.values():
             renew_session(group, member, context)
         if len(group.members) > context.config.max_size:
             prepare_rebalance(group, context, f"loaded with more than {context.config.max_size} members")
+
+
+def _end_replaced_group(group: Group, context: DecisionContext) -> None:
+    """Writes the tombstones of a consumer group that an earlier version of kstore has replaced without them."""
+    newer = context.state.newer_groups.get(group.group_id)
+    if newer is not None and not newer.is_reserved:
+        newer.has_classic_record = True
+        assignments = {member_id: member.assignment for member_id, member in group.members.items()}
+        context.write(GroupWrite(group, [group.record(assignments)]))

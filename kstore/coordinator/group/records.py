@@ -22,6 +22,7 @@ from kstore.protocol.schema import Message, MessageStruct
 
 OFFSET_KEY_VERSION = OffsetCommitKey.max_version
 GROUP_KEY_VERSION = GroupMetadataKey.max_version
+NEWER_RECORD_TYPES = range(3, 24)
 OFFSET_VALUE_VERSION = 3
 OFFSET_VALUE_VERSION_WITH_EXPIRY = 1
 GROUP_VALUE_VERSION = 3
@@ -30,6 +31,7 @@ NO_EXPIRY = -1
 NO_STATE_TIMESTAMP = -1
 
 _VERSION = Struct(">h")
+_NEWER_KEY_HEAD = Struct(">hh")  # record type, length of the group id
 _VERSION_BYTES = {version: _VERSION.pack(version) for version in range(5)}
 
 
@@ -52,6 +54,14 @@ class OffsetKey(NamedTuple):
 
 class GroupKey(NamedTuple):
     group_id: str
+
+
+class NewerKey(NamedTuple):
+    """The key of a record of Kafka 4's group protocols. `rest` follows the group id, such as a member id."""
+
+    record_type: int
+    group_id: str
+    rest: bytes
 
 
 class UnknownKey(NamedTuple):
@@ -143,7 +153,7 @@ def _decode(kind: type[Message], data: bytes, version: int) -> Message:
         raise CorruptRecordError(f"{kind.__name__}: {error}") from error
 
 
-def read_key(key: bytes) -> OffsetKey | GroupKey | UnknownKey:
+def read_key(key: bytes) -> OffsetKey | GroupKey | NewerKey | UnknownKey:
     """Decodes a key of `__consumer_offsets`. Raises CorruptRecordError."""
     version = _version_of(key, "a key of the offsets topic")
     if 0 <= version <= OFFSET_KEY_VERSION:
@@ -151,7 +161,19 @@ def read_key(key: bytes) -> OffsetKey | GroupKey | UnknownKey:
         return OffsetKey(offset.group, offset.topic, offset.partition)
     if version == GROUP_KEY_VERSION:
         return GroupKey(_decode(GroupMetadataKey, key, version).group)
+    if version in NEWER_RECORD_TYPES:
+        return _read_newer_key(key, version)
     return UnknownKey(version)
+
+
+def _read_newer_key(key: bytes, record_type: int) -> NewerKey:
+    """Its start has the layout of a classic group's key."""
+    end = _NEWER_KEY_HEAD.size + int.from_bytes(key[_VERSION.size : _NEWER_KEY_HEAD.size])
+    return NewerKey(record_type, _decode(GroupMetadataKey, key[:end], GROUP_KEY_VERSION).group, bytes(key[end:]))
+
+
+def newer_key(key: NewerKey) -> bytes:
+    return _VERSION.pack(key.record_type) + group_key(key.group_id)[_VERSION.size :] + key.rest
 
 
 def read_offset_value(value: bytes, log_offset: int) -> OffsetAndMetadata:

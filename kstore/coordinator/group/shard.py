@@ -19,6 +19,7 @@ from kstore.coordinator.group.decision_context import (
     SESSION,
     SYNC,
     DecisionContext,
+    GroupWrite,
     ShardState,
     ShardWrite,
 )
@@ -40,6 +41,7 @@ from kstore.errors import (
     CoordinatorLoadInProgressError,
     GroupIdNotFoundError,
     IllegalGenerationError,
+    InconsistentGroupProtocolError,
     InvalidGroupIdError,
     InvalidRequestError,
     InvalidSessionTimeoutError,
@@ -48,6 +50,7 @@ from kstore.errors import (
     RebalanceInProgressError,
     UnknownMemberIdError,
 )
+from kstore.isolation import isolated
 
 # Reserved in a member id for the dash and the unique part.
 UNIQUE_PART_BYTES = 64
@@ -170,6 +173,8 @@ class GroupShard:
 
     def on_committed(self, write: Write, *, base_offset: int, monotonic_ms: int) -> Decision:
         """Completes `write` after the high watermark has passed its records. `base_offset` is that of their batch."""
+        if isinstance(write, GroupWrite) and write.ends_newer_group:
+            self._state.newer_groups.pop(write.group.group_id, None)
         return self._finish_write(write, monotonic_ms, lambda ended, context: ended.on_committed(context, base_offset))
 
     def on_append_failed(self, write: Write, error: KafkaError, monotonic_ms: int) -> Decision:
@@ -191,7 +196,8 @@ class GroupShard:
     def tick(self, monotonic_ms: int) -> Decision:
         context = DecisionContext(self._state, monotonic_ms)
         while (key := self._state.timers.pop_due(monotonic_ms)) is not None:
-            self._on_deadline(key, context)
+            with isolated("timer %r of the group coordinator", key):
+                self._on_deadline(key, context)
         return self._decision(context)
 
     def _on_deadline(self, key: Key, context: DecisionContext) -> None:
@@ -239,6 +245,8 @@ class GroupShard:
         try:
             self._check_group_id(request.group_id)
             self._check_join(request)
+            if context.is_reserved(request.group_id):
+                raise InconsistentGroupProtocolError(f"{request.group_id!r} is a share or streams group of Kafka")
             group = self._state.groups.get(request.group_id)
             if group is None:
                 if request.member_id != UNKNOWN_MEMBER_ID:
@@ -311,6 +319,7 @@ class GroupShard:
         context = DecisionContext(self._state, monotonic_ms)
         try:
             self._check_group_id(request.group_id, may_be_empty=True)
+            committing.check_not_reserved(self._state.newer_groups.get(request.group_id))
             group = self._state.groups.get(request.group_id)
             if group is None:
                 if request.generation_id >= 0:

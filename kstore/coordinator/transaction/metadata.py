@@ -163,7 +163,9 @@ class TransactionMetadata(NamedTuple):
         return producer == (self.previous_producer_id, LAST_EPOCH_OF_PRODUCERS) and self.producer_epoch == 0
 
     def with_fenced_producer(self) -> "TransactionMetadata":
-        return self._replace(producer_epoch=self.producer_epoch + 1, previous_producer_epoch=NO_PRODUCER_EPOCH)
+        # An earlier version may have stored an open transaction with the reserved epoch, which cannot be raised.
+        epoch = min(self.producer_epoch, LAST_EPOCH_OF_PRODUCERS) + 1
+        return self._replace(producer_epoch=epoch, previous_producer_epoch=NO_PRODUCER_EPOCH)
 
     def with_continuing_producer(self) -> "TransactionMetadata":
         """The state after an abort by the coordinator in transaction version 2.

@@ -10,6 +10,7 @@
 (TransactionCoordinator.scala, TransactionStateManager.scala; KIP-98.)
 """
 
+import logging
 from collections.abc import Callable, Collection, Iterator
 
 from kstore.coordinator.timers import Key, Timers
@@ -28,7 +29,15 @@ from kstore.coordinator.transaction.metadata import (
 )
 from kstore.coordinator.transaction.records import read_key, read_value, transaction_record, transaction_tombstone
 from kstore.coordinator.transaction.requests import InitRequest
-from kstore.coordinator.transaction.transaction import Decision, Expiry, Markers, Result, Transaction, Transition
+from kstore.coordinator.transaction.transaction import (
+    Decision,
+    Expiry,
+    Markers,
+    ProducerInPartitions,
+    Result,
+    Transaction,
+    Transition,
+)
 from kstore.coordinator.writes import ProducerEpoch, Ticket, Write, coordinator_error, is_too_long
 from kstore.errors import (
     NONE,
@@ -49,7 +58,10 @@ from kstore.errors import (
     TransactionalIdNotFoundError,
     UnknownServerError,
 )
+from kstore.isolation import isolated
 from kstore.model import NO_PRODUCER_EPOCH, NO_PRODUCER_ID, TopicPartition
+
+logger = logging.getLogger(__name__)
 
 # Kinds of deadlines.
 TIMEOUTS: Key = ("timeouts",)
@@ -66,8 +78,18 @@ TOMBSTONE_BYTES = 256 * 1024
 
 
 class TransactionShard:
-    def __init__(self, partition: int, config: TransactionConfig, version: Callable[[], int] = lambda: 0) -> None:
-        """Creates an empty shard. `version` returns the current level of the feature `transaction.version`."""
+    def __init__(
+        self,
+        partition: int,
+        config: TransactionConfig,
+        version: Callable[[], int] = lambda: 0,
+        find_producer: Callable[[int], ProducerInPartitions] | None = None,
+    ) -> None:
+        """Creates an empty shard. `version` returns the current level of the feature `transaction.version`.
+
+        `find_producer` is for a single broker, whose log may have lost its last records while the partitions have not.
+        """
+        self._find_producer = find_producer
         self.partition = partition
         self.config = config
         self.version = version
@@ -107,7 +129,9 @@ class TransactionShard:
         if value is None:
             self._transactions.pop(transactional_id, None)
         else:
-            self._transactions[transactional_id] = Transaction(transactional_id, read_value(value))
+            self._transactions[transactional_id] = Transaction(
+                transactional_id, read_value(value), may_be_outdated=True
+            )
 
     def replay_marker(self, producer_id: int, *, commit: bool) -> None:
         """Does nothing, because the records of `__transaction_state` are not transactional."""
@@ -123,7 +147,8 @@ class TransactionShard:
             if transaction.metadata.state is ONGOING:
                 self._start_timeout(transaction, call)
             elif transaction.metadata.state in PREPARED:
-                call.write_markers(transaction)
+                with isolated("end of transactional id %r", transaction.transactional_id):
+                    call.write_markers(transaction)
         return call.decision()
 
     def unload(self, error: KafkaError | None = None) -> Decision:
@@ -169,22 +194,49 @@ class TransactionShard:
         call: "Call",
         ticket: Ticket,
     ) -> None:
-        metadata, expected = transaction.metadata, request.expected
         _check_not_writing(transaction)
-        if metadata.state in PREPARED:
+        if transaction.metadata.state in PREPARED:
             raise ConcurrentTransactionsError("the last transaction is being ended")
+        if transaction.may_be_outdated:
+            self._catch_up_with_partitions(transaction, call)
+        metadata, expected = transaction.metadata, request.expected
         if expected is not None and not metadata.is_continued_by(expected):
             raise ProducerFencedError(f"{request.transactional_id!r} has another producer than {expected.id}")
         if metadata.state is ONGOING:
             # Abort the open transaction first. The producer repeats InitProducerId until the abort is complete.
             aborting = ConcurrentTransactionsError("the last transaction is being aborted")
-            call.fence_and_abort(transaction, ticket, aborting)
+            call.fence_and_abort(transaction, ticket, aborting, reason="its producer was initialized again")
             return
         if metadata.needs_new_producer_id(expected):
             following = metadata.with_new_producer_id(new_producer_id(), expected, request.timeout_ms, call.now_ms)
         else:
             following = metadata.with_next_epoch(expected, request.timeout_ms, call.now_ms)
         call.change(transaction, following, ticket, following.producer)
+        if expected is None and metadata.producer_epoch != NO_PRODUCER_EPOCH:
+            logger.info(
+                "transactional id %r: new producer, the previous one is fenced, producer_id=%d producer_epoch=%d",
+                transaction.transactional_id,
+                *following.producer,
+            )
+
+    def _catch_up_with_partitions(self, transaction: Transaction, call: "Call") -> None:
+        """Takes over an epoch and an open transaction that only the partitions have, after a power cut or a restore.
+
+        Otherwise the next producer would get an epoch again, and its first batches would count as duplicates.
+        """
+        transaction.may_be_outdated = False
+        if self._find_producer is None:
+            return
+        metadata = transaction.metadata
+        found = self._find_producer(metadata.producer_id)
+        if found.epoch > metadata.producer_epoch:
+            metadata = metadata._replace(producer_epoch=found.epoch, previous_producer_epoch=NO_PRODUCER_EPOCH)
+        if not found.open_partitions <= metadata.partitions:
+            metadata = metadata.with_partitions(found.open_partitions, call.now_ms)
+        if metadata is not transaction.metadata:
+            message = "transactional id %r: the partitions are ahead of the coordinator, producer_epoch=%d"
+            logger.warning(message, transaction.transactional_id, metadata.producer_epoch)
+            transaction.metadata = metadata
 
     def add_partitions(
         self,
@@ -325,6 +377,11 @@ class TransactionShard:
         if isinstance(write, Expiry):
             for transaction in write.transactions:
                 del self._transactions[transaction.transactional_id]
+            logger.info(
+                "%d transactional ids expired, first=%r",
+                len(write.transactions),
+                write.transactions[0].transactional_id,
+            )
         elif isinstance(write, Transition):
             transaction = write.transaction
             transaction.metadata, transaction.write = write.metadata, None
@@ -375,13 +432,17 @@ class TransactionShard:
     def tick(self, monotonic_ms: int) -> Decision:
         call = Call(self, monotonic_ms)
         while (key := self._timers.pop_due(monotonic_ms)) is not None:
-            if key == TIMEOUTS:
-                self._abort_timed_out(call)
-            elif key == EXPIRY:
-                self._run_expiry_step(call)
-            elif (transaction := self._transactions.get(key[1])) is not None and transaction.write is None:
-                call.complete_if_marked(transaction)
+            with isolated("timer %r of the transaction coordinator", key):
+                self._on_deadline(key, call)
         return call.decision()
+
+    def _on_deadline(self, key: Key, call: "Call") -> None:
+        if key == TIMEOUTS:
+            self._abort_timed_out(call)
+        elif key == EXPIRY:
+            self._run_expiry_step(call)
+        elif (transaction := self._transactions.get(key[1])) is not None and transaction.write is None:
+            call.complete_if_marked(transaction)
 
     def can_time_out(self, transactional_id: str) -> bool:
         transaction = self._ongoing.get(transactional_id)
@@ -412,7 +473,12 @@ class TransactionShard:
             if transaction.write is None and transaction.deadline_ms < call.monotonic_ms
         ]
         for transaction in timed_out[:TIMEOUTS_PER_STEP]:
-            call.fence_and_abort(transaction, None, None)
+            with isolated("abort of transactional id %r", transaction.transactional_id):
+                reason = f"transaction.timeout.ms={transaction.metadata.timeout_ms} has passed"
+                call.fence_and_abort(transaction, None, None, reason=reason)
+            if transaction.write is None:
+                # Let the other transactions go first, because this one has failed.
+                transaction.deadline_ms = call.monotonic_ms + self.config.timeout_check_interval_ms
         if len(timed_out) > TIMEOUTS_PER_STEP:
             self._timers.set(TIMEOUTS, call.monotonic_ms + NEXT_STEP_MS)
 
@@ -481,6 +547,8 @@ class TransactionShard:
             raise ProducerFencedError(
                 f"{transactional_id!r} has producer epoch {transaction.metadata.producer_epoch}, not {producer.epoch}"
             )
+        if producer.epoch > LAST_EPOCH_OF_PRODUCERS:
+            raise ProducerFencedError(f"epoch {producer.epoch} of {transactional_id!r} is reserved for the coordinator")
         return transaction
 
 
@@ -523,7 +591,9 @@ class Call:
         transaction.write = write
         self.write(write)
 
-    def fence_and_abort(self, transaction: Transaction, ticket: Ticket | None, result: Result | KafkaError) -> None:
+    def fence_and_abort(
+        self, transaction: Transaction, ticket: Ticket | None, result: Result | KafkaError, *, reason: str
+    ) -> None:
         """Aborts the transaction with a higher epoch, so that its producer can write no more (rule
         transaction-fencing)."""
         metadata = transaction.metadata
@@ -534,6 +604,14 @@ class Call:
             # The producer may go on after an abort, because the new epoch keeps out its late batches.
             following = following.with_continuing_producer()
         self.change(transaction, following, ticket, result, is_fence=True)
+        if not transaction.has_failed_fence:
+            logger.info(
+                "transactional id %r: transaction aborted and producer fenced because %s, producer_id=%d"
+                " producer_epoch=%d",
+                transaction.transactional_id,
+                reason,
+                *transaction.metadata.producer,
+            )
 
     def write_markers(self, transaction: Transaction) -> None:
         metadata = transaction.metadata

@@ -12,9 +12,9 @@ from kstore.model import TopicPartition
 class Transaction:
     """A transactional id. While `write` is in flight, requests that would change the state have to wait."""
 
-    __slots__ = ("deadline_ms", "has_failed_fence", "metadata", "transactional_id", "write")
+    __slots__ = ("deadline_ms", "has_failed_fence", "may_be_outdated", "metadata", "transactional_id", "write")
 
-    def __init__(self, transactional_id: str, metadata: TransactionMetadata) -> None:
+    def __init__(self, transactional_id: str, metadata: TransactionMetadata, *, may_be_outdated: bool = False) -> None:
         self.transactional_id = transactional_id
         self.metadata = metadata
         self.write: Write | None = None
@@ -22,6 +22,15 @@ class Transaction:
         # The epoch was raised to fence the producer, but that could not be written. The epoch was never given to a
         # producer, so the next attempt need not raise it again.
         self.has_failed_fence = False
+        # The state was loaded from the log, and has not been compared with the partitions yet.
+        self.may_be_outdated = may_be_outdated
+
+
+class ProducerInPartitions(NamedTuple):
+    """The highest epoch of a producer id in any partition, and the partitions in which it has an open transaction."""
+
+    epoch: int
+    open_partitions: frozenset[TopicPartition]
 
 
 # The result of a successful request: the producer id and epoch, or None.

@@ -6,7 +6,7 @@
 
 The record type is the version of the key's message: 0 and 1 an offset, 2 a group (CoordinatorRecordSerde.java,
 group-coordinator/src/main/resources/common/message). The others are groups of the newer protocols (KIP-848,
-KIP-932, KIP-1071), which kstore has names for and passes over.
+KIP-932, KIP-1071), of which kstore reads only the keys (coordinator/group/newer_groups.py).
 """
 
 from kstore.protocol.schema import Message

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
 from kstore._native.java_hash import partition_for
 from kstore.errors import KafkaError, NotCoordinatorError
+from kstore.isolation import isolated
 from kstore.model import TopicPartition
 from kstore.server.coordinators.internal_topic import InternalTopic, create_internal_topic
 
@@ -83,7 +84,8 @@ class Coordinator(Generic[Runner]):
         try:
             while self._unloaded and not self._stopping:
                 runner = self._unloaded.popleft()
-                await runner.load()
+                with isolated("loading %s", runner.topic_partition):
+                    await runner.load()
                 if runner.shard.failure is not None:
                     self._context.loop.call_later(RELOAD_S, self._load_again, runner)
         finally:

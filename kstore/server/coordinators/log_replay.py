@@ -79,6 +79,9 @@ class LastRecords:
                 transactional.append((number, base_offset, producer_id, (record.key, record.value)))
             else:
                 key = record.key
+                if record.value is None and self._open:
+                    # Keep this tombstone, because it also removes the offset of an open transaction.
+                    transactional.append((number, base_offset, None, (key, None)))
                 if key in last:
                     self._previous[key] = last[key]
                 last[key] = (number, base_offset, record.value)
@@ -132,7 +135,7 @@ async def load(shard: Replayable, partition: Partition, *, max_bytes: int, is_gi
         if is_given_up():
             break
         try:
-            _replay(shard, base_offset, producer_id, content)
+            replay_entry(shard, base_offset, producer_id, content)
         except CorruptRecordError as error:
             log.error("%r: a record of the batch at %d is passed over: %s", partition.log, base_offset, error)
             if producer_id is None and not isinstance(content, bool):
@@ -141,7 +144,7 @@ async def load(shard: Replayable, partition: Partition, *, max_bytes: int, is_gi
     return last.read
 
 
-def _replay(shard: Replayable, base_offset: int, producer_id: int | None, content: Content) -> None:
+def replay_entry(shard: Replayable, base_offset: int, producer_id: int | None, content: Content) -> None:
     if isinstance(content, bool):
         assert producer_id is not None
         shard.replay_marker(producer_id, commit=content)

@@ -17,6 +17,7 @@ from kstore.errors import (
     KafkaError,
     NotCoordinatorError,
 )
+from kstore.isolation import isolated
 from kstore.model import NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, TopicPartition
 from kstore.server.coordinators.coordinator_append import ALL_REPLICAS, CoordinatorAppend, marker_batch
 from kstore.server.coordinators.log_replay import load
@@ -116,10 +117,11 @@ class ShardRunner(Generic[ShardType]):
                 max_bytes=self._settings().load_buffer_bytes,
                 is_given_up=lambda: self.is_gone,
             )
-        except (KafkaError, OSError) as error:
+        except Exception as error:
             # Do not serve a partly loaded shard: a consumer whose offset is missing would start from the beginning or
             # the end.
-            log.error("%s cannot be loaded: %s", self.topic_partition, error)
+            is_unexpected = not isinstance(error, KafkaError | OSError)
+            log.error("%s cannot be loaded: %s", self.topic_partition, error, exc_info=is_unexpected)
             failure = CoordinatorNotAvailableError(f"{self.topic_partition} cannot be loaded")
             self._end(failure)
             self.shard.failure = failure
@@ -255,7 +257,9 @@ class ShardRunner(Generic[ShardType]):
 
     def _time_is_up(self) -> None:
         self._timer = None
-        self.tick()
+        with isolated("%s: a timer of the coordinator", self.topic_partition):
+            self.tick()
+        self._set_timer()
         self._context.deliver.end_turn()
 
     def tick(self) -> None:

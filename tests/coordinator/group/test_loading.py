@@ -109,7 +109,7 @@ def test_an_offset_without_a_group_record_makes_a_group_without_members() -> Non
 
 def test_keys_of_unknown_versions_are_ignored() -> None:
     shard = empty_shard()
-    for version in (3, 8, 20, 32767, -1):
+    for version in (24, 32767, -1):
         shard.replay(pack(">h", version) + b"whatever", b"\xff\xff", offset=0)
     shard.finish_loading(START_MS)
     assert shard.group_count == 0

@@ -9,6 +9,7 @@ import pytest
 from kstore.coordinator.group.member import Member
 from kstore.coordinator.group.records import (
     GroupKey,
+    NewerKey,
     OffsetAndMetadata,
     OffsetKey,
     StoredGroup,
@@ -79,7 +80,8 @@ def test_the_version_of_a_key_tells_its_kind() -> None:
     assert read_key(offset_key) == OffsetKey("g", "t", 5)
     assert read_key(b"\x00\x00" + offset_key[2:]) == OffsetKey("g", "t", 5)
     assert read_key(group_tombstone("g")[0]) == GroupKey("g")
-    assert read_key(pack(">h", 3) + b"of a newer protocol") == UnknownKey(3)
+    assert read_key(pack(">h", 24) + b"of a later version") == UnknownKey(24)
+    assert read_key(pack(">hh", 5, 1) + b"g" + b"member") == NewerKey(5, "g", b"member")
     assert read_key(pack(">h", -1)) == UnknownKey(-1)
 
 

@@ -291,3 +291,52 @@ def test_states_have_the_names_of_kafka():
         "CompleteCommit",
         "CompleteAbort",
     ]
+
+
+def set_epoch(coordinator, name, epoch):
+    transaction = coordinator.shard._transactions[name]
+    transaction.metadata = transaction.metadata._replace(producer_epoch=epoch)
+    return transaction.metadata.producer
+
+
+def test_reserved_epoch_opens_no_transaction(coordinator):
+    coordinator.init()
+    with pytest.raises(ProducerFencedError, match="reserved"):
+        coordinator.add(set_epoch(coordinator, "t", LAST_EPOCH_OF_PRODUCERS + 1))
+
+
+def test_stored_transaction_with_the_reserved_epoch_times_out(coordinator):
+    coordinator.add(coordinator.init())
+    producer = set_epoch(coordinator, "t", LAST_EPOCH_OF_PRODUCERS + 1)
+    coordinator.advance(2 * TIMEOUT_MS)
+    assert [(each.producer, each.is_commit) for each in coordinator.mark_all()] == [(producer, False)]
+    assert coordinator.init() == ProducerEpoch(2, 0)
+
+
+def test_exception_in_one_abort_does_not_end_the_timeouts_of_others(coordinator, caplog):
+    names = [f"odd {number}" for number in range(60)]
+    for name in [*names, "t"]:
+        coordinator.add(coordinator.init(name), name=name)
+    for name in names:
+        transaction = coordinator.shard._transactions[name]
+        transaction.metadata = transaction.metadata._replace(timeout_ms=2**40)  # cannot be encoded
+    coordinator.advance(2 * TIMEOUT_MS)
+    coordinator.advance(1)
+    assert coordinator.state() == "PrepareAbort"
+    assert "abort of transactional id 'odd 0' failed" in caplog.text
+    assert coordinator.shard.next_deadline_ms is not None
+
+
+def test_timeout_and_fence_are_logged_with_the_id(coordinator, caplog):
+    caplog.set_level("INFO")
+    coordinator.add(coordinator.init("slow"), name="slow")
+    coordinator.advance(2 * TIMEOUT_MS)
+    coordinator.add(coordinator.init())
+    with pytest.raises(ConcurrentTransactionsError):
+        coordinator.init()
+    coordinator.mark_all()
+    coordinator.init()
+    timeout, abort, fence = caplog.messages
+    assert "'slow': transaction aborted and producer fenced because transaction.timeout.ms=60000 has passed" in timeout
+    assert "'t': transaction aborted and producer fenced because its producer was initialized again" in abort
+    assert "'t': new producer, the previous one is fenced, producer_id=2 producer_epoch=2" in fence

@@ -1,0 +1,18 @@
+"""Keeps a fault in one item of a periodic task away from the other items, and from the next run."""
+
+import logging
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from kstore.rate_limited_logger import RateLimitedLogger
+
+failures = RateLimitedLogger(logging.getLogger(__name__))
+
+
+@contextmanager
+def isolated(what: str, *arguments: object) -> Iterator[None]:
+    """Logs an unexpected exception of the block, and goes on after it. `what` is a format for `arguments`."""
+    try:
+        yield
+    except Exception as error:
+        failures.log(what, logging.ERROR, f"{what} failed", *arguments, exc_info=error)
