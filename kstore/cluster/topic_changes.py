@@ -11,7 +11,7 @@ from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage, TopicImage
 from kstore.cluster.reassignment import is_reassigning
 from kstore.cluster.records import DIRECTORIES_FROM
 from kstore.cluster.replica_assignment import Rotation, assign_replicas, start_after
-from kstore.cluster.topic_names import METADATA_TOPIC, TakenNames, validate_topic_name
+from kstore.cluster.topic_names import INTERNAL_TOPICS, METADATA_TOPIC, TakenNames, validate_topic_name
 from kstore.errors import (
     InvalidPartitionsError,
     InvalidReplicaAssignmentError,
@@ -173,6 +173,11 @@ def grow_topic(
     topic: TopicImage, *, count: int, assignments: Sequence[Sequence[int]] | None, placement: Placement
 ) -> list[Message]:
     """Records that grow `topic` to `count` partitions. A topic cannot shrink."""
+    if topic.name in INTERNAL_TOPICS:
+        # Coordinators would look for the state of running groups and producers in other partitions.
+        raise InvalidRequestError(
+            f"{topic.name} cannot grow: each group or transactional id lies in the partition that its name hashes to"
+        )
     known = len(topic.partitions)
     added = count - known
     if added == 0:

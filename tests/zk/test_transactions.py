@@ -7,6 +7,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
 
 from kstore.protocol.messages.metadata import MetadataRequest
@@ -16,7 +17,7 @@ from tests.judge.copiers import Copiers, copy_during, expected_copies, fill_inpu
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
 from tests.server.access.scene import until_success
-from tests.zk.members import QUICK, Member, bootstrap, eventually, kafka_member, kstore_member
+from tests.zk.members import QUICK, Member, bootstrap, consumed, create_topic, eventually, kafka_member, kstore_member
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(420)]
 
@@ -149,3 +150,28 @@ def test_kafka_gives_out_the_first_producer_id_in_a_cluster_that_kstore_founded(
         founder.stop()
     with kafka_member(tmp_path, 2, zookeeper_of_its_own) as kafka, Client(kafka.port) as client:
         assert until_success(client, "InitProducerId", 4, transactional_id=None).producer_id >= 0
+
+
+def test_transaction_does_not_wait_for_a_topic_whose_deletion_waits_for_a_replica(zookeeper, tmp_path):
+    overrides = {"zookeeper.connect": f"{zookeeper.connect}/{tmp_path.name}"}
+    overrides |= {"transaction.state.log.replication.factor": "1", "transaction.state.log.min.isr": "1"}
+    live, down = (kstore_member(tmp_path, number, zookeeper, overrides) for number in (1, 2))
+    with live:
+        producer = Producer({"bootstrap.servers": live.bootstrap, "transactional.id": "t"})
+        producer.init_transactions(30)
+        with down:
+            create_topic([live], "kept", [[1]])
+            admin = AdminClient({"bootstrap.servers": live.bootstrap})
+            eventually(lambda: admin.list_topics(timeout=10).brokers, wanted=lambda brokers: len(brokers) == 2)
+            create_topic([live], "deleted", [[1, 2]])
+            producer.begin_transaction()
+            producer.produce("deleted", b"x")
+            assert not producer.flush(30)
+            down.stop()
+        admin.delete_topics(["deleted"], operation_timeout=0)
+        eventually(lambda: admin.list_topics(timeout=10).topics, wanted=lambda topics: "deleted" not in topics)
+        producer.commit_transaction(30)
+        producer.begin_transaction()
+        producer.produce("kept", b"next")
+        producer.commit_transaction(30)
+        assert consumed([live], "kept", 1) == {0: b"next"}

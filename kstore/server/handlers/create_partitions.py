@@ -10,7 +10,6 @@ from collections import Counter
 from kstore._native.connection import Request
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import Placement, TooManyRecordsError, check_size, grow_topic
-from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.errors import NONE, InvalidRequestError, KafkaError, PartlyRefusedError, UnknownTopicOrPartitionError
 from kstore.protocol.messages.create_partitions import CreatePartitionsRequest, CreatePartitionsResponse
 from kstore.protocol.schema import Message, MessageStruct
@@ -60,12 +59,6 @@ def grow(placement: Placement, image: ClusterImage, topic: MessageStruct) -> lis
     known = image.topics.get(topic.name)
     if known is None:
         raise UnknownTopicOrPartitionError(f"there is no topic {topic.name!r}")
-    if topic.name == GROUPS_TOPIC:
-        # Refuse to grow the offsets topic. Kafka's brokers count its partitions only at their start, and after a
-        # restart they would look for groups in other partitions.
-        raise InvalidRequestError(
-            f"{GROUPS_TOPIC} cannot grow: a group and its offsets lie in the partition that its name hashes to"
-        )
     assignments = topic.assignments
     return grow_topic(
         known,

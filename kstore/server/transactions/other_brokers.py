@@ -1,5 +1,6 @@
 """Requests of transaction coordinators and partition leaders to each other, in a cluster."""
 
+import asyncio
 from collections.abc import Collection
 from typing import NamedTuple
 
@@ -13,7 +14,10 @@ from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnReq
 from kstore.protocol.schema import Message
 from kstore.server.interfaces import ClusterBroker
 
-TIMEOUT_MS = 30_000
+# A connection can break without notice, and consumers wait for the markers on it. So the first time-out is short. It
+# doubles while the other broker does not respond, because that may only be slow.
+FIRST_TIMEOUT_MS = 3000
+LONGEST_TIMEOUT_MS = 30_000
 ADD_PARTITIONS_VERSION = 4
 
 
@@ -35,6 +39,7 @@ class OtherBrokers:
         # Broker id and API -> client. A broker handles the requests of a connection in order, and a marker waits for
         # replicas. So a verification has a connection of its own.
         self._clients: dict[Purpose, Link] = {}
+        self._timeouts_ms: dict[Purpose, int] = {}
         self._is_closed = False
 
     def leader_of(self, key: TopicPartition) -> int:
@@ -43,9 +48,16 @@ class OtherBrokers:
         return NO_LEADER if partition is None else partition.leader
 
     async def deleted(self, partitions: Collection[TopicPartition]) -> set[TopicPartition]:
-        """Those of `partitions` that do not exist, according to ZooKeeper, because this broker may not know a new topic
-        yet. Raises SessionLostError."""
-        topics = await self._cluster.store.topics(sorted({key.topic for key in partitions}))
+        """The partitions that do not exist, according to ZooKeeper, because this broker may not know a new topic yet.
+
+        The znodes of a deleted topic stay while one of its replicas is down. Raises SessionLostError.
+        """
+        store, known = self._cluster.store, self._cluster.image.topics
+        names = {key.topic for key in partitions}
+        # A deletion counts when the controller has removed the topic from the metadata, because it may refuse it.
+        if known and not names <= known.keys():
+            names -= set(await store.topics_to_delete()) - known.keys()
+        topics = await store.topics(sorted(names))
         existing = {TopicPartition(topic.name, index) for topic in topics.values() for index in topic.partitions}
         return set(partitions) - existing
 
@@ -110,7 +122,16 @@ class OtherBrokers:
                 endpoint,
                 BrokerClient.to(endpoint, self._security, client_id=client_id),
             )
-        return await known.client.ask(request, version, timeout_ms=TIMEOUT_MS)
+        loop, timeout_ms = asyncio.get_running_loop(), self._timeouts_ms.get(purpose, FIRST_TIMEOUT_MS)
+        began_s = loop.time()
+        try:
+            response = await known.client.ask(request, version, timeout_ms=timeout_ms)
+        except BrokerUnreachableError:
+            if 2 * 1000 * (loop.time() - began_s) > timeout_ms:  # not a refused connection
+                self._timeouts_ms[purpose] = min(2 * timeout_ms, LONGEST_TIMEOUT_MS)
+            raise
+        self._timeouts_ms.pop(purpose, None)
+        return response
 
     def on_brokers_failed(self, broker_ids: Collection[int]) -> None:
         """Fails the requests to these brokers at once, because their partitions have other leaders now."""

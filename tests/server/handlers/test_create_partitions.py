@@ -2,11 +2,12 @@
 
 import pytest
 
-from kstore.cluster.topic_names import GROUPS_TOPIC
+from kstore.cluster.topic_names import GROUPS_TOPIC, TRANSACTIONS_TOPIC
 from kstore.protocol.messages.create_partitions import CreatePartitionsRequest
 from kstore.protocol.messages.metadata import MetadataRequest
 from tests.fix_broker import batch
 from tests.server.handlers.members import Member
+from tests.server.transactions.test_transactions import TransactionalProducer
 
 NONE, UNKNOWN_TOPIC, INVALID_PARTITIONS, INVALID_ASSIGNMENT = 0, 3, 37, 39
 INVALID_REQUEST, POLICY_VIOLATION = 42, 44
@@ -51,6 +52,14 @@ def test_the_topic_of_offsets_does_not_grow(client):
     assert result.error_code == INVALID_REQUEST
     assert GROUPS_TOPIC in result.error_message
     assert member.fetch(("orders", 0))[1] == {("orders", 0): (3, "at 3", NONE)}
+
+
+def test_transactions_topic_cannot_grow(client):
+    client.create_topic("paid")
+    producer = TransactionalProducer(client, topic="paid")
+    producer.add(0)
+    assert grow(client, wish(TRANSACTIONS_TOPIC, 61))[TRANSACTIONS_TOPIC].error_code == INVALID_REQUEST
+    assert producer.end(commit=True) == NONE
 
 
 def test_each_topic_of_a_request_has_its_own_outcome(client):

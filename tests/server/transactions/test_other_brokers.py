@@ -9,6 +9,7 @@ import pytest
 from kstore.cluster.image import BrokerEndpoint
 from kstore.errors import BrokerUnreachableError
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
+from kstore.server.transactions import other_brokers
 from kstore.server.transactions.other_brokers import OtherBrokers
 
 
@@ -33,5 +34,20 @@ def test_requests_to_a_failed_broker_fail_at_once() -> None:
             others.on_brokers_failed({2, 3})
             with pytest.raises(BrokerUnreachableError):
                 await asyncio.wait_for(asking, 10)
+
+    asyncio.run(ask())
+
+
+def test_request_on_a_silent_connection_ends_soon_and_the_next_one_waits_longer(monkeypatch) -> None:
+    monkeypatch.setattr(other_brokers, "FIRST_TIMEOUT_MS", 20)
+
+    async def ask() -> None:
+        async with await asyncio.start_server(lambda reader, _: reader.read(), "127.0.0.1", 0) as server:
+            port = server.sockets[0].getsockname()[1]
+            cluster: Any = SimpleNamespace(endpoint_of=lambda _id: BrokerEndpoint("PLAINTEXT", "127.0.0.1", port))
+            others = OtherBrokers(cluster, node_id=1, security=lambda _listener: None)
+            for timeout_ms in (20, 40, 80):
+                with pytest.raises(BrokerUnreachableError, match=f"within {timeout_ms} ms"):
+                    await others.ask(2, WriteTxnMarkersRequest(markers=[]), 1)
 
     asyncio.run(ask())
