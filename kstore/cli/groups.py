@@ -172,6 +172,9 @@ def committed_offsets(connection: Connection, admin: "AdminClient", group: str) 
     with connection.errors(group):
         futures = admin.list_consumer_group_offsets(request, request_timeout=connection.timeout)
         found = futures[group].result().topic_partitions
+    for one in found:
+        if one.error is not None:
+            raise CommandError(f"{group}: the offset of {one.topic}-{one.partition}: {connection.explain(one.error)}")
     return {(one.topic, one.partition): one.offset for one in found if one.offset >= 0}
 
 

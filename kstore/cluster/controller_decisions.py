@@ -380,6 +380,12 @@ class ControllerDecisions:
             raise ElectionNotNeededError(f"broker {partition.leader} leads {key}")
         ends = self.log_ends.ends_of(key)
         elected = elect_in_sync(partition, electable=live.trusted)
+        silent = sorted(live.electable - ends.keys()) if ends is not None and len(live.electable) > 1 else []
+        if elected is None and silent:
+            raise EligibleLeadersNotAvailableError(
+                f"brokers {silent} are live, but have not reported their log of {key}, which may be the longest:"
+                " repeat the election, or stop them first"
+            )
         if elected is None and key in self.log_ends.awaiting:
             if ends is None:
                 raise EligibleLeadersNotAvailableError(f"{key} awaits the log ends of its replicas")

@@ -1,21 +1,34 @@
 """`kstore transactions`, beside Kafka's own tool."""
 
+import time
+
 import pytest
 
-from kstore.cli import transactions
+from kstore.cli.cluster_client import ClusterClient
+from kstore.clock import ManualClock
 from tests.cli.run import Kstore
-from tests.fix_broker import batch
+from tests.fix_broker import batch, produce_request
+from tests.judge.java import free_port
 from tests.judge.tools import KafkaTools
+from tests.server.access.scene import acl, create_acls, settings
 from tests.server.transactions.test_transactions import TransactionalProducer, committed_values
 
 TOOL = "org.apache.kafka.tools.TransactionsCommand"
 
 
+UNVERIFIED = {"transaction.partition.verification.enable": "false"}
+
+
 @pytest.fixture
-def broker(start_broker, monkeypatch):
+def clock():
+    """An hour behind the command's clock, so that records are older than transaction.max.timeout.ms."""
+    return ManualClock(int((time.time() - 3600) * 1000))
+
+
+@pytest.fixture
+def broker(start_broker, clock):
     """A producer's late batch may open a transaction here, as with old brokers."""
-    monkeypatch.setattr(transactions, "SETTLING_MS", -1)
-    started = start_broker(overrides={"transaction.partition.verification.enable": "false"})
+    started = start_broker(overrides=UNVERIFIED, clock=clock)
     started.connect().create_topic("orders", 2)
     return started
 
@@ -82,3 +95,64 @@ def test_kafkas_tool_finds_and_aborts_the_same(broker, tools_39: KafkaTools):
     tools_39.run(TOOL, *there, "abort", *partition, "--start-offset", "0")
     client.produce("orders", batch(b"after"))
     assert committed_values(client) == [b"after"]
+
+
+def test_transaction_younger_than_the_longest_timeout_is_not_aborted(run, broker, clock):
+    """Its record claims to be very old."""
+    clock.step_wall(46 * 60 * 1000)
+    client = broker.connect()
+    producer = TransactionalProducer(client)
+    data = batch(b"x", timestamp=1, producer_id=producer.id, producer_epoch=0, base_sequence=0, is_transactional=True)
+    client.ask(produce_request({("orders", 0): data}, transactional_id="t"), 9)
+    assert client.fetch("orders", 0).high_watermark == 1
+    assert run("hanging", "--abort", "--json").rows == []
+
+
+@pytest.mark.parametrize("topic", ["orders", "__transaction_state"])
+def test_nothing_is_aborted_while_a_partition_has_no_leader(run, broker, monkeypatch, topic):
+    def without_leader(client, topics=None, metadata=ClusterClient.metadata):
+        response = metadata(client, topics)
+        for each in response.topics:
+            if each.name == topic:
+                each.partitions[1].leader_id = -1
+        return response
+
+    client = broker.connect()
+    open_hanging(client)
+    monkeypatch.setattr(ClusterClient, "metadata", without_leader)
+    refused = run("hanging", "orders", "--abort")
+    assert (refused.status, f"Missing: a leader of {topic}-1" in refused.err) == (1, True)
+    shown = run("hanging", "orders", "--json")
+    assert (len(shown.rows), "the list may be wrong" in shown.err) == (1, True)
+
+
+ENOUGH = ["Alter Cluster kafka-cluster", "DescribeConfigs Cluster kafka-cluster", "Read Topic *"]
+ALL_IDS = "Describe TransactionalId *"
+
+
+@pytest.mark.parametrize(
+    ("rights", "missing"),
+    [
+        ([*ENOUGH, ALL_IDS], None),
+        (ENOUGH, "Describe on the transactional id '*'"),
+        ([*ENOUGH, ALL_IDS, "!Describe TransactionalId pay..."], "Describe on the transactional id 'pay*'"),
+        ([*ENOUGH, ALL_IDS, "!All TransactionalId t"], "Describe on the transactional id 't'"),
+        ([ENOUGH[0], ENOUGH[2], ALL_IDS], "DescribeConfigs on the cluster"),
+    ],
+)
+def test_abort_needs_the_rights_to_see_everything(kstore, start_broker, clock, tmp_path, rights, missing):
+    port = free_port()
+    broker = start_broker(overrides=settings(free_port(), port, ["operator"]) | UNVERIFIED, clock=clock)
+    client = broker.connect()
+    client.create_topic("orders")
+    open_hanging(client)
+    assert not any(create_acls(client, [acl("operator", each) for each in rights]))
+    login = tmp_path / "client.properties"
+    login.write_text(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config="
+        'org.apache.kafka.common.security.plain.PlainLoginModule required username="operator" password="password";\n'
+    )
+    done = kstore("transactions", "hanging", "--abort", "-b", f"127.0.0.1:{port}", "--config", str(login))
+    assert done.status == (1 if missing else 0), done.err
+    assert (missing or "") in done.err
+    assert client.fetch("orders", 0).high_watermark == (1 if missing else 2)

@@ -587,8 +587,9 @@ def test_log_end_of_earlier_registration_is_ignored() -> None:
     again = brokers(1, 2, b1=200, b2=300, lives=LIVES | {1: "x", 2: "y"})
     apply_writes(controller, controller.on_brokers_changed(again))
     assert controller.has_silent_replicas()
-    plan, _ = controller.elect_leaders(UNCLEAN, [KEY])
-    assert plan.writes[KEY].leader == 1
+    plan, refusals = controller.elect_leaders(UNCLEAN, [KEY])
+    assert not plan.writes
+    assert "brokers [1, 2] are live, but have not reported their log" in str(refusals[KEY])
 
 
 def test_isr_member_cannot_be_removed_while_log_ends_are_awaited() -> None:
