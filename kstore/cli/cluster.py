@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.cli.access.close_zookeeper import add_close_zookeeper
+from kstore.cli.after_restore import add_after_restore
 from kstore.cli.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.broker_epochs import broker_epochs
 from kstore.cli.connection import Connection, add_connection
@@ -55,7 +56,7 @@ kstore cluster status --json | jq '.partitions[] | select(.state == "offline")'
 
 
 def add_commands(commands: Commands) -> None:
-    group = add_group(commands, "cluster", "show the state of a cluster; close its ZooKeeper")
+    group = add_group(commands, "cluster", "show the state of a cluster; close or restore its ZooKeeper")
     status = add_command(
         group,
         "status",
@@ -76,6 +77,7 @@ def add_commands(commands: Commands) -> None:
     add_json(status)
     add_connection(status)
     add_close_zookeeper(group)
+    add_after_restore(group)
 
 
 class Partition(NamedTuple):

@@ -36,6 +36,8 @@ class LogEnd(NamedTuple):
 
 
 NO_RECORDS, NO_EPOCHS = -1, -2
+# The incarnation of all ISR members after ZooKeeper was restored from a backup: any replica may have the longest log.
+RESTORED = "restored"
 
 
 class LogEndQuery(NamedTuple):
@@ -118,7 +120,7 @@ def must_wait_for_silent_replicas(
     """
     if all(replica in ends for replica in partition.replicas):
         return False
-    return 0 < suspects < min(min_isr, len(partition.replicas))
+    return RESTORED in partition.incarnations.values() or 0 < suspects < min(min_isr, len(partition.replicas))
 
 
 def elect_longest(

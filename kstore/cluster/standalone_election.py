@@ -4,28 +4,47 @@ Kafka: PartitionChangeBuilder.java, PartitionRegistration.merge (a change that n
 leader epoch).
 """
 
-from collections.abc import Container
+import logging
+from collections.abc import Mapping
+from typing import NamedTuple
 
 from kstore.cluster.image import ClusterImage, PartitionImage
+from kstore.cluster.records import partition_record
 from kstore.model import TopicPartition
 from kstore.protocol.messages.metadata_records import PartitionChangeRecord
+from kstore.protocol.schema import Message
+
+log = logging.getLogger(__name__)
 
 
-def claim_leadership(
-    image: ClusterImage, *, broker_id: int, unclean: Container[TopicPartition]
-) -> list[PartitionChangeRecord]:
+class LoadedLog(NamedTuple):
+    """`is_unclean` if the log was not closed, so that its last records may be lost."""
+
+    latest_epoch: int
+    is_unclean: bool
+
+
+def claim_leadership(image: ClusterImage, *, broker_id: int, logs: Mapping[TopicPartition, LoadedLog]) -> list[Message]:
     """Records that make `broker_id` the leader of every partition that it may lead. They are written at its start.
 
     A partition whose log was not closed cleanly gets a new leader epoch even if the leader stays, because its last
-    records may be lost, and clients detect that only by the epoch (KIP-320).
+    records may be lost, and clients detect that only by the epoch (KIP-320). If the metadata log comes from a backup,
+    a log may have a later epoch than its partition. The new epoch is then above that one.
     """
-    records = []
+    records: list[Message] = []
     for topic in image.topics.values():
         for index, partition in topic.partitions.items():
             if not may_lead(partition, broker_id):
                 continue
+            key = TopicPartition(topic.name, index)
+            loaded = logs.get(key, LoadedLog(-1, is_unclean=False))
+            is_behind = partition.leader_epoch < loaded.latest_epoch
+            if is_behind:
+                message = "%s: the metadata log is older than the records, leader_epoch=%d epoch_in_log=%d"
+                log.warning(message, key, partition.leader_epoch, loaded.latest_epoch)
+                records.append(partition_record(topic.id, index, partition._replace(leader_epoch=loaded.latest_epoch)))
             is_ours = partition.leader == broker_id and partition.isr == (broker_id,)
-            if not is_ours or TopicPartition(topic.name, index) in unclean:
+            if not is_ours or is_behind or loaded.is_unclean:
                 records.append(claim(topic.id, index, partition, broker_id))
     return records
 

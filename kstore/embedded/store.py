@@ -14,8 +14,7 @@ from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage, TopicImage
 from kstore.cluster.metadata_log import MetadataLog, SnapshotWrite
-from kstore.cluster.standalone_election import claim_leadership
-from kstore.cluster.topic_changes import TopicSize, config_records, delete_topics, grow_topic, rewritten_configs
+from kstore.cluster.topic_changes import TopicSize, config_records, delete_topics, grow_topic
 from kstore.embedded.closing import close_all
 from kstore.embedded.host import LocalHost
 from kstore.embedded.log import Log
@@ -74,14 +73,7 @@ class StoreHost(LocalHost):
                 clock=clock,
                 broker_id=logs.node_id,
             )
-            unclean = {key for key, log in logs.logs.items() if log.recovered_from_crash}
-            self.topics.change_now(
-                lambda image: [
-                    *rewritten_configs(image),
-                    *claim_leadership(image, broker_id=logs.node_id, unclean=unclean),
-                ],
-                starting=True,
-            )
+            self.topics.change_now(self.topics.first_records, starting=True)
             undo.pop_all()
         super().__init__(name, logs, clock, background=background)
         self.partitions = self.replicas.partitions

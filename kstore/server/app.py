@@ -23,8 +23,6 @@ from kstore._native.purgatory import Timers
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
 from kstore.cluster.image import BROKER_RESOURCE, ClusterImage
-from kstore.cluster.standalone_election import claim_leadership
-from kstore.cluster.topic_changes import rewritten_configs
 from kstore.cluster.topic_names import GROUPS_TOPIC, TRANSACTIONS_TOPIC
 from kstore.errors import ConfigError, KafkaStorageError, KstoreError
 from kstore.log.dirs.manager import LogManager
@@ -218,7 +216,7 @@ class App:
             clock=self.clock,
             broker_id=context.node_id,
         )
-        context.producer_ids = ProducerIds(claim_from(self.topics, broker_id=context.node_id))
+        context.producer_ids = ProducerIds(claim_from(self.topics, context.clock, broker_id=context.node_id))
 
     def _effective(self, image: ClusterImage) -> ServerConfig:
         """The configuration of the file with the dynamic changes."""
@@ -246,11 +244,7 @@ class App:
 
     async def _lead(self) -> None:
         """Becomes the leader of all partitions. Those that may have lost their tail get a new leader epoch."""
-        node_id = self.context.node_id
-        unclean = {key for key, partition_log in self.logs.logs.items() if partition_log.recovered_from_crash}
-        await self.topics.start(
-            lambda image: [*rewritten_configs(image), *claim_leadership(image, broker_id=node_id, unclean=unclean)]
-        )
+        await self.topics.start(self.topics.first_records)
 
     def _advertised(self) -> dict[str, Endpoint]:
         """The advertised endpoints, with the bound ports instead of port 0."""

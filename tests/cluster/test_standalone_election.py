@@ -3,7 +3,7 @@
 import pytest
 
 from kstore.cluster.image import ClusterImage, PartitionImage, TopicImage
-from kstore.cluster.standalone_election import claim_leadership
+from kstore.cluster.standalone_election import LoadedLog, claim_leadership
 from kstore.model import TopicPartition
 from tests.cluster.images import apply_messages
 
@@ -27,12 +27,12 @@ def partition(**fields: object) -> PartitionImage:
 def claimed(before: PartitionImage, *unclean: TopicPartition, level: int = 30) -> PartitionImage:
     """The partition after broker 1 has started."""
     start = image(before, level)
-    records = claim_leadership(start, broker_id=1, unclean=unclean)
+    records = claim_leadership(start, broker_id=1, logs=dict.fromkeys(unclean, LoadedLog(4, is_unclean=True)))
     return apply_messages(start, records, offset=0, epoch=0).topics["letters"].partitions[0]
 
 
 def test_healthy_partition_is_not_changed() -> None:
-    assert claim_leadership(image(partition()), broker_id=1, unclean=()) == []
+    assert claim_leadership(image(partition()), broker_id=1, logs={LETTERS: LoadedLog(4, is_unclean=False)}) == []
 
 
 @pytest.mark.parametrize("level", [16, 21, 30])

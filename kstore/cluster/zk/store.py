@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, PartitionImage, TopicImage
+from kstore.cluster.producer_id_blocks import BLOCK_SIZE, next_block_start
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.fencing import fenced_multi
 from kstore.cluster.zk.session import Check, Create, Delete, Operation, OperationFailed, Session, SetData, Znode
@@ -20,8 +21,6 @@ from kstore.model import ZERO_UUID, TopicPartition, random_uuid, uuid_to_text
 
 log = logging.getLogger(__name__)
 
-# Size of a block of producer ids (ProducerIdsBlock.java).
-PRODUCER_ID_BLOCK = 1000
 REGISTER_TRIES = 3
 # Znodes per transaction, because a request may have 1 MB (jute.maxbuffer).
 STATES_AT_ONCE = 50
@@ -320,15 +319,16 @@ class ClusterStore:
 
     # --- producer ids ---
 
-    async def claim_producer_ids(self, broker_id: int) -> int:
+    async def claim_producer_ids(self, broker_id: int, *, now_ms: int) -> int:
         """Reserves a block of producer ids for this broker and returns the first
         (ZkProducerIdManager.getNewProducerIdBlock)."""
         while True:
             znode = await self.session.get(znodes.PRODUCER_IDS)
             if znode is None:
                 raise SessionLostError(f"znode {znodes.PRODUCER_IDS} does not exist")
-            start = znodes.parse_producer_ids_end(znode.data) + 1 if znode.data else 0
-            block = znodes.producer_ids_json(broker_id, start, start + PRODUCER_ID_BLOCK - 1)
+            stored_end = znodes.parse_producer_ids_end(znode.data) + 1 if znode.data else 0
+            start = next_block_start(stored_end, now_ms=now_ms)
+            block = znodes.producer_ids_json(broker_id, start, start + BLOCK_SIZE - 1)
             if await self.session.set(znodes.PRODUCER_IDS, block, znode.version) is not None:
                 return start
 

@@ -325,7 +325,7 @@ class ClusterMember:
     async def claim_producer_ids(self) -> int:
         """The first id of a new block, directly from ZooKeeper, as the controller would do it. Raises KafkaError."""
         try:
-            return await self.store.claim_producer_ids(self._context.node_id)
+            return await self.store.claim_producer_ids(self._context.node_id, now_ms=self._context.clock.now_ms())
         except (SessionLostError, CorruptMetadataError) as error:
             raise CoordinatorNotAvailableError(str(error)) from None
 

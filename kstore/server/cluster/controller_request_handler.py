@@ -84,6 +84,8 @@ class ControllerRequestHandler:
                 raise InvalidTopicError(f"there is no partition {key}")
             if self._knows_later_epoch(key, topic_id, state.leader_epoch):
                 return StaleControllerEpochError.code
+            if self._has_later_log(key, topic_id, state.leader_epoch):
+                return StaleControllerEpochError.code
         if held is not None and state.leader_epoch <= held.leader_epoch:
             if state.leader_epoch == held.leader_epoch and held.log.topic_id is None and topic_id != ZERO_UUID:
                 held.log.assign_topic_id(topic_id)
@@ -129,6 +131,21 @@ class ControllerRequestHandler:
         topic = self._broker.image.topics.get(key.topic)
         known = None if topic is None or topic.id != topic_id else topic.partitions.get(key.partition)
         return known is not None and leader_epoch < known.leader_epoch
+
+    def _has_later_log(self, key: TopicPartition, topic_id: bytes, leader_epoch: int) -> bool:
+        """True if the log has a later epoch than the controller. As a follower it would lose the records of that epoch,
+        and as a leader it would write an earlier epoch after them."""
+        stored = self._context.replicas.logs.logs.get(key)
+        if stored is None or stored.topic_id != topic_id or stored.leader_epoch_cache.latest_epoch <= leader_epoch:
+            return False
+        log.error(
+            "%s: not served, ZooKeeper is older than the log, leader_epoch=%d epoch_in_log=%d; after a restore from a"
+            " backup, stop all brokers and run `kstore cluster after-restore`",
+            key,
+            leader_epoch,
+            stored.leader_epoch_cache.latest_epoch,
+        )
+        return True
 
     # --- UpdateMetadata ---
 

@@ -191,11 +191,11 @@ class ControllerApi:
             await self._executor.execute(decisions.controlled_shutdown(broker_id, broker_epoch))
             return decisions.led_by(broker_id)
 
-    async def claim_producer_ids(self, broker_id: int) -> int:
-        """Reserves a block of PRODUCER_ID_BLOCK producer ids, and returns the first."""
+    async def claim_producer_ids(self, broker_id: int, *, now_ms: int) -> int:
+        """Reserves a block of producer ids, and returns the first."""
         self._term.decisions()
         try:
-            return await self._broker.store.claim_producer_ids(broker_id)
+            return await self._broker.store.claim_producer_ids(broker_id, now_ms=now_ms)
         except SessionLostError as error:
             raise NotControllerError(str(error)) from None
         except CorruptMetadataError as error:

@@ -6,7 +6,7 @@ Kafka: KafkaController.allocateProducerIds, AllocateProducerIdsRequest.json
 """
 
 from kstore._native.connection import Request
-from kstore.cluster.zk.store import PRODUCER_ID_BLOCK
+from kstore.cluster.producer_id_blocks import BLOCK_SIZE
 from kstore.errors import KafkaError
 from kstore.protocol.messages.allocate_producer_ids import AllocateProducerIdsRequest, AllocateProducerIdsResponse
 from kstore.server.context import Context
@@ -19,8 +19,9 @@ def handle(context: Context, request: Request) -> object:
 
 
 async def answer(context: Context, asked: AllocateProducerIdsRequest) -> AllocateProducerIdsResponse:
+    now_ms = context.clock.now_ms()
     try:
-        start = await context.require_cluster().controller.api.claim_producer_ids(asked.broker_id)
+        start = await context.require_cluster().controller.api.claim_producer_ids(asked.broker_id, now_ms=now_ms)
     except KafkaError as error:
         return AllocateProducerIdsResponse(error_code=error.code)
-    return AllocateProducerIdsResponse(producer_id_start=start, producer_id_len=PRODUCER_ID_BLOCK)
+    return AllocateProducerIdsResponse(producer_id_start=start, producer_id_len=BLOCK_SIZE)

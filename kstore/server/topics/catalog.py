@@ -15,6 +15,7 @@ from functools import cached_property
 from kstore.clock import Clock
 from kstore.cluster.image import BROKER_RESOURCE, ClusterImage, PartitionImage, TopicImage
 from kstore.cluster.metadata_log import MetadataLog
+from kstore.cluster.standalone_election import LoadedLog, claim_leadership
 from kstore.cluster.topic_changes import (
     PartitionBudget,
     Placement,
@@ -22,6 +23,7 @@ from kstore.cluster.topic_changes import (
     TopicCreation,
     TopicSize,
     moved_partitions,
+    rewritten_configs,
 )
 from kstore.config_def import ConfigValue
 from kstore.errors import InvalidConfigError, KafkaError, KafkaStorageError
@@ -173,6 +175,14 @@ class Topics(Catalog):
 
     async def create_elsewhere(self, name: str, counts: TopicSize, configs: Mapping[str, str]) -> None:
         raise AssertionError(f"{name} is made here: no other broker decides")
+
+    def first_records(self, image: ClusterImage) -> list[Message]:
+        """The records to write at the start, after the logs are loaded."""
+        loaded = {
+            key: LoadedLog(each.leader_epoch_cache.latest_epoch, each.recovered_from_crash)
+            for key, each in self._replicas.logs.logs.items()
+        }
+        return [*rewritten_configs(image), *claim_leadership(image, broker_id=self._broker_id, logs=loaded)]
 
     async def start(self, decide: Decision) -> None:
         """Writes the records that `decide` returns, and applies the image to the replicas for the first time.

@@ -7,12 +7,12 @@ when the broker stops is never used (ProducerIdManager.java, ProducerIdControlMa
 import asyncio
 from collections.abc import Awaitable, Callable
 
+from kstore.clock import Clock
 from kstore.cluster.image import ClusterImage
+from kstore.cluster.producer_id_blocks import BLOCK_SIZE, next_block_start
 from kstore.protocol.messages.metadata_records import ProducerIdsRecord
 from kstore.protocol.schema import Message
 from kstore.server.topics.catalog import Topics
-
-BLOCK_SIZE = 1000
 
 
 class ProducerIds:
@@ -42,17 +42,12 @@ class ProducerIds:
                 self._end = self._next + BLOCK_SIZE
 
 
-def claim_from(topics: Topics, *, broker_id: int) -> Callable[[], Awaitable[int]]:
+def claim_from(topics: Topics, clock: Clock, *, broker_id: int) -> Callable[[], Awaitable[int]]:
     """Claims blocks in the metadata log of a single broker."""
 
     def decide(image: ClusterImage) -> list[Message]:
-        return [
-            ProducerIdsRecord(
-                broker_id=broker_id,
-                broker_epoch=-1,
-                next_producer_id=image.next_producer_id + BLOCK_SIZE,
-            )
-        ]
+        start = next_block_start(image.next_producer_id, now_ms=clock.now_ms())
+        return [ProducerIdsRecord(broker_id=broker_id, broker_epoch=-1, next_producer_id=start + BLOCK_SIZE)]
 
     async def claim() -> int:
         image = await topics.change(decide)

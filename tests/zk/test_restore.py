@@ -1,0 +1,84 @@
+"""The procedure of docs/backup.md for ZooKeeper's data."""
+
+import shutil
+from contextlib import ExitStack
+
+import pytest
+from confluent_kafka import Producer
+
+from kstore.cli.main import main
+from tests.fix_broker import Client
+from tests.server.handlers.test_produce import producer
+from tests.zk.members import bootstrap, consumed, create_topic, eventually, kstore_member, partition_of, wait_for_isr
+
+pytestmark = pytest.mark.kafka
+
+OVERRIDES = {
+    "transaction.state.log.num.partitions": "1",
+    "transaction.state.log.replication.factor": "2",
+    "transaction.state.log.min.isr": "1",
+}
+
+
+def commit(members, value):
+    writer = Producer({"bootstrap.servers": bootstrap(members), "transactional.id": "t"})
+    writer.init_transactions(60)
+    writer.begin_transaction()
+    writer.produce("orders", value, partition=0)
+    writer.commit_transaction(60)
+
+
+def restore(zookeeper, backup):
+    zookeeper.stop()
+    shutil.rmtree(zookeeper.directory / "data")
+    shutil.copytree(backup, zookeeper.directory / "data")
+    zookeeper.start()
+
+
+def new_producer_id(member):
+    with Client(member.port) as client:
+        return producer(client)
+
+
+def test_restored_zookeeper_loses_no_record_and_repeats_no_producer_id(zookeeper_of_its_own, tmp_path, capsys):
+    zookeeper = zookeeper_of_its_own
+    members = behind, ahead = [kstore_member(tmp_path, number, zookeeper, OVERRIDES) for number in (1, 2)]
+    config = tmp_path / "server.properties"
+    config.write_text(f"broker.id=1\nzookeeper.connect={zookeeper.connect}\n")
+    after_restore = ["cluster", "after-restore", "--server-config", str(config)]
+    with ExitStack() as running:
+        for member in members:
+            running.enter_context(member)
+        create_topic(members, "orders", [[1, 2]])
+        wait_for_isr(members, "orders", {1, 2})
+        commit(members, b"first")
+        assert len(consumed(members, "orders", 1)) == 1
+        shutil.copytree(zookeeper.directory / "data", tmp_path / "backup")
+        assert main(after_restore) == 1
+        assert "brokers [1, 2] are registered" in capsys.readouterr().err
+
+        # The backup has broker 1 as the leader. It misses a record, and all epochs rise.
+        behind.stop()
+        ahead.stop()
+        ahead.start()
+        commit([ahead], b"second")
+        assert len(consumed([ahead], "orders", 2)) == 2
+        used_id = new_producer_id(ahead)
+        ahead.stop()
+
+        # Without the command a broker notices the older epoch.
+        restore(zookeeper, tmp_path / "backup")
+        ahead.start()
+        eventually(ahead.log_text, wanted=lambda text: "orders-0: not served, ZooKeeper is older than the log" in text)
+        ahead.stop()
+
+        restore(zookeeper, tmp_path / "backup")
+        eventually(lambda: main(after_restore), wanted=lambda status: status == 0)
+        behind.start()
+        eventually(behind.log_text, wanted=lambda text: "orders-0: comparing logs" in text)
+        assert partition_of([behind], "orders").leader == -1
+        assert new_producer_id(behind) > used_id
+        ahead.start()
+        wait_for_isr(members, "orders", {1, 2})
+        commit(members, b"third")
+        assert list(consumed(members, "orders", 3).values()) == [b"first", b"second", b"third"]
