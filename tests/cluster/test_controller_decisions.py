@@ -589,7 +589,7 @@ def test_log_end_of_earlier_registration_is_ignored() -> None:
     assert controller.has_silent_replicas()
     plan, refusals = controller.elect_leaders(UNCLEAN, [KEY])
     assert not plan.writes
-    assert "brokers [1, 2] are live, but have not reported their log" in str(refusals[KEY])
+    assert "brokers [2] are live, but have not reported their log" in str(refusals[KEY])
 
 
 def test_isr_member_cannot_be_removed_while_log_ends_are_awaited() -> None:

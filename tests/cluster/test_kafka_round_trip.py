@@ -14,6 +14,7 @@ from kstore.protocol.messages.metadata_records import ConfigRecord
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
 from tests.judge import home
+from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
 from tests.judge.process import ServerProcess
@@ -181,6 +182,7 @@ def test_kstore_and_then_kafka_start_on_a_directory_of_kafka(
     tools.topics(kafka.bootstrap, "--delete", "--topic", "gone")
     brokers = ("--entity-type", "brokers", "--entity-default")
     tools.configs(kafka.bootstrap, "--alter", *brokers, "--add-config", "log.retention.bytes=70000")
+    wait_until(lambda: "retention.bytes" in described(tools, kafka)["letters"], timeout=30, what="Kafka uses the value")
     seen = described(tools, kafka)
     leave(kafka, how)
     before = image_of(directory)

@@ -550,18 +550,18 @@ def test_follower_wakes_only_after_the_flush(tmp_path: Path, monkeypatch: pytest
 
     with kstore.Log.open(tmp_path, background=False, flush_messages=1) as log:
         told: list[bool] = []
-        log._host.watch(log._partition, log._is_visible(0, None), lambda: told.append(True))
+        log._host.watch(log._partition, log._is_visible(0, None, None), lambda: told.append(True))
         monkeypatch.setattr(FlushJob, "run", slow)
         appending = threading.Thread(target=log.append, args=(b"value",))
         appending.start()
         assert entered.wait(30)
         assert log.end_offset == 0
-        assert not log._wait(0, 0.01, None)
+        assert not log._wait(0, 0.01, None, log._truncation_watch(0))
         assert told == []
         release.set()
         appending.join()
         assert told == [True]
-        assert log._wait(0, 0.01, None)
+        assert log._wait(0, 0.01, None, log._truncation_watch(0))
         assert log.end_offset == 1
         monkeypatch.undo()
 

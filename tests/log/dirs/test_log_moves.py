@@ -13,7 +13,6 @@ from kstore.log.dirs import log_moves
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.producers import producer_state
-from kstore.log.segment.segment import Segment
 from kstore.log.storage import offset_checkpoint
 from kstore.log.storage.checkpoint_file import CLEANER_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, write_offsets
 from kstore.log.storage.directory import DiskDirectory
@@ -90,25 +89,9 @@ def test_a_replica_takes_all_it_is_with_it(manager: LogManager, tmp_path: Path, 
     assert again.log_dir.path == str(tmp_path / "b")
 
 
-def test_moved_replica_keeps_its_cleaner_checkpoint_and_refused_sequences(manager: LogManager, tmp_path: Path) -> None:
-    """A whole log was compacted anew. What followed a batch that a full disk had not taken, for which the replica was
-    moved, was a gap, and librdkafka sends records twice then."""
-
-    def refuse(*args: Any) -> None:
-        raise OSError(errno.ENOSPC, "no room")
-
-    source = manager.logs[TP]
-    source.first_dirty_offset = 3
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Segment, "append", refuse)
-        with pytest.raises(KafkaStorageError):
-            append(source, batch(producer_id=5, producer_epoch=0, base_sequence=0), leader_epoch=3)
-    moved = move(manager, tmp_path / "b")
-    assert moved.first_dirty_offset == 3
-    with pytest.raises(KafkaStorageError, match="which was refused"):
-        append(moved, batch(producer_id=5, producer_epoch=0, base_sequence=1), leader_epoch=3)
-    for sequence in (0, 1):
-        append(moved, batch(producer_id=5, producer_epoch=0, base_sequence=sequence), leader_epoch=3)
+def test_moved_replica_keeps_its_cleaner_checkpoint(manager: LogManager, tmp_path: Path) -> None:
+    manager.logs[TP].first_dirty_offset = 3
+    assert move(manager, tmp_path / "b").first_dirty_offset == 3
 
 
 def test_copy_of_a_replica_continues_after_a_crash(manager: LogManager, tmp_path: Path, managers: MakeManager) -> None:

@@ -8,6 +8,7 @@ import pytest
 
 from kstore._native.batch import RecordBatch, iter_batches
 from kstore._native.fetch_session import FetchContext, FetchPartition
+from kstore.errors import UnknownServerError
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.fetch import FetchRequest
 from kstore.server.handlers import fetch as fetch_handler
@@ -588,5 +589,5 @@ def test_fetch_that_fails_does_not_keep_others_waiting(broker, client, monkeypat
 
         monkeypatch.setattr(fetch_handler.FetchOperation, "_respond", fail_once)
         assert client.produce("both.wait", batch(b"x")).error_code == 0
-        assert first.is_closed_by_the_broker()
+        assert first.receive().error_code == UnknownServerError.code
         assert len(second.receive().responses[0].partitions[0].records) > 0

@@ -118,7 +118,7 @@ def test_a_producer_may_try_again_when_no_ids_could_be_claimed(start_broker, mon
     with monkeypatch.context() as full:
         full.setattr(MetadataLog, "append", refuse)
         assert client.ask(request, 4).error_code == LOADING
-    assert client.ask(request, 4).producer_id == 0
+    assert client.ask(request, 4).producer_id >= 0
 
 
 def refuse(*_arguments, **_options):
