@@ -13,7 +13,7 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.pyx kstore/_native/*.pxd kstore/_native/_os_build.py) setup.py pyproject.toml
 
-.PHONY: build run test test-fast docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-figures clean
+.PHONY: build run test test-fast stubs docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-figures clean
 
 $(VENV)/.created: pyproject.toml
 	@$(PYTHON) tests/setup/prepare.py compiler
@@ -119,6 +119,10 @@ sim-story: $(VENV)/.test
 
 sim-mutants: $(VENV)/.test
 	$(BIN)/python -m tests.sim.mutants $(RULES)
+
+# Renews the stubs that tell type checkers the fields of messages.
+stubs: $(VENV)/.built
+	$(BIN)/python -m tests.setup.message_stubs
 
 # Renews the tables of the manual that come from the code.
 docs: $(VENV)/.built

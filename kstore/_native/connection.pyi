@@ -40,7 +40,7 @@ class Request:
     on_gone: Callable[[], object] | None
     """Called if the connection closes before the response is sent."""
 
-    def complete(self, answer: Any) -> None:
+    def complete(self, answer: object) -> None:
         """Sends the response if the handler returned PENDING: bytes of a frame, a list of parts, or None."""
 
     def with_body(self, body: bytes, on_response: Callable[[Any], object]) -> Request:
@@ -103,7 +103,7 @@ class Connection:
         peer: tuple[str, int],
         listener_name: str,
         loop: asyncio.AbstractEventLoop | Poller,
-        dispatch: Callable[[Request], Any],
+        dispatch: Callable[[Request], object],
         end_turn: Callable[[], None] | Turns,
         on_close: Callable[[Connection, str | InvalidRequestError | None], None],
         budget: MemoryBudget,
@@ -154,7 +154,7 @@ class Connection:
         """True if the client waits for the broker: for a response, or for memory to read its request."""
 
     def open(self) -> None: ...
-    def hand_over(self, *, dispatch: Callable[[Request], Any], budget: MemoryBudget, max_frame: int) -> None:
+    def hand_over(self, *, dispatch: Callable[[Request], object], budget: MemoryBudget, max_frame: int) -> None:
         """Replaces the handler and the limits from the next frame on, before and after a login. Clears `on_token`."""
 
     def close_with(self, response: bytes | None) -> None:

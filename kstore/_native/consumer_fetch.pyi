@@ -5,6 +5,8 @@ from typing import Any
 
 from kstore._native.connection import Request
 from kstore._native.fetch_session import FetchSessions
+from kstore._native.hot_fields import PartitionFields, TopicTrafficFields
+from kstore._native.purgatory import Purgatory
 
 class ConsumerFetches:
     """Responds to fetches of consumers that wait at the end of their partitions.
@@ -16,11 +18,11 @@ class ConsumerFetches:
     def __init__(
         self,
         *,
-        partitions: Mapping[tuple[str, int], Any],
-        traffic: Any,
+        partitions: Mapping[tuple[str, int], PartitionFields],
+        traffic: Mapping[str, TopicTrafficFields],
         name_of: Callable[[bytes | None], str | None],
         sessions: FetchSessions,
-        purgatory: Any,
+        purgatory: Purgatory,
         fail_request: Callable[[Request, Exception], None],
         may_read: Callable[[Request, str], bool] | None,
         respond_to_follower: Callable[[Any, Request], object],
@@ -34,4 +36,4 @@ class ConsumerFetches:
 
     @property
     def respond_otherwise(self) -> Callable[..., object]: ...
-    def __call__(self, context: Any, request: Request) -> object: ...
+    def __call__(self, context: object, request: Request) -> object: ...

@@ -1,5 +1,6 @@
 """Calls the handler of each request. `server/dispatch.py` says which handlers there are."""
 
+from collections.abc import Callable
 from typing import Any
 
 from kstore._native.connection import Request
@@ -11,18 +12,18 @@ class RequestDispatcher:
     `__call__` returns what the handler returns. It only raises InvalidRequestError, which closes the connection.
     """
 
-    def __init__(self, context: Any) -> None: ...
+    def __init__(self, context: object) -> None: ...
     @property
     def context(self) -> Any: ...
     @property
-    def handlers(self) -> dict[int, tuple[Any, int, int]]:
+    def handlers(self) -> dict[int, tuple[Callable[..., object], int, int]]:
         """The handlers loaded so far, with their lowest and highest version, by API key."""
 
-    def __call__(self, request: Request) -> Any: ...
+    def __call__(self, request: Request) -> object: ...
 
     # For derived classes:
 
-    def load(self, api_key: int) -> tuple[Any, int, int]:
+    def load(self, api_key: int) -> tuple[Callable[..., object], int, int]:
         """Returns the handler of an API, its lowest and its highest version. Called with the first request."""
 
     def unsupported_version(self, request: Request, lowest: int, highest: int) -> InvalidRequestError: ...

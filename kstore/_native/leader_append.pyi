@@ -4,7 +4,9 @@ An ordinary batch is one that a producer without errors sends to a log without p
 as it is, in the sequence of a known producer. Markers of transactions and records of coordinators are ordinary too.
 """
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
+
+from kstore._native.hot_fields import LogFields, SegmentFields
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
@@ -47,7 +49,7 @@ class LogAppendInfo:
     def last_leader_epoch(self) -> int: ...
 
 def append_ordinary(
-    log: Any,
+    log: LogFields,
     buffer: Buffer,
     position: int,
     size: int,
@@ -64,16 +66,16 @@ def append_ordinary(
     CONTROL, if the broker itself has built the batch.
     """
 
-def fits(segment: Any, size: int, last_offset: int, max_timestamp: int, now_ms: int) -> bool:
+def fits(segment: SegmentFields, size: int, last_offset: int, max_timestamp: int, now_ms: int) -> bool:
     """True if `size` bytes up to `last_offset` may be appended. Otherwise the log rolls (LogSegment.shouldRoll)."""
 
-def add_index_entries(segment: Any, points: list[tuple[int, int, int, int]]) -> None:
+def add_index_entries(segment: SegmentFields, points: list[tuple[int, int, int, int]]) -> None:
     """Adds entries to both indexes of a segment: see `IndexPoint` in log/segment/segment_files.py.
 
     Never raises, because the batches are already appended and the append must succeed. A batch without an entry is
     found from the previous entry.
     """
 
-def on_append(segment: Any, start: int, size: int, last_offset: int, max_timestamp: int) -> None:
+def on_append(segment: SegmentFields, start: int, size: int, last_offset: int, max_timestamp: int) -> None:
     """Updates size, timestamps and indexes of a segment for a batch that was written at `start`. Never raises, because
     the next batch would then get the same offsets."""

@@ -4,7 +4,10 @@ from collections.abc import Callable, Container, Mapping
 from typing import Any
 
 from kstore._native.connection import Request
+from kstore._native.hot_fields import PartitionFields, TopicTrafficFields
 from kstore._native.hot_messages import ProducePayload
+from kstore._native.turn_changes import TurnChanges
+from kstore.clock import Clock
 
 class OrdinaryProduces:
     """Handles Produce requests as the general path in `handlers/produce.py` does, without its cost."""
@@ -12,11 +15,11 @@ class OrdinaryProduces:
     def __init__(
         self,
         *,
-        partitions: Mapping[tuple[str, int], Any],
-        traffic: Any,
-        deliver: Any,
+        partitions: Mapping[tuple[str, int], PartitionFields],
+        traffic: Mapping[str, TopicTrafficFields],
+        deliver: TurnChanges,
         closed_topics: Container[str],
-        clock: Any,
+        clock: Clock,
         is_in_cluster: bool,
         is_in_transaction: Callable[[Any, str, int, int], bool],
         is_allowed: Callable[[Request, ProducePayload], bool] | None,
@@ -33,4 +36,4 @@ class OrdinaryProduces:
 
     @property
     def respond_otherwise(self) -> Callable[[Request, ProducePayload, dict[int, tuple[Any, ...]]], object]: ...
-    def __call__(self, context: Any, request: Request) -> object: ...
+    def __call__(self, context: object, request: Request) -> object: ...

@@ -4,7 +4,6 @@ At the end of the turn each waiting request is checked once per partition, howev
 """
 
 from collections.abc import Callable
-from typing import Any
 
 from kstore._native.purgatory import FetchPurgatory, Purgatory
 from kstore.model import TopicPartition
@@ -14,7 +13,7 @@ class TurnChanges:
     """Set by the request dispatcher: the connection ends the turn after its last request."""
 
     def __init__(
-        self, produces: Purgatory, fetches: FetchPurgatory, call_soon: Callable[[Callable[[], None]], Any] | None
+        self, produces: Purgatory, fetches: FetchPurgatory, call_soon: Callable[[Callable[[], None]], object] | None
     ) -> None:
         """Creates an empty set of changes.
 

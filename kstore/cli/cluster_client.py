@@ -5,16 +5,16 @@ import socket
 import time
 from collections.abc import Callable, Sequence
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, NamedTuple, Self
+from typing import TYPE_CHECKING, NamedTuple, Protocol, Self
 
 from kstore.cli.connection import NO_SUCH_TOPIC
 from kstore.cli.errors import CommandError, UsageError
-from kstore.client.connection import ClientConnection, Response
+from kstore.client.connection import ClientConnection
 from kstore.errors import InvalidRequestError, SaslAuthenticationError
 from kstore.protocol.api_keys import api_name
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
-from kstore.protocol.messages.metadata import MetadataRequest
-from kstore.protocol.schema import Message, MessageStruct
+from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse
+from kstore.protocol.schema import Message, RequestMessage, ResponseType
 
 if TYPE_CHECKING:
     from kstore.security.client_security import ClientSecurity
@@ -49,7 +49,21 @@ def reason(code: int, message: str | None) -> str:
     return known or message or f"error {code}"
 
 
-def raise_if_refused(*results: MessageStruct) -> None:
+class HasError(Protocol):
+    @property
+    def error_code(self) -> int: ...
+    @property
+    def error_message(self) -> str | None: ...
+
+
+class HasAddress(Protocol):
+    @property
+    def host(self) -> str: ...
+    @property
+    def port(self) -> int: ...
+
+
+def raise_if_refused(*results: HasError) -> None:
     """Raises CommandError for the first of these parts of a response that has an error."""
     for result in results:
         if result.error_code:
@@ -111,7 +125,7 @@ class BrokerConnection:
         except SaslAuthenticationError as error:
             raise CommandError(f"{self._name}: login failed: {error}") from None
 
-    def send(self, request: Message, version: int) -> Response:
+    def send(self, request: RequestMessage[ResponseType], version: int) -> ResponseType:
         self._socket.sendall(self._connection.request(request, version))
         while True:
             data = self._socket.recv(1 << 16)
@@ -122,7 +136,8 @@ class BrokerConnection:
             except InvalidRequestError as error:
                 raise CommandError(f"invalid response from {self._name}: {error}") from None
             if answers:
-                return answers[0]
+                response: ResponseType = answers[0]
+                return response
 
     def check(self, request: Message, version: int) -> None:
         """Raises CommandError if the broker does not support this version of the API."""
@@ -172,22 +187,22 @@ class ClusterClient:
             " --bootstrap-server"
         )
 
-    def send(self, request: Message, version: int) -> Response:
+    def send(self, request: RequestMessage[ResponseType], version: int) -> ResponseType:
         """Sends a request to the bootstrap broker. Raises CommandError."""
         try:
             return self._broker.send(request, version)
         except OSError as error:
             raise CommandError(f"{self._bootstrap}: {error}") from None
 
-    def send_to(self, broker: Any, request: Message, version: int) -> Response:
-        """Sends a request to a broker of a response, which has `host` and `port`. Raises CommandError."""
+    def send_to(self, broker: HasAddress, request: RequestMessage[ResponseType], version: int) -> ResponseType:
+        """Sends a request to a broker of a response. Raises CommandError."""
         address = Address(broker.host, broker.port)
         try:
             return self._send_once(address, request, version)
         except OSError as error:
             raise CommandError(f"{address}: {error}") from None
 
-    def metadata(self, topics: Sequence[str] | None = None) -> Response:
+    def metadata(self, topics: Sequence[str] | None = None) -> MetadataResponse:
         """The metadata of these topics, or of all. Raises CommandError, also for a topic that does not exist or has an
         invalid name."""
         wanted = None if topics is None else [MetadataRequest.MetadataRequestTopic(name=name) for name in topics]
@@ -199,8 +214,8 @@ class ClusterClient:
         return answer
 
     def send_to_controller(
-        self, request: Message, version: int, *, codes: Callable[[Response], Sequence[int]]
-    ) -> Response:
+        self, request: RequestMessage[ResponseType], version: int, *, codes: Callable[[ResponseType], Sequence[int]]
+    ) -> ResponseType:
         """Sends a request to the controller and returns the response. Retries while the controller changes. `codes`
         returns the error codes in a response. Raises CommandError."""
         deadline = time.monotonic() + self._timeout
@@ -221,7 +236,7 @@ class ClusterClient:
                 raise CommandError("the cluster has no controller: is ZooKeeper running?")
             time.sleep(RETRY_S)
 
-    def _send_once(self, address: Address, request: Message, version: int) -> Response:
+    def _send_once(self, address: Address, request: RequestMessage[ResponseType], version: int) -> ResponseType:
         link = BrokerConnection(address, self._timeout + 1, self._security)
         try:
             link.check(request, version)

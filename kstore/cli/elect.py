@@ -9,7 +9,8 @@ from kstore.cli.connection import add_connection
 from kstore.cli.errors import FAILED, CommandError, UsageError
 from kstore.cli.offsets import parse_topic
 from kstore.cli.output import print_json
-from kstore.protocol.schema import Message, MessageStruct
+from kstore.protocol.messages.elect_leaders import ElectLeadersResponse
+from kstore.protocol.messages.metadata import MetadataResponse
 
 ELECT_VERSION = 2
 KINDS = {"preferred": 0, "unclean": 1}
@@ -41,19 +42,21 @@ def add_elect(group: Commands) -> None:
     add_connection(elect, client_options=False)
 
 
-def named_partitions(client: ClusterClient, words: list[str]) -> dict[str, dict[int, MessageStruct]]:
+def named_partitions(
+    client: ClusterClient, words: list[str]
+) -> dict[str, dict[int, MetadataResponse.MetadataResponsePartition]]:
     """The partitions in `TOPIC` or `TOPIC:0,3` arguments: topic -> partition -> metadata. Raises CommandError."""
     asked: dict[str, set[int]] = {}
     for topic, numbers in map(parse_topic, words):
         asked.setdefault(topic, set()).update(numbers or [-1])
-    found: dict[str, dict[int, MessageStruct]] = {}
-    for topic in client.metadata(list(asked)).topics:
-        known = {each.partition_index: each for each in topic.partitions}
-        numbers = sorted(known) if -1 in asked[topic.name] else sorted(asked[topic.name])
+    found: dict[str, dict[int, MetadataResponse.MetadataResponsePartition]] = {}
+    for described in client.metadata(list(asked)).topics:
+        topic, known = described.name or "", {each.partition_index: each for each in described.partitions}
+        numbers = sorted(known) if -1 in asked[topic] else sorted(asked[topic])
         for number in numbers:
             if number not in known:
-                raise CommandError(f"{topic.name} has no partition {number}; it has 0 to {len(known) - 1}")
-        found[topic.name] = {number: known[number] for number in numbers}
+                raise CommandError(f"{topic} has no partition {number}; it has 0 to {len(known) - 1}")
+        found[topic] = {number: known[number] for number in numbers}
     return found
 
 
@@ -78,12 +81,12 @@ def run_elect(options: argparse.Namespace) -> int:
     return print_results(answer, as_json=options.json)
 
 
-def error_codes(answer: Message) -> list[int]:
+def error_codes(answer: ElectLeadersResponse) -> list[int]:
     results = [each.error_code for topic in answer.replica_election_results for each in topic.partition_result]
     return [answer.error_code, *results]
 
 
-def print_results(answer: Message, *, as_json: bool) -> int:
+def print_results(answer: ElectLeadersResponse, *, as_json: bool) -> int:
     status = 0
     results = sorted(
         (topic.topic, each.partition_id, each.error_code, each.error_message)

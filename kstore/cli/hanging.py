@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from kstore.cli.cluster_client import ClusterClient
+from kstore.cli.cluster_client import ClusterClient, HasAddress
 from kstore.cli.errors import CommandError
 from kstore.cli.transaction_requests import check, describe, listed
 from kstore.cluster.access.acl import WILDCARD, PatternType, ResourceType
@@ -22,7 +22,6 @@ from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
 from kstore.protocol.messages.describe_producers import DescribeProducersRequest
 from kstore.protocol.messages.describe_transactions import DescribeTransactionsRequest
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
-from kstore.protocol.schema import MessageStruct
 
 MAX_TIMEOUT_KEY = "transaction.max.timeout.ms"
 DEFAULT_MAX_TIMEOUT_MS = 15 * 60 * 1000
@@ -81,11 +80,11 @@ class Search:
         for topic in metadata.topics:
             for partition in topic.partitions:
                 if partition.leader_id in brokers:
-                    yield from self._open_in(brokers[partition.leader_id], topic.name, partition.partition_index)
+                    yield from self._open_in(brokers[partition.leader_id], topic.name or "", partition.partition_index)
                 else:
                     self.missing.append(f"a leader of {topic.name}-{partition.partition_index}")
 
-    def _open_in(self, leader: MessageStruct, topic: str, index: int) -> Iterator[OpenTransaction]:
+    def _open_in(self, leader: HasAddress, topic: str, index: int) -> Iterator[OpenTransaction]:
         asked = DescribeProducersRequest.TopicRequest(name=topic, partition_indexes=[index])
         (found,) = self._client.send_to(leader, DescribeProducersRequest(topics=[asked]), 0).topics[0].partitions
         check(found.error_code, f"{topic}-{index}")
@@ -106,7 +105,7 @@ class Search:
                 self.missing.append(f"the right DescribeConfigs on the cluster, to read {MAX_TIMEOUT_KEY}")
                 return DEFAULT_MAX_TIMEOUT_MS
             check(result.error_code, f"{MAX_TIMEOUT_KEY} of broker {broker.node_id}")
-            longest_ms = max(longest_ms, int(result.configs[0].value))
+            longest_ms = max(longest_ms, int(result.configs[0].value or 0))
         return longest_ms
 
     def _check_coordinators(self) -> None:

@@ -16,7 +16,6 @@ from kstore.cli.errors import FAILED, CommandError, UsageError
 from kstore.cli.output import Column, count_text, print_table
 from kstore.cli.placement import Key, Placement, spread
 from kstore.model import JsonObject
-from kstore.protocol.schema import MessageStruct
 from kstore.text_file import EncodingError, decode_text
 
 VERSION = 0
@@ -200,7 +199,7 @@ def alter(client: ClusterClient, target: Mapping[Key, Sequence[int] | None], *, 
     """Starts reassignments, or cancels those whose target is None. Prints refusals and returns the exit status."""
     from kstore.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest as Request
 
-    topics: dict[str, list[MessageStruct]] = {}
+    topics: dict[str, list[Request.ReassignablePartition]] = {}
     for (topic, number), replicas in sorted(target.items()):
         part = Request.ReassignablePartition(
             partition_index=number, replicas=None if replicas is None else list(replicas)
@@ -214,12 +213,12 @@ def alter(client: ClusterClient, target: Mapping[Key, Sequence[int] | None], *, 
     if answer.error_code:
         raise CommandError(reason(answer.error_code, answer.error_message))
     status = 0
-    for topic in answer.responses:
-        for each in topic.partitions:
+    for result in answer.responses:
+        for each in result.partitions:
             if each.error_code not in (0, tolerated):
                 status = FAILED
                 message = reason(each.error_code, each.error_message)
-                print(f"kstore: {topic.name}-{each.partition_index}: {message}", file=sys.stderr)
+                print(f"kstore: {result.name}-{each.partition_index}: {message}", file=sys.stderr)
     return status
 
 

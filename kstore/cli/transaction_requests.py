@@ -1,15 +1,16 @@
 """Requests of the command line to transaction coordinators."""
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from kstore.cli.errors import CommandError
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
     from kstore.cli.cluster_client import ClusterClient
+    from kstore.protocol.schema import RequestMessage, ResponseType
 
 TRANSACTION = 1
 CONCURRENT_TRANSACTIONS = 51
@@ -64,7 +65,13 @@ def describe(client: "ClusterClient", transactional_id: str) -> JsonObject:
     }
 
 
-def ask_coordinator(client: "ClusterClient", transactional_id: str, request: Any, version: int, code_of: Any) -> Any:
+def ask_coordinator(
+    client: "ClusterClient",
+    transactional_id: str,
+    request: "RequestMessage[ResponseType]",
+    version: int,
+    code_of: "Callable[[ResponseType], int]",
+) -> "ResponseType":
     """The response of the coordinator. Repeats the request while the coordinator is not ready, or the last transaction
     is being ended. Raises CommandError."""
     from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Self, TypeAlias, cast
 from kstore.client.connection import ClientConnection, Response
 from kstore.cluster.image import BrokerEndpoint
 from kstore.errors import BrokerUnreachableError, KstoreError, SaslAuthenticationError
-from kstore.protocol.schema import Message
+from kstore.protocol.schema import Message, RequestMessage, ResponseType
 from kstore.rate_limited_logger import RateLimitedLogger
 
 if TYPE_CHECKING:
@@ -142,7 +142,7 @@ class BrokerClient:
         client._find_security = lambda: security(endpoint.listener)
         return client
 
-    async def ask(self, request: Message, version: int, *, timeout_ms: int) -> Response:
+    async def ask(self, request: RequestMessage[ResponseType], version: int, *, timeout_ms: int) -> ResponseType:
         """Sends a request and returns the response. Raises BrokerUnreachableError. A time-out closes the connection,
         because a late response would be taken for the next request's."""
         link = self._link
@@ -152,7 +152,8 @@ class BrokerClient:
         timed_out = f"{self.host}:{self.port} did not respond within {timeout_ms} ms"
         timer = asyncio.get_running_loop().call_later(timeout_ms / 1000, link.close, timed_out)
         try:
-            return await waiting
+            response: ResponseType = await waiting
+            return response
         except asyncio.CancelledError:
             link.close("the request was cancelled")
             raise

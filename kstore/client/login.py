@@ -1,23 +1,24 @@
 """The requests of a SASL login, without the socket (KIP-152; SaslClientAuthenticator.java)."""
 
-from kstore.client.connection import Response
 from kstore.error_names import error_name
 from kstore.errors import NONE, SaslAuthenticationError
-from kstore.protocol.messages.sasl_authenticate import SaslAuthenticateRequest
+from kstore.protocol.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 from kstore.protocol.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
-from kstore.protocol.schema import Message
+from kstore.protocol.schema import RequestMessage
 from kstore.security.jaas import Login
 from kstore.security.sasl import SaslClient
 
 # Version of SaslHandshake and SaslAuthenticate. Kafka has it since 2.2.
 VERSION = 1
 
+LoginResponse = SaslHandshakeResponse | SaslAuthenticateResponse
+
 
 class LoginRequests:
     def __init__(self, mechanism: str, login: Login) -> None:
         self._client = SaslClient(mechanism, login)
 
-    def next_request(self, response: Response | None) -> Message | None:
+    def next_request(self, response: LoginResponse | None) -> RequestMessage[LoginResponse] | None:
         """Returns the login request that follows `response`.
 
         `response` is None at first. Returns None when the login is complete. Raises SaslAuthenticationError.

@@ -9,10 +9,10 @@ from typing import NamedTuple
 
 from kstore.cluster.image import PROTOCOL_IDS, BrokerImage, ClusterImage, PartitionImage, TopicImage
 from kstore.model import TopicPartition
-from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest
-from kstore.protocol.messages.stop_replica import StopReplicaRequest
-from kstore.protocol.messages.update_metadata import UpdateMetadataRequest
-from kstore.protocol.schema import Message, MessageStruct
+from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest, LeaderAndIsrResponse
+from kstore.protocol.messages.stop_replica import StopReplicaRequest, StopReplicaResponse
+from kstore.protocol.messages.update_metadata import UpdateMetadataRequest, UpdateMetadataResponse
+from kstore.protocol.schema import RequestMessage
 
 LEADER_AND_ISR_VERSION = 7
 UPDATE_METADATA_VERSION = 8
@@ -21,10 +21,12 @@ STOP_REPLICA_VERSION = 4
 # Leader and leader epoch of a topic that is being deleted (LeaderAndIsr.LeaderDuringDelete, EpochDuringDelete).
 DELETED = -2
 
+ControllerResponse = LeaderAndIsrResponse | StopReplicaResponse | UpdateMetadataResponse
+
 
 class BrokerRequest(NamedTuple):
     broker_id: int
-    message: Message
+    message: RequestMessage[ControllerResponse]
     version: int
 
 
@@ -41,7 +43,8 @@ class BrokerRequestBatch:
     ) -> None:
         self._image = image
         self._offline_directories = offline_directories
-        self._fields = {"controller_id": controller_id, "controller_epoch": controller_epoch}
+        self._controller_id = controller_id
+        self._controller_epoch = controller_epoch
         # Broker id -> partition -> flag: `is_new` for LeaderAndIsr, none for UpdateMetadata, `delete` for StopReplica.
         self._leader_and_isr: dict[int, dict[TopicPartition, bool]] = {}
         self._metadata: dict[int, dict[TopicPartition, None]] = {}
@@ -92,7 +95,7 @@ class BrokerRequestBatch:
         return [*metadata, *leader_and_isr, *stops] if metadata_first else [*leader_and_isr, *metadata, *stops]
 
     def _leader_and_isr_request(self, broker: BrokerImage, keys: Mapping[TopicPartition, bool]) -> LeaderAndIsrRequest:
-        topics: dict[str, list[MessageStruct]] = {}
+        topics: dict[str, list[LeaderAndIsrRequest.LeaderAndIsrPartitionState]] = {}
         for key, is_new in keys.items():
             partition = self._image.topics[key.topic].partitions[key.partition]
             topics.setdefault(key.topic, []).append(
@@ -118,13 +121,14 @@ class BrokerRequestBatch:
                 )
                 for name, states in topics.items()
             ],
-            **self._fields,
+            controller_id=self._controller_id,
+            controller_epoch=self._controller_epoch,
         )
 
     def _update_metadata_request(
         self, broker: BrokerImage, keys: Iterable[TopicPartition], deleted: Mapping[str, TopicImage]
     ) -> UpdateMetadataRequest:
-        topics: dict[str, list[MessageStruct]] = {}
+        topics: dict[str, list[UpdateMetadataRequest.UpdateMetadataPartitionState]] = {}
         for key in keys:
             topic = deleted.get(key.topic) or self._image.topics[key.topic]
             partition = topic.partitions[key.partition]
@@ -142,10 +146,13 @@ class BrokerRequestBatch:
                 for name, states in topics.items()
             ],
             live_brokers=[_live_broker(other) for other in self._image.brokers.values()],
-            **self._fields,
+            controller_id=self._controller_id,
+            controller_epoch=self._controller_epoch,
         )
 
-    def _partition_metadata(self, key: TopicPartition, partition: PartitionImage, *, is_deleted: bool) -> MessageStruct:
+    def _partition_metadata(
+        self, key: TopicPartition, partition: PartitionImage, *, is_deleted: bool
+    ) -> UpdateMetadataRequest.UpdateMetadataPartitionState:
         return UpdateMetadataRequest.UpdateMetadataPartitionState(
             partition_index=key.partition,
             controller_epoch=partition.controller_epoch,
@@ -164,7 +171,7 @@ class BrokerRequestBatch:
     def _stop_replica_request(
         self, broker: BrokerImage, keys: Mapping[TopicPartition, bool], deleted: Mapping[str, TopicImage]
     ) -> StopReplicaRequest:
-        topics: dict[str, list[MessageStruct]] = {}
+        topics: dict[str, list[StopReplicaRequest.StopReplicaPartitionState]] = {}
         for key, delete in keys.items():
             epoch = DELETED
             if key.topic not in deleted:
@@ -180,11 +187,12 @@ class BrokerRequestBatch:
                 StopReplicaRequest.StopReplicaTopicState(topic_name=name, partition_states=states)
                 for name, states in topics.items()
             ],
-            **self._fields,
+            controller_id=self._controller_id,
+            controller_epoch=self._controller_epoch,
         )
 
 
-def _live_broker(broker: BrokerImage) -> MessageStruct:
+def _live_broker(broker: BrokerImage) -> UpdateMetadataRequest.UpdateMetadataBroker:
     return UpdateMetadataRequest.UpdateMetadataBroker(
         id=broker.id,
         endpoints=[

@@ -21,7 +21,7 @@ from kstore.cluster.stored_config import exact_value, is_portable, make_portable
 from kstore.errors import CorruptRecordError, InvalidRequestError
 from kstore.protocol.messages import metadata_records as kinds
 from kstore.protocol.messages.metadata_records import encode_record
-from kstore.protocol.schema import Message
+from kstore.protocol.schema import Message, MessageStruct
 
 # Kafka 3.9 and 4.x support 3.9-IV0. 4.3-IV0 is the newest version whose records kstore knows (MetadataVersion.java).
 METADATA_VERSION_39 = 21
@@ -40,7 +40,7 @@ def record_version(message: Message, metadata_version: int) -> int:
     return 0
 
 
-Effect: TypeAlias = "Callable[[ImageBuilder, Message, bytes | memoryview | None], None]"
+Effect: TypeAlias = "Callable[[ImageBuilder, MessageStruct, bytes | memoryview | None], None]"
 
 
 def encode_at_level(message: Message, metadata_version: int) -> bytes:
@@ -120,7 +120,7 @@ class ImageBuilder:
         effect: Effect = APPLY.get(message.api_key, ImageBuilder._keep)
         effect(self, message, value)
 
-    def _topic(self, message: Message, value: object) -> None:
+    def _topic(self, message: kinds.TopicRecord, value: object) -> None:
         if message.name in self._topics:
             self._forget_topic(self._topics[message.name].id)
         partitions: dict[int, PartitionImage] = {}
@@ -128,7 +128,7 @@ class ImageBuilder:
         self._topics[message.name] = TopicImage(message.name, message.topic_id, partitions)
         self._topic_names[message.topic_id] = message.name
 
-    def _remove_topic(self, message: Message, value: object) -> None:
+    def _remove_topic(self, message: kinds.RemoveTopicRecord, value: object) -> None:
         self._forget_topic(message.topic_id)
 
     def _forget_topic(self, topic_id: bytes) -> None:
@@ -156,7 +156,7 @@ class ImageBuilder:
             self._topics[name] = TopicImage(name, topic_id, partitions)
         return partitions
 
-    def _partition(self, message: Message, value: object) -> None:
+    def _partition(self, message: kinds.PartitionRecord, value: object) -> None:
         self._partitions(message.topic_id)[message.partition_id] = PartitionImage(
             replicas=tuple(message.replicas),
             isr=tuple(message.isr),
@@ -171,7 +171,7 @@ class ImageBuilder:
             last_known_elr=tuple(message.last_known_elr or ()),
         )
 
-    def _partition_change(self, message: Message, value: object) -> None:
+    def _partition_change(self, message: kinds.PartitionChangeRecord, value: object) -> None:
         partitions = self._partitions(message.topic_id)
         before = partitions.get(message.partition_id)
         if before is None:
@@ -187,7 +187,7 @@ class ImageBuilder:
                 changed[field] = tuple(members)
         partitions[message.partition_id] = before._replace(**changed)
 
-    def _config(self, message: Message, value: object) -> None:
+    def _config(self, message: kinds.ConfigRecord, value: object) -> None:
         resource = (message.resource_type, message.resource_name)
         if is_portable(message):
             self._nonportable_configs.discard((*resource, message.name))
@@ -207,16 +207,16 @@ class ImageBuilder:
         else:
             self._configs.pop(resource, None)
 
-    def _feature(self, message: Message, value: object) -> None:
+    def _feature(self, message: kinds.FeatureLevelRecord, value: object) -> None:
         if message.feature_level == 0:
             self._features.pop(message.name, None)
         else:
             self._features[message.name] = message.feature_level
 
-    def _producer_ids(self, message: Message, value: object) -> None:
+    def _producer_ids(self, message: kinds.ProducerIdsRecord, value: object) -> None:
         self._next_producer_id = message.next_producer_id
 
-    def _clear_elr(self, message: Message, value: object) -> None:
+    def _clear_elr(self, message: kinds.ClearElrRecord, value: object) -> None:
         names = [message.topic_name] if message.topic_name else list(self._topics)
         for name in names:
             if name not in self._topics:
@@ -295,7 +295,7 @@ class KeptEffect(Enum):
 Entity = tuple[Hashable, ...]
 
 # Record type -> its entity, and the record's effect on the kept records of that entity.
-KEPT: dict[int, tuple[Callable[[Message], Entity], KeptEffect]] = {
+KEPT: dict[int, tuple[Callable[[MessageStruct], Entity], KeptEffect]] = {
     kinds.RegisterBrokerRecord.api_key: (lambda record: ("broker", record.broker_id), KeptEffect.REPLACES),
     kinds.UnregisterBrokerRecord.api_key: (lambda record: ("broker", record.broker_id), KeptEffect.REMOVES),
     kinds.FenceBrokerRecord.api_key: (lambda record: ("broker", record.id), KeptEffect.ADDS),

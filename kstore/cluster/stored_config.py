@@ -15,7 +15,7 @@ from typing import NamedTuple
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import InvalidConfigError
 from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS
-from kstore.protocol.schema import MessageStruct
+from kstore.protocol.messages.metadata_records import ConfigRecord
 
 # (resource type, key name) -> definition of the topic key. Includes broker keys that are synonyms in the same unit.
 KEYS = {(TOPIC_RESOURCE, name): key for name, key in TOPIC_KEYS.items()} | {
@@ -36,7 +36,7 @@ class Portable(NamedTuple):
     exact: str | None = None  # if it differs from `value`
 
 
-def make_portable(record: MessageStruct) -> None:
+def make_portable(record: ConfigRecord) -> None:
     """Gives a ConfigRecord a value that both Kafkas accept, and a tagged field with the exact value if it differs."""
     value, exact = portable(record.resource_type, record.name, record.value)
     if value != record.value:
@@ -44,13 +44,13 @@ def make_portable(record: MessageStruct) -> None:
         record.unknown_tags = None if exact is None else [(EXACT_VALUE_TAG, exact.encode())]
 
 
-def is_portable(record: MessageStruct) -> bool:
+def is_portable(record: ConfigRecord) -> bool:
     """True if Kafka 3.9 and 4.3 start on this ConfigRecord."""
     value: str | None = record.value
     return portable(record.resource_type, record.name, value).value == value
 
 
-def exact_value(record: MessageStruct) -> str | None:
+def exact_value(record: ConfigRecord) -> str | None:
     """The configured value; None if the record deletes the key."""
     for tag, data in record.unknown_tags or ():
         if tag == EXACT_VALUE_TAG:

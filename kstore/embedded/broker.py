@@ -160,7 +160,7 @@ class BrokerHost(Guard):
             raise call.error
         return cast("Result", call.result)
 
-    def run(self, coroutine: Coroutine[Any, Any, Result]) -> Result:
+    def run(self, coroutine: Coroutine[object, None, Result]) -> Result:
         """Runs a coroutine in the loop and returns its result. Raises ClosedError if the broker is closed meanwhile."""
         with self.lock:
             if self.refusal is not None:

@@ -22,7 +22,7 @@ with tables only creates one class per message. Structs and programs are created
 '''
 
 import threading
-from typing import TYPE_CHECKING, Any, ClassVar, Self, TypeAlias
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, Self, TypeAlias, TypeVar, dataclass_transform
 
 from kstore._native import wire
 from kstore.errors import UnsupportedVersionError
@@ -34,16 +34,25 @@ if TYPE_CHECKING:
 KINDS = wire.KINDS
 ARRAY, STRUCT = KINDS["array"], KINDS["struct"]
 
-# A struct inside a message, such as `FetchRequest.FetchTopic`. Its class is created from the table at run time, so type
-# checkers do not know its fields.
+# A message or struct whose class is known only at run time, for code that follows the tables. Other code names the
+# class, such as `FetchRequest.FetchTopic`: the stubs beside the tables have the fields.
 MessageStruct: TypeAlias = Any
+
+if TYPE_CHECKING:
+
+    @dataclass_transform(kw_only_default=True)
+    class Struct(wire.Struct):
+        """Tells type checkers that the fields of a subclass are the keyword arguments of its constructor."""
+
+else:
+    Struct = wire.Struct
 
 LATEST = 32767
 
 # Brokers in one process share the messages, and each struct must have only one class.
 _making_parts = threading.RLock()
 
-_ZEROS: dict[str, Any] = {
+_ZEROS: dict[str, object] = {
     "bool": False,
     "string": "",
     "bytes": b"",
@@ -115,7 +124,7 @@ class Field:
     def is_struct(self) -> bool:
         return self.type not in KINDS
 
-    def default_value(self, structs: "dict[str, type[wire.Struct]]") -> Any:
+    def default_value(self, structs: "dict[str, type[wire.Struct]]") -> object:
         """The default value. `list` and a class stand for a new object each time."""
         if self.default == "null":
             return None
@@ -195,38 +204,39 @@ class MessageType(type):
             namespace["_trusted"] = not name.endswith("Request")
         return super().__new__(mcs, name, bases, namespace)
 
-    def __init__(cls, name: str, bases: tuple[type, ...], namespace: dict[str, Any], **declared: Any) -> None:
+    def __init__(cls, name: str, bases: tuple[type, ...], namespace: dict[str, object], **declared: object) -> None:
         super().__init__(name, bases, namespace)
-
-    if TYPE_CHECKING:
-
-        def __getattr__(cls, name: str) -> Any: ...
 
 
 class UnusedMessageType(MessageType):
     """The type of a message class until its structs exist. Python looks up all attributes of such a class more slowly,
     because of `__getattr__`."""
 
-    def __getattr__(cls, name: str) -> Any:
-        if "TABLE" not in cls.__dict__ or name.startswith("__"):
-            raise AttributeError(f"{cls.__name__} has no {name}")
-        with _making_parts:
-            if "_layout" not in cls.__dict__:
-                _make_parts(cls)
-        return getattr(cls, name)
+    if not TYPE_CHECKING:  # type checkers would accept any name
+
+        def __getattr__(cls, name):
+            if "TABLE" not in cls.__dict__ or name.startswith("__"):
+                raise AttributeError(f"{cls.__name__} has no {name}")
+            with _making_parts:
+                if "_layout" not in cls.__dict__:
+                    _make_parts(cls)
+            return getattr(cls, name)
 
 
-class Message(wire.Struct, metaclass=UnusedMessageType):
+class Message(Struct, metaclass=UnusedMessageType):
     """The base class of requests, responses and records. Fields are keyword arguments with defaults."""
 
     __slots__ = ()
 
+    TABLE: ClassVar[str]
     api_key: ClassVar[int]
     min_version: ClassVar[int]
     max_version: ClassVar[int]
     flexible_from: ClassVar[int]
     _programs: ClassVar[dict[int, wire.Program]]
     _trusted: ClassVar[bool]
+    _layout: ClassVar[wire.Layout]
+    _table: ClassVar[tuple[list[Field], dict[str, list[Field]]]]
 
     @classmethod
     def decode(cls, buffer: "Buffer", position: int, limit: int, version: int) -> Self:
@@ -242,10 +252,15 @@ class Message(wire.Struct, metaclass=UnusedMessageType):
         """A complete frame: its length, `header` and the message."""
         return wire.encode(self._programs.get(version) or compile_message(type(self), version), self, header)
 
-    if TYPE_CHECKING:
 
-        def __getattr__(self, name: str) -> Any: ...
-        def __setattr__(self, name: str, value: Any) -> None: ...
+MessageKind = TypeVar("MessageKind", bound=Message)
+ResponseType = TypeVar("ResponseType", bound=Message, covariant=True)
+
+
+class RequestMessage(Message, Generic[ResponseType]):
+    """For annotations: a request, with the class of its response. Only in the stubs do requests inherit from it."""
+
+    __slots__ = ()
 
 
 def _make_parts(cls: MessageType) -> None:
@@ -272,7 +287,7 @@ def _layout_of(cls: type, fields: list[Field], classes: "dict[str, type[wire.Str
     return wire.Layout(cls, names, tuple(field.default_value(classes) for field in fields))
 
 
-def compile_message(cls: MessageType, version: int) -> wire.Program:
+def compile_message(cls: type[Message], version: int) -> wire.Program:
     """Compiles the program of one version of a message, and caches it."""
     if not cls.min_version <= version <= cls.max_version:
         raise UnsupportedVersionError(f"{cls.__name__} v{version} is not in [{cls.min_version}, {cls.max_version}]")
@@ -284,7 +299,7 @@ def compile_message(cls: MessageType, version: int) -> wire.Program:
 
 
 def _compile_struct(
-    cls: MessageType,
+    cls: type[Message],
     layout: wire.Layout,
     fields: list[Field],
     structs: dict[str, list[Field]],

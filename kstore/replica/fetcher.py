@@ -26,8 +26,7 @@ from kstore.errors import (
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID, TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest
-from kstore.protocol.messages.list_offsets import ListOffsetsRequest
-from kstore.protocol.schema import Message, MessageStruct
+from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from kstore.replica.effects import NO_EFFECTS, Effect
 from kstore.replica.fetch_session import FetchSession, RequestedPartition
 from kstore.replica.fetched_data import FetchedPartition, FollowerFetchResponse
@@ -178,7 +177,7 @@ class Fetcher:
         session = self._session
         if not session.is_full and monotonic_ms - self._log_starts_checked_ms >= LOG_START_CHECK_MS:
             self._check_log_starts(monotonic_ms)
-        topics: dict[bytes, list[MessageStruct]] = {}
+        topics: dict[bytes, list[FetchRequest.FetchPartition]] = {}
         forgotten: dict[bytes, list[int]] = {}
         keys: Iterable[TopicPartition] = list(self._changed)
         if session.is_full:
@@ -222,7 +221,7 @@ class Fetcher:
         key: TopicPartition,
         state: PartitionFetchState,
         partition: Partition,
-        topics: dict[bytes, list[MessageStruct]],
+        topics: dict[bytes, list[FetchRequest.FetchPartition]],
         forgotten: dict[bytes, list[int]],
     ) -> None:
         log = partition.log
@@ -414,7 +413,7 @@ class Fetcher:
         """Requests the log starts (EARLIEST_TIMESTAMP) or log ends (LATEST_TIMESTAMP) of the partitions that need them;
         None if there are none."""
         assert timestamp in (EARLIEST_TIMESTAMP, LATEST_TIMESTAMP)
-        topics: dict[str, list[MessageStruct]] = {}
+        topics: dict[str, list[ListOffsetsRequest.ListOffsetsPartition]] = {}
         for topic_partition, state in self.fetch_states.items():
             if state.needs_bounds:
                 topics.setdefault(topic_partition.topic, []).append(
@@ -431,7 +430,9 @@ class Fetcher:
             topics=[ListOffsetsRequest.ListOffsetsTopic(name=name, partitions=parts) for name, parts in topics.items()],
         )
 
-    def on_bounds(self, starts: Message, ends: Message, *, now_ms: int, monotonic_ms: int) -> None:
+    def on_bounds(
+        self, starts: ListOffsetsResponse, ends: ListOffsetsResponse, *, now_ms: int, monotonic_ms: int
+    ) -> None:
         """Fits each log to the bounds in the two responses, and fetches it again (rule follower-out-of-range)."""
         first, last = _offsets_in(starts), _offsets_in(ends)
         for topic_partition, state in list(self.fetch_states.items()):
@@ -480,7 +481,7 @@ class Fetcher:
         return True
 
 
-def _offsets_in(response: Message) -> dict[TopicPartition, int]:
+def _offsets_in(response: ListOffsetsResponse) -> dict[TopicPartition, int]:
     return {
         TopicPartition(topic.name, part.partition_index): part.offset
         for topic in response.topics

@@ -77,7 +77,9 @@ async def change_configs(context: Context, wishes: Sequence[Wish], *, validate_o
         accepted = {
             (wish.resource_type, wish.name) for wish, refusal in zip(wishes, refusals, strict=True) if refusal is None
         }
-        unchanged = accepted - {(record.resource_type, record.resource_name) for record in records}
+        unchanged = accepted - {
+            (record.resource_type, record.resource_name) for record in records if isinstance(record, ConfigRecord)
+        }
         if context.secured_listeners is not None and (BROKER_RESOURCE, str(context.node_id)) in unchanged:
             # Reload the TLS stores although no value changed, because operators set the same location again after
             # replacing a store on the disk.
@@ -90,7 +92,10 @@ def log_unknown_keys(records: Sequence[Message]) -> None:
     unknown = [
         record.name
         for record in records
-        if record.resource_type == BROKER_RESOURCE and record.value is not None and find_broker_key(record.name) is None
+        if isinstance(record, ConfigRecord)
+        and record.resource_type == BROKER_RESOURCE
+        and record.value is not None
+        and find_broker_key(record.name) is None
     ]
     if unknown:
         names = ", ".join(repr(name[:LOGGED_CHARACTERS]) for name in unknown[:LOGGED_KEYS])

@@ -14,7 +14,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Coroutine, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import uvloop
 
@@ -306,7 +306,7 @@ class App:
             self.failure = reason
         self.stopping.set()
 
-    def _start_task(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+    def _start_task(self, coroutine: Coroutine[object, None, None]) -> asyncio.Task[None]:
         task = self.context.loop.create_task(coroutine)
         self._background[task] = None
         task.add_done_callback(self._task_done)

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from kstore.clock import Clock
 from kstore.cluster.metadata_log import MetadataLog
@@ -67,7 +67,7 @@ class CoreContext:
     # None if all listeners are PLAINTEXT.
     secured_listeners: "SecuredListeners | None"
     # Runs a coroutine in the background and logs its failure.
-    start_task: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
+    start_task: Callable[[Coroutine[object, None, None]], asyncio.Task[None]]
     topics: Catalog
     traffic: Traffic
 

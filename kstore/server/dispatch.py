@@ -8,7 +8,6 @@ request)` returns the response frame (bytes or a list of parts), None for no res
 import logging
 from collections.abc import Callable
 from importlib import import_module
-from typing import Any
 
 from kstore._native.connection import Request
 from kstore._native.dispatcher import RequestDispatcher
@@ -25,7 +24,7 @@ from kstore.server.responses.respond import respond
 log = logging.getLogger(__name__)
 refusals = RateLimitedLogger(log)
 
-Handler = Callable[[Context, Request], Any]
+Handler = Callable[[Context, Request], object]
 
 # API key -> (handler module, lowest version, highest version) of all APIs of a single broker.
 APIS: dict[int, tuple[str, int, int]] = {
@@ -113,7 +112,7 @@ def supported_apis(context: Context) -> dict[int, tuple[str, int, int]]:
 def for_brokers_only(handler: Handler) -> Handler:
     """Accepts requests only from other brokers. Other clients get CLUSTER_AUTHORIZATION_FAILED."""
 
-    def guarded(context: Context, request: Request) -> Any:
+    def guarded(context: Context, request: Request) -> object:
         try:
             require_broker(context, request)
         except ClusterAuthorizationError as error:

@@ -3,12 +3,11 @@
 from collections.abc import Mapping
 from typing import Protocol
 
-from kstore.client.connection import Response
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage
 from kstore.cluster.zk.admin_znodes import AdminZnodes
 from kstore.cluster.zk.configs import ConfigStore
 from kstore.cluster.zk.store import ClusterStore
-from kstore.protocol.schema import Message
+from kstore.protocol.schema import RequestMessage, ResponseType
 from kstore.server.topics.catalog import Decision
 
 
@@ -25,7 +24,9 @@ class ClusterBroker(Protocol):
     def endpoint_of(self, broker_id: int) -> BrokerEndpoint:
         """The address of a broker. Raises BrokerUnreachableError if it is not known to be alive."""
 
-    async def ask_controller(self, request: Message, version: int, *, timeout_ms: int) -> Response:
+    async def ask_controller(
+        self, request: RequestMessage[ResponseType], version: int, *, timeout_ms: int
+    ) -> ResponseType:
         """Sends a request to the controller and returns its response. Raises BrokerUnreachableError."""
 
     def on_controller_changed(self, controller_id: int) -> None:

@@ -41,7 +41,7 @@ class Commands:
             "POST /advertise": brokers.advertise,
         }
 
-    def call(self, route: str, arguments: dict[str, Any]) -> object:
+    def call(self, route: str, arguments: dict[str, object]) -> object:
         """Returns a result for JSON. A fault becomes its id."""
         function = self.routes[route]
         _check_types(function, arguments)
@@ -73,7 +73,7 @@ def _methods(prefix: str, owner: object) -> dict[str, Callable[..., object]]:
     return {prefix + name: method for name, method in inspect.getmembers(owner, inspect.ismethod) if name[0] != "_"}
 
 
-def _check_types(function: Callable[..., object], arguments: dict[str, Any]) -> None:
+def _check_types(function: Callable[..., object], arguments: dict[str, object]) -> None:
     """Raises TypeError, because a string in place of a number would give a fault that never matches."""
     types = get_type_hints(function)
     del types["return"]
@@ -140,7 +140,7 @@ class ControlHandler(BaseHTTPRequestHandler):
         except (AssertionError, KstoreError, OSError) as error:
             return HTTPStatus.CONFLICT, {"error": str(error)}
 
-    def _read_arguments(self) -> dict[str, Any]:
+    def _read_arguments(self) -> dict[str, object]:
         size = int(self.headers.get("Content-Length", 0))
         if "Transfer-Encoding" in self.headers or not 0 <= size <= MAX_BODY_BYTES:
             raise ValueError(f"a body needs a Content-Length of at most {MAX_BODY_BYTES}")

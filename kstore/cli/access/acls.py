@@ -3,11 +3,11 @@
 import argparse
 import ipaddress
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from kstore.cli.arguments import Commands, add_command, add_group, add_json
-from kstore.cli.cluster_client import ClusterClient, raise_if_refused
+from kstore.cli.cluster_client import ClusterClient, HasError, raise_if_refused
 from kstore.cli.connection import add_connection
 from kstore.cli.errors import CommandError, UsageError
 from kstore.cli.output import Column, print_table
@@ -25,8 +25,7 @@ from kstore.cluster.access.acl import (
 from kstore.cluster.access.acl_filter import AclFilter
 from kstore.protocol.messages.create_acls import CreateAclsRequest
 from kstore.protocol.messages.delete_acls import DeleteAclsRequest
-from kstore.protocol.messages.describe_acls import DescribeAclsRequest
-from kstore.protocol.schema import MessageStruct
+from kstore.protocol.messages.describe_acls import DescribeAclsRequest, DescribeAclsResponse
 
 VERSION = 1
 COLUMNS = [
@@ -134,7 +133,7 @@ def selected(client: ClusterClient, options: argparse.Namespace, default: Patter
     return [acl for acl in acls if any(each.matches(acl) for each in filters)]
 
 
-def acls_of(resource: MessageStruct) -> list[Acl]:
+def acls_of(resource: DescribeAclsResponse.DescribeAclsResource) -> list[Acl]:
     pattern = Pattern(ResourceType(resource.resource_type), resource.resource_name, PatternType(resource.pattern_type))
     return [
         Acl(pattern, each.principal, each.host, Operation(each.operation), Permission(each.permission_type))
@@ -188,7 +187,7 @@ def run_delete(options: argparse.Namespace) -> int:
     return report(acls, [[result, *result.matching_acls] for result in results], as_json=options.json)
 
 
-def report(acls: list[Acl], results: list[list[MessageStruct]], *, as_json: bool) -> int:
+def report(acls: list[Acl], results: Sequence[Sequence[HasError]], *, as_json: bool) -> int:
     """Prints the ACLs that were changed, and then raises the first error of the others."""
     changed = [acl for acl, parts in zip(acls, results, strict=True) if not any(part.error_code for part in parts)]
     if changed:

@@ -11,8 +11,10 @@ from kstore.cli.errors import UsageError
 from kstore.cli.output import Column, print_table
 from kstore.cluster.access.users import MECHANISM_IDS, MECHANISMS
 from kstore.protocol.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
-from kstore.protocol.messages.describe_user_scram_credentials import DescribeUserScramCredentialsRequest
-from kstore.protocol.schema import MessageStruct
+from kstore.protocol.messages.describe_user_scram_credentials import (
+    DescribeUserScramCredentialsRequest,
+    DescribeUserScramCredentialsResponse,
+)
 from kstore.security.names import scram_name_mistake
 from kstore.security.scram_credential import MAX_ITERATIONS, MIN_ITERATIONS, SALT_BYTES, ScramCredential, salt_password
 
@@ -135,7 +137,9 @@ def read_password() -> str:
     return password
 
 
-def describe(client: ClusterClient, names: list[str]) -> list[MessageStruct]:
+def describe(
+    client: ClusterClient, names: list[str]
+) -> list[DescribeUserScramCredentialsResponse.DescribeUserScramCredentialsResult]:
     users = [DescribeUserScramCredentialsRequest.UserName(name=name) for name in names]
     response = client.send(DescribeUserScramCredentialsRequest(users=users), 0)
     raise_if_refused(response, *response.results)

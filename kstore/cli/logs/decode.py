@@ -11,7 +11,7 @@ from kstore._native.record import ABORT_MARKER, COMMIT_MARKER, Record, parse_con
 from kstore._native.wire import Struct
 from kstore.errors import CorruptRecordError, KafkaError, UnsupportedVersionError
 from kstore.model import JsonObject, uuid_to_text
-from kstore.protocol.schema import Field, Message, within
+from kstore.protocol.schema import Field, Message, MessageStruct, within
 
 METADATA_TOPIC = "__cluster_metadata"
 MARKERS = {ABORT_MARKER: "ABORT", COMMIT_MARKER: "COMMIT"}
@@ -42,7 +42,7 @@ def _plain_struct(struct: Struct, fields: list[Field], structs: dict[str, list[F
     }
 
 
-def _plain_field(value: Any, field: Field, structs: dict[str, list[Field]], version: int) -> Any:
+def _plain_field(value: Any, field: Field, structs: dict[str, list[Field]], version: int) -> object:
     if value is None:
         return None
     if field.is_array:
@@ -50,7 +50,7 @@ def _plain_field(value: Any, field: Field, structs: dict[str, list[Field]], vers
     return _plain_value(value, field, structs, version)
 
 
-def _plain_value(value: Any, field: Field, structs: dict[str, list[Field]], version: int) -> Any:
+def _plain_value(value: Any, field: Field, structs: dict[str, list[Field]], version: int) -> object:
     if field.is_struct:
         return _plain_struct(value, structs[field.type], structs, version)
     if field.type == "uuid":
@@ -75,7 +75,7 @@ def decode_control(record: Record) -> Decoded:
     control_type, coordinator_epoch = parse_control_record(record)
     if control_type in MARKERS:
         return Decoded(MARKERS[control_type], 0, {"coordinator_epoch": coordinator_epoch})
-    message = decode_control_record(bytes(record.key or b""), bytes(record.value or b""))
+    message: MessageStruct = decode_control_record(bytes(record.key or b""), bytes(record.value or b""))
     version = message.version
     return Decoded(type(message).__name__, version, plain_message(message, version))
 

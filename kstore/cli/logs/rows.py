@@ -5,7 +5,6 @@ Keys, values and header values are strings if they are UTF-8. Otherwise they are
 """
 
 from base64 import b64encode
-from typing import Any
 
 from kstore._native.batch import COMPRESSION_NAMES, RecordBatch
 from kstore._native.record import Record
@@ -140,7 +139,7 @@ def fields_text(fields: JsonObject) -> str:
     return " ".join(f"{one_line(str(name))}={field_text(value)}" for name, value in fields.items())
 
 
-def field_text(value: Any) -> str:
+def field_text(value: object) -> str:
     if isinstance(value, dict):
         return "{" + fields_text(value) + "}"
     if isinstance(value, list):

@@ -3,6 +3,7 @@
 from typing import NamedTuple, Self
 
 from kstore.cluster.access.acl import Acl, Operation, Pattern, PatternType, Permission, ResourceType
+from kstore.model import JsonObject
 from kstore.protocol.schema import MessageStruct
 
 
@@ -33,7 +34,7 @@ class AclFilter(NamedTuple):
         """The filter that matches only this ACL."""
         return cls(*acl.pattern, acl.principal, acl.host, acl.operation, acl.permission)
 
-    def request_fields(self) -> dict[str, int | str | None]:
+    def request_fields(self) -> JsonObject:
         return {
             "resource_type_filter": self.resource_type.value,
             "resource_name_filter": self.name,

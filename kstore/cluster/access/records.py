@@ -9,13 +9,14 @@ from kstore.cluster.access.acl import Acl, Operation, Pattern, PatternType, Perm
 from kstore.cluster.access.users import MECHANISM_IDS, MECHANISMS, CredentialChanges, Credentials, check_changes
 from kstore.cluster.image import ClusterImage
 from kstore.errors import UnsupportedVersionError
+from kstore.model import JsonObject
 from kstore.protocol.messages.metadata_records import (
     AccessControlEntryRecord,
     RemoveUserScramCredentialRecord,
     UserScramCredentialRecord,
     decode_record,
 )
-from kstore.protocol.schema import Message, MessageStruct
+from kstore.protocol.schema import Message, MessageKind, MessageStruct
 from kstore.security.scram_credential import ScramCredential
 
 SCRAM_FROM = 11  # metadata.version 3.5-IV2
@@ -23,7 +24,10 @@ SCRAM_FROM = 11  # metadata.version 3.5-IV2
 
 def stored_acls(image: ClusterImage) -> Iterator[tuple[bytes, Acl]]:
     """Each ACL with the id of its record."""
-    return ((record.id, acl_from_fields(record, record.pattern_type)) for record in _kept_records(image, "acl"))
+    return (
+        (record.id, acl_from_fields(record, record.pattern_type))
+        for record in _kept_records(image, "acl", AccessControlEntryRecord)
+    )
 
 
 def acl_from_fields(fields: MessageStruct, pattern_type: int) -> Acl:
@@ -36,7 +40,7 @@ def acl_from_fields(fields: MessageStruct, pattern_type: int) -> Acl:
     return Acl(pattern, fields.principal, fields.host, operation, permission)
 
 
-def acl_fields(acl: Acl, pattern_field: str = "pattern_type") -> dict[str, int | str]:
+def acl_fields(acl: Acl, pattern_field: str = "pattern_type") -> JsonObject:
     """The fields of an ACL, as records and responses name them."""
     return {
         "resource_type": acl.pattern.resource_type.value,
@@ -54,7 +58,10 @@ def acl_record(record_id: bytes, acl: Acl) -> Message:
 
 
 def stored_users(image: ClusterImage) -> dict[str, Credentials]:
-    return {record.name: stored_credentials(image, record.name) for record in _kept_records(image, "scram")}
+    return {
+        record.name: stored_credentials(image, record.name)
+        for record in _kept_records(image, "scram", UserScramCredentialRecord)
+    }
 
 
 def stored_credentials(image: ClusterImage, user: str) -> Credentials:
@@ -62,6 +69,7 @@ def stored_credentials(image: ClusterImage, user: str) -> Credentials:
     for number, mechanism in MECHANISMS.items():
         for value in image.kept.get(("scram", user, number), ()):
             record = decode_record(value).message
+            assert isinstance(record, UserScramCredentialRecord)
             credentials[mechanism] = ScramCredential(
                 record.salt, record.stored_key, record.server_key, record.iterations
             )
@@ -81,7 +89,8 @@ def credential_records(image: ClusterImage, user: str, changes: CredentialChange
     ]
 
 
-def _kept_records(image: ClusterImage, wanted_kind: str) -> Iterator[Message]:
+def _kept_records(image: ClusterImage, wanted_kind: str, record_type: type[MessageKind]) -> Iterator[MessageKind]:
     for (kind, *_), values in image.kept.items():
         if kind == wanted_kind:
-            yield from (decode_record(value).message for value in values)
+            records = (decode_record(value).message for value in values)
+            yield from (record for record in records if isinstance(record, record_type))

@@ -18,7 +18,7 @@ from kstore.protocol.messages.group_records import (
     OffsetCommitKey,
     OffsetCommitValue,
 )
-from kstore.protocol.schema import Message, MessageStruct
+from kstore.protocol.schema import Message, MessageKind
 
 OFFSET_KEY_VERSION = OffsetCommitKey.max_version
 GROUP_KEY_VERSION = GroupMetadataKey.max_version
@@ -122,7 +122,9 @@ def group_record(group_id: str, group: StoredGroup, assignments: Mapping[str, by
     return group_key(group_id), _encode(value, GROUP_VALUE_VERSION)
 
 
-def _stored_member(member: Member, protocol_name: str | None, assignments: Mapping[str, bytes]) -> MessageStruct:
+def _stored_member(
+    member: Member, protocol_name: str | None, assignments: Mapping[str, bytes]
+) -> GroupMetadataValue.MemberMetadata:
     assert protocol_name is not None, "a group with members has chosen a protocol"
     return GroupMetadataValue.MemberMetadata(
         member_id=member.member_id,
@@ -146,7 +148,7 @@ def _version_of(data: bytes, what: str) -> int:
     return int(_VERSION.unpack_from(data)[0])
 
 
-def _decode(kind: type[Message], data: bytes, version: int) -> Message:
+def _decode(kind: type[MessageKind], data: bytes, version: int) -> MessageKind:
     try:
         return kind.decode(data, _VERSION.size, len(data), version)
     except (InvalidRequestError, UnsupportedVersionError) as error:
@@ -204,7 +206,7 @@ def read_group_value(value: bytes) -> StoredGroup:
             session_timeout_ms=member.session_timeout,
             # Version 0 has no rebalance timeout and uses the session timeout.
             rebalance_timeout_ms=member.session_timeout if version == 0 else member.rebalance_timeout,
-            protocols=[(stored.protocol, bytes(member.subscription))],
+            protocols=[(stored.protocol or "", bytes(member.subscription))],
             assignment=bytes(member.assignment),
         )
         for member in stored.members

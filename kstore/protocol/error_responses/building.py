@@ -7,6 +7,7 @@ from kstore.model import ZERO_UUID
 from kstore.protocol.api_keys import FETCH, METADATA, OFFSET_FETCH, PRODUCE
 from kstore.protocol.error_responses.targets import Target, key_of, targets_of
 from kstore.protocol.messages import schema
+from kstore.protocol.messages.offset_fetch import OffsetFetchResponse
 from kstore.protocol.schema import Field, Message, MessageStruct, parse_table, within
 
 # Fetch and Metadata report only these errors for the whole request, and all others for partitions or topics.
@@ -32,7 +33,7 @@ def error_response(api_key: int, version: int, body: bytes | None, code: int) ->
         return response
     if body is None:
         return None
-    request = request_kind.decode(body, 0, len(body), version)
+    request: MessageStruct = request_kind.decode(body, 0, len(body), version)
     targets = targets_of(request)
     if api_key == OFFSET_FETCH and request.groups:
         return whole_request_error(request, version, code)
@@ -44,13 +45,13 @@ def error_response(api_key: int, version: int, body: bytes | None, code: int) ->
     return response
 
 
-def whole_request_error(request: Message, version: int, code: int) -> Message | None:
+def whole_request_error(request: MessageStruct, version: int, code: int) -> Message | None:
     """The response with one error for the whole request. None if the error belongs to its targets."""
     api_key = type(request).api_key
     kind = schema(api_key)[1]
     if api_key == OFFSET_FETCH and request.groups:
-        groups = request.groups
-        return kind(groups=[kind.OffsetFetchResponseGroup(group_id=each.group_id, error_code=code) for each in groups])
+        group = OffsetFetchResponse.OffsetFetchResponseGroup
+        return OffsetFetchResponse(groups=[group(group_id=each.group_id, error_code=code) for each in request.groups])
     if not _has_error_code(api_key, version) or code not in WHOLE_REQUEST_ERRORS.get(api_key, (code,)):
         return None
     response = kind()

@@ -57,7 +57,7 @@ class GroupMetadataValue(Message, versions="0-4", flexible="4+"):
 
 
 # Names of the record types in Kafka 4.3 (CoordinatorRecordType).
-RECORD_NAMES = {
+RECORD_NAMES: dict[int, str] = {
     0: "LegacyOffsetCommit",
     1: "OffsetCommit",
     2: "GroupMetadata",

@@ -16,7 +16,7 @@ from kstore._native.buffer import ReadBuffer, WriteBuffer
 from kstore.errors import CorruptRecordError, InvalidRequestError, UnsupportedVersionError
 from kstore.protocol.schema import Message
 
-FRAME_VERSION = 1
+FRAME_VERSION: int = 1
 
 
 class RegisterBrokerRecord(Message, api_key=0, versions="0-4", flexible="0+"):

@@ -8,7 +8,7 @@
 from kstore.protocol.schema import Message
 
 # Names of the transaction states, by their number in a record (TransactionState.scala).
-STATES = (
+STATES: tuple[str, ...] = (
     "Empty",
     "Ongoing",
     "PrepareCommit",

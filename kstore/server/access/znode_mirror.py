@@ -10,7 +10,7 @@ import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Coroutine, Iterable
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Generic, TypeVar
 
 from kstore.clock import Clock
 from kstore.cluster.zk.configs import CHANGES_KEPT_MS
@@ -23,7 +23,7 @@ RETRY_S = 0.5
 
 Key = TypeVar("Key")
 Value = TypeVar("Value")
-StartTask = Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
+StartTask = Callable[[Coroutine[object, None, None]], asyncio.Task[None]]
 
 
 class ZnodeMirror(ABC, Generic[Key, Value]):

@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING
 from kstore.error_names import error_name
 from kstore.errors import BrokerUnreachableError, InvalidRequestError, NotControllerError, StaleBrokerEpochError
 from kstore.model import TopicPartition
-from kstore.protocol.messages.alter_partition import AlterPartitionRequest
-from kstore.protocol.schema import Message, MessageStruct
+from kstore.protocol.messages.alter_partition import AlterPartitionRequest, AlterPartitionResponse
 from kstore.replica.effects import IsrProposed
 from kstore.server.interfaces import ClusterBroker
 
@@ -102,7 +101,7 @@ class AlterPartitionManager:
             self._on_result(proposal, results.get((proposal.topic_id, proposal.topic_partition.partition)))
         return True
 
-    def _on_result(self, proposal: IsrProposed, result: MessageStruct | None) -> None:
+    def _on_result(self, proposal: IsrProposed, result: AlterPartitionResponse.PartitionData | None) -> None:
         partition = self._context.replicas.partitions.get(proposal.topic_partition)
         if partition is None:
             return
@@ -129,8 +128,8 @@ class AlterPartitionManager:
             self._context.deliver(effects)
 
 
-def _topics(proposals: list[IsrProposed]) -> list[Message]:
-    topics: dict[bytes, list[MessageStruct]] = {}
+def _topics(proposals: list[IsrProposed]) -> list[AlterPartitionRequest.TopicData]:
+    topics: dict[bytes, list[AlterPartitionRequest.PartitionData]] = {}
     for proposal in proposals:
         topics.setdefault(proposal.topic_id, []).append(
             AlterPartitionRequest.PartitionData(

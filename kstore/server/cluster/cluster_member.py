@@ -9,7 +9,6 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.client.broker_client import BrokerClient
-from kstore.client.connection import Response
 from kstore.cluster.image import BROKER_RESOURCE, BrokerEndpoint, BrokerImage, ClusterImage
 from kstore.cluster.zk.admin_znodes import AdminZnodes
 from kstore.cluster.zk.configs import ConfigStore
@@ -31,7 +30,7 @@ from kstore.log.dirs.manager import LogManager
 from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.model import TopicPartition
 from kstore.protocol.messages.controlled_shutdown import ControlledShutdownRequest
-from kstore.protocol.schema import Message
+from kstore.protocol.schema import RequestMessage, ResponseType
 from kstore.replica.effects import IsrProposed
 from kstore.server.cluster.alter_partition_manager import AlterPartitionManager
 from kstore.server.cluster.config_listener import ConfigListener
@@ -303,7 +302,9 @@ class ClusterMember:
             raise BrokerUnreachableError(f"broker {broker_id} is not alive, according to the controller")
         return endpoint
 
-    async def ask_controller(self, request: Message, version: int, *, timeout_ms: int) -> Response:
+    async def ask_controller(
+        self, request: RequestMessage[ResponseType], version: int, *, timeout_ms: int
+    ) -> ResponseType:
         """Sends a request to the controller and returns its response. Raises BrokerUnreachableError."""
         controller_id = self.controller.known_id
         if controller_id is None:

@@ -23,7 +23,6 @@ from kstore.errors import (
 )
 from kstore.model import ZERO_UUID
 from kstore.protocol.messages.create_topics import CreateTopicsRequest
-from kstore.protocol.schema import MessageStruct
 from kstore.server.controller.topic_change_set import TopicChangeSet
 from kstore.server.interfaces import ClusterBroker, TopicChanges
 from kstore.server.topics.catalog import Catalog, Decision
@@ -135,7 +134,7 @@ class ClusterTopics(Catalog):
             ]
         )
 
-    async def _ask_controller(self, topics: list[MessageStruct]) -> None:
+    async def _ask_controller(self, topics: list[CreateTopicsRequest.CreatableTopic]) -> None:
         request = CreateTopicsRequest(topics=topics, timeout_ms=TIMEOUT_MS)
         try:
             response = await self._broker.ask_controller(request, CREATE_TOPICS_VERSION, timeout_ms=TIMEOUT_MS)

@@ -18,7 +18,9 @@ from kstore.errors import (
     StaleControllerEpochError,
 )
 from kstore.model import ZERO_UUID, TopicPartition, uuid_to_text
-from kstore.protocol.schema import Message, MessageStruct
+from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest
+from kstore.protocol.messages.stop_replica import StopReplicaRequest
+from kstore.protocol.messages.update_metadata import UpdateMetadataRequest
 from kstore.server.cluster.metadata_cache import with_update
 from kstore.server.interfaces import ClusterBroker
 from kstore.server.topics.catalog import log_config
@@ -40,7 +42,7 @@ class ControllerRequestHandler:
         # Partitions whose replicas are being reassigned.
         self.reassigning: set[TopicPartition] = set()
 
-    def check_sender(self, request: Message) -> None:
+    def check_sender(self, request: LeaderAndIsrRequest | StopReplicaRequest | UpdateMetadataRequest) -> None:
         """Refuses a request with an old controller epoch or broker epoch.
 
         Raises StaleControllerEpochError, StaleBrokerEpochError (rule stale-requests).
@@ -59,7 +61,7 @@ class ControllerRequestHandler:
 
     # --- LeaderAndIsr ---
 
-    def confirm_registration(self, request: Message) -> None:
+    def confirm_registration(self, request: LeaderAndIsrRequest) -> None:
         """Marks the current registration as confirmed if this LeaderAndIsr is for it.
 
         The broker then leads exactly the partitions that the controller has assigned to it.
@@ -71,7 +73,9 @@ class ControllerRequestHandler:
         """True if this broker has no replica of one of the partitions yet."""
         return any((topic, index) not in self._context.replicas.partitions for index in indexes)
 
-    def apply_leader_and_isr(self, key: TopicPartition, topic_id: bytes, state: MessageStruct) -> int:
+    def apply_leader_and_isr(
+        self, key: TopicPartition, topic_id: bytes, state: LeaderAndIsrRequest.LeaderAndIsrPartitionState
+    ) -> int:
         """Becomes leader or follower of one partition, and returns the error code. Raises KafkaError."""
         context = self._context
         replicas = context.replicas
@@ -154,7 +158,7 @@ class ControllerRequestHandler:
         known = self._broker.image.topics.get(topic)
         return known is not None and index in known.partitions
 
-    def apply_update_metadata(self, request: Message) -> None:
+    def apply_update_metadata(self, request: UpdateMetadataRequest) -> None:
         broker, context = self._broker, self._context
         before = broker.image
         image = broker.image = with_update(before, request)
@@ -182,7 +186,7 @@ class ControllerRequestHandler:
             broker.image = image._replace(configs=configs)
             self.on_topics_deleted(deleted)
 
-    def _stop_removed_replicas(self, request: Message) -> None:
+    def _stop_removed_replicas(self, request: UpdateMetadataRequest) -> None:
         """Stops replicas that this broker no longer has. If its session had expired when a replica was removed, it got
         no StopReplica, and would go on as the leader for clients with old metadata."""
         context = self._context
@@ -204,7 +208,7 @@ class ControllerRequestHandler:
                 context.deliver(replicas.stop(key))
 
 
-def _deposed_leaders(before: ClusterImage, after: ClusterImage, request: Message) -> set[int]:
+def _deposed_leaders(before: ClusterImage, after: ClusterImage, request: UpdateMetadataRequest) -> set[int]:
     """The brokers that have lost their last leadership with this UpdateMetadata request."""
     replaced = {
         earlier.leader

@@ -22,7 +22,7 @@ from kstore.cluster.zk.session import Create, Delete, OperationFailed, Session
 from kstore.cluster.zk.znodes import HANDOVER
 from kstore.errors import NONE, CorruptMetadataError, KafkaStorageError, SessionLostError, StaleControllerEpochError
 from kstore.model import TopicPartition
-from kstore.protocol.schema import MessageStruct
+from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest
 from kstore.replica.partition import Partition
 from kstore.server.interfaces import ClusterBroker
 
@@ -67,7 +67,9 @@ class FullDiskHandover:
         """Ends the reports, because the broker shuts down and the controller stops its replicas."""
         self._is_stopped = True
 
-    def error_for(self, key: TopicPartition, state: MessageStruct, error_code: int) -> int:
+    def error_for(
+        self, key: TopicPartition, state: LeaderAndIsrRequest.LeaderAndIsrPartitionState, error_code: int
+    ) -> int:
         """The error of a partition in a LeaderAndIsr response. `error_code` is the result of applying its `state`."""
         partition = self._context.replicas.partitions.get(key)
         if partition is None or partition.leader_epoch != state.leader_epoch:

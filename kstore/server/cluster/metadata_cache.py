@@ -6,10 +6,10 @@ Kafka: ZkMetadataCache.updateMetadata. These requests have no configurations, so
 from kstore.cluster.broker_requests import DELETED
 from kstore.cluster.image import PROTOCOLS, BrokerEndpoint, BrokerImage, ClusterImage, PartitionImage, TopicImage
 from kstore.model import ZERO_UUID
-from kstore.protocol.schema import Message, MessageStruct
+from kstore.protocol.messages.update_metadata import UpdateMetadataRequest
 
 
-def with_update(image: ClusterImage, request: Message) -> ClusterImage:
+def with_update(image: ClusterImage, request: UpdateMetadataRequest) -> ClusterImage:
     """The image after an UpdateMetadata request.
 
     The request has all live brokers, but only the partitions that changed.
@@ -37,7 +37,7 @@ def with_update(image: ClusterImage, request: Message) -> ClusterImage:
     )
 
 
-def _partition(state: MessageStruct) -> PartitionImage:
+def _partition(state: UpdateMetadataRequest.UpdateMetadataPartitionState) -> PartitionImage:
     return PartitionImage(
         replicas=tuple(state.replicas),
         isr=tuple(state.isr),
@@ -49,7 +49,7 @@ def _partition(state: MessageStruct) -> PartitionImage:
     )
 
 
-def _broker(broker: MessageStruct) -> BrokerImage:
+def _broker(broker: UpdateMetadataRequest.UpdateMetadataBroker) -> BrokerImage:
     endpoints = tuple(
         BrokerEndpoint(each.listener, each.host, each.port, PROTOCOLS.get(each.security_protocol, "PLAINTEXT"))
         for each in broker.endpoints

@@ -14,7 +14,7 @@ from kstore.client.connection import Response
 from kstore.cluster.image import ClusterImage
 from kstore.errors import BrokerUnreachableError, InvalidRequestError, KafkaStorageError
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
-from kstore.protocol.schema import Message
+from kstore.protocol.messages.fetch import FetchRequest
 from kstore.replica.fetcher import FETCH_VERSION, LIST_OFFSETS_VERSION, Fetcher, FetchLimits
 from kstore.server.interfaces import ClusterBroker
 
@@ -218,7 +218,7 @@ class FetchTask:
                 log.error("%s: replication stopped: %s", partition.topic_partition, error)
                 self.fetcher.mark_failed(partition.topic_partition)
 
-    async def _send(self, request: Message) -> Response:
+    async def _send(self, request: FetchRequest) -> Response:
         """Sends a fetch to the leader and returns the response. Raises BrokerUnreachableError, InvalidRequestError."""
         self._is_fetching = True
         try:

@@ -9,8 +9,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from kstore.client.broker_client import BrokerClient
-from kstore.client.connection import Response
-from kstore.cluster.broker_requests import BrokerRequest
+from kstore.cluster.broker_requests import BrokerRequest, ControllerResponse
 from kstore.cluster.image import BrokerEndpoint, BrokerImage
 from kstore.errors import BrokerUnreachableError, InvalidRequestError
 
@@ -23,7 +22,7 @@ REQUEST_TIMEOUT_MS = 30_000
 RETRY_S = 0.1
 
 # Called with broker id, request and response.
-ResponseHandler = Callable[[int, BrokerRequest, Response], None]
+ResponseHandler = Callable[[int, BrokerRequest, ControllerResponse], None]
 
 
 class Channel:
@@ -38,14 +37,14 @@ class Channel:
         self._on_response = on_response
         self._loop = context.loop
         self._client = BrokerClient.to(endpoint, context.client_security, client_id=f"controller-{context.node_id}")
-        self._queue: asyncio.Queue[tuple[BrokerRequest, asyncio.Future[Response]]] = asyncio.Queue()
+        self._queue: asyncio.Queue[tuple[BrokerRequest, asyncio.Future[ControllerResponse]]] = asyncio.Queue()
         # Responses that have not arrived yet, in the order of their requests.
-        self.pending: dict[asyncio.Future[Response], None] = {}
+        self.pending: dict[asyncio.Future[ControllerResponse], None] = {}
         self._stopped = False
         self._task = context.start_task(self._run())
 
-    def send(self, request: BrokerRequest) -> asyncio.Future[Response]:
-        response: asyncio.Future[Response] = self._loop.create_future()
+    def send(self, request: BrokerRequest) -> asyncio.Future[ControllerResponse]:
+        response: asyncio.Future[ControllerResponse] = self._loop.create_future()
         self.pending[response] = None
         self._queue.put_nowait((request, response))
         return response
@@ -64,13 +63,13 @@ class Channel:
             request, response = await self._queue.get()
             body = await self._send_until_answered(request)
             self.pending.pop(response, None)
-            if self._stopped:
+            if body is None or self._stopped:
                 return
             if not response.done():
                 response.set_result(body)
             self._on_response(self._broker_id, request, body)
 
-    async def _send_until_answered(self, request: BrokerRequest) -> Response | None:
+    async def _send_until_answered(self, request: BrokerRequest) -> ControllerResponse | None:
         """Repeats a request until the broker responds. Returns the response, or None if this channel is stopped."""
         logged = ""
         while not self._stopped:

@@ -8,11 +8,10 @@ import logging
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from kstore.cluster.broker_requests import BrokerRequest
+from kstore.cluster.broker_requests import BrokerRequest, ControllerResponse
 from kstore.cluster.controller_decisions import ControllerDecisions
 from kstore.cluster.zk.znodes import ControllerEpoch
 from kstore.errors import NotControllerError
-from kstore.protocol.schema import Message
 from kstore.server.controller.controller_api import ControllerApi
 from kstore.server.controller.executor import LAST_RESPONSES_S, PlanExecutor
 from kstore.server.controller.responses import BrokerResponses
@@ -134,7 +133,7 @@ class ControllerElection:
             self._rebalancing = None
         self.executor.close()
 
-    def _on_response(self, broker_id: int, request: BrokerRequest, response: Message) -> None:
+    def _on_response(self, broker_id: int, request: BrokerRequest, response: ControllerResponse) -> None:
         self._responses.handle(broker_id, request, response)
 
     def _on_controller_changed(self) -> None:

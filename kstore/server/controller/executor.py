@@ -9,8 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from kstore.client.connection import Response
-from kstore.cluster.broker_requests import BrokerRequest
+from kstore.cluster.broker_requests import BrokerRequest, ControllerResponse
 from kstore.cluster.controller_decisions import ControllerDecisions
 from kstore.cluster.image import BrokerImage, PartitionImage
 from kstore.cluster.last_replica_standing import LogEndQuery
@@ -38,7 +37,7 @@ MIN_PAUSE_S, MAX_PAUSE_S = 1, 30
 LAST_RESPONSES_S = 5
 
 # Pending responses of brokers.
-Responses = list[asyncio.Future[Response]]
+Responses = list[asyncio.Future[ControllerResponse]]
 
 
 class PlanExecutor:
@@ -120,7 +119,7 @@ class PlanExecutor:
 
     # --- comparison of logs (rule last-replica-standing) ---
 
-    def start_log_comparison(self, responses: Sequence[asyncio.Future[Response]] = ()) -> None:
+    def start_log_comparison(self, responses: Sequence[asyncio.Future[ControllerResponse]] = ()) -> None:
         """Asks replicas for their log ends, if partitions await them. A broker that has just registered reports its
         replicas only after its `responses`."""
         decisions = self._term.decisions()
@@ -129,7 +128,7 @@ class PlanExecutor:
             self._context.start_task(self._compare_logs(decisions, responses, number=self._comparison))
 
     async def _compare_logs(
-        self, decisions: ControllerDecisions, responses: Sequence[asyncio.Future[Response]], *, number: int
+        self, decisions: ControllerDecisions, responses: Sequence[asyncio.Future[ControllerResponse]], *, number: int
     ) -> None:
         if responses:
             await asyncio.wait(responses, timeout=LOG_END_TIMEOUT_S)

@@ -24,7 +24,6 @@ from kstore.errors import (
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
-from kstore.protocol.schema import MessageStruct
 from kstore.replica.partition import BEYOND_LOG_END, DEBUGGING_CONSUMER
 
 log = logging.getLogger(__name__)
@@ -150,7 +149,7 @@ async def find_log_ends(
 async def _list_offsets(
     client: BrokerClient, keys: Iterable[TopicPartition], timestamp: int, *, timeout_ms: int
 ) -> dict[TopicPartition, int]:
-    topics: dict[str, list[MessageStruct]] = {}
+    topics: dict[str, list[ListOffsetsRequest.ListOffsetsPartition]] = {}
     for name, index in keys:
         topics.setdefault(name, []).append(
             ListOffsetsRequest.ListOffsetsPartition(partition_index=index, timestamp=timestamp)
@@ -172,7 +171,7 @@ async def _list_offsets(
 
 
 def _fetch_request(queries: Mapping[TopicPartition, LogEndQuery], epochs: Mapping[TopicPartition, int]) -> FetchRequest:
-    topics: dict[bytes, list[MessageStruct]] = {}
+    topics: dict[bytes, list[FetchRequest.FetchPartition]] = {}
     for key, epoch in epochs.items():
         topics.setdefault(queries[key].topic_id, []).append(
             FetchRequest.FetchPartition(

@@ -7,13 +7,14 @@ import logging
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from kstore.cluster.broker_requests import BrokerRequest
+from kstore.cluster.broker_requests import BrokerRequest, ControllerResponse
 from kstore.cluster.controller_decisions import ControllerDecisions
 from kstore.error_names import error_name
 from kstore.errors import NONE, KafkaStorageError
 from kstore.model import TopicPartition
-from kstore.protocol.api_keys import LEADER_AND_ISR, STOP_REPLICA, api_name
-from kstore.protocol.schema import Message
+from kstore.protocol.api_keys import api_name
+from kstore.protocol.messages.leader_and_isr import LeaderAndIsrResponse
+from kstore.protocol.messages.stop_replica import StopReplicaRequest, StopReplicaResponse
 from kstore.server.controller.executor import PlanExecutor
 from kstore.server.controller.term import ControllerTerm
 from kstore.server.interfaces import ClusterBroker
@@ -34,19 +35,19 @@ class BrokerResponses:
         self._executor = executor
         self._waiting_updates = 0
 
-    def handle(self, broker_id: int, request: BrokerRequest, response: Message) -> None:
+    def handle(self, broker_id: int, request: BrokerRequest, response: ControllerResponse) -> None:
         api_key = type(request.message).api_key
         if response.error_code != NONE:
             error = error_name(response.error_code)
             log.warning("broker %d refuses a request of the controller: %s, %s", broker_id, api_name(api_key), error)
         elif not self._term.is_active:
             return
-        elif api_key == STOP_REPLICA:
+        elif isinstance(request.message, StopReplicaRequest) and isinstance(response, StopReplicaResponse):
             self._on_replicas_stopped(broker_id, request.message, response)
-        elif api_key == LEADER_AND_ISR:
+        elif isinstance(response, LeaderAndIsrResponse):
             self._on_leader_and_isr(broker_id, response)
 
-    def _on_replicas_stopped(self, broker_id: int, request: Message, response: Message) -> None:
+    def _on_replicas_stopped(self, broker_id: int, request: StopReplicaRequest, response: StopReplicaResponse) -> None:
         decisions = self._term.decisions()
         failed = {(each.topic_name, each.partition_index) for each in response.partition_errors if each.error_code}
         for topic in request.topic_states:
@@ -66,7 +67,7 @@ class BrokerResponses:
 
         self._context.start_task(self._term.run(remove))
 
-    def _on_leader_and_isr(self, broker_id: int, response: Message) -> None:
+    def _on_leader_and_isr(self, broker_id: int, response: LeaderAndIsrResponse) -> None:
         """Handles a LeaderAndIsr response.
 
         Replicas with KAFKA_STORAGE_ERROR are offline. Earlier ones that report no error are online again.

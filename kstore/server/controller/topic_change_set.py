@@ -7,7 +7,7 @@ from kstore.cluster.zk.configs import Resource
 from kstore.cluster.zk.store import new_partition
 from kstore.errors import PolicyViolationError
 from kstore.protocol.messages.metadata_records import ConfigRecord, PartitionRecord, RemoveTopicRecord, TopicRecord
-from kstore.protocol.schema import Message, MessageStruct
+from kstore.protocol.schema import Message
 
 
 class TopicChangeSet:
@@ -33,13 +33,13 @@ class TopicChangeSet:
                 case _:
                     raise PolicyViolationError(f"a cluster with ZooKeeper does not support this change: {record!r}")
 
-    def _add_partition(self, image: ClusterImage, name: str, record: MessageStruct) -> None:
+    def _add_partition(self, image: ClusterImage, name: str, record: PartitionRecord) -> None:
         topics = self.created if name in self.created else self.expanded
         topic = topics.get(name) or image.topics[name]
         partitions = {**topic.partitions, record.partition_id: new_partition(tuple(record.replicas))}
         topics[name] = topic._replace(partitions=partitions)
 
-    def _configure(self, image: ClusterImage, record: MessageStruct) -> None:
+    def _configure(self, image: ClusterImage, record: ConfigRecord) -> None:
         resource = (record.resource_type, record.resource_name)
         configs = self.configs.setdefault(resource, dict(image.configs.get(resource, {})))
         if record.value is None:

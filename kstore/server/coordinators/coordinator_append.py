@@ -1,7 +1,7 @@
 """Batches that the broker itself appends: records of its coordinators, and markers of transactions."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from kstore._native.builder import control_batch
 from kstore._native.record import ABORT_MARKER, COMMIT_MARKER
@@ -46,7 +46,7 @@ class CoordinatorAppend:
         "is_done",
     )
 
-    def __init__(self, context: "CoreContext", acks: int, timeout_ms: int, *, on_done: Callable[[], Any]) -> None:
+    def __init__(self, context: "CoreContext", acks: int, timeout_ms: int, *, on_done: Callable[[], object]) -> None:
         self._context = context
         self._acks = acks
         self._timeout_ms = timeout_ms

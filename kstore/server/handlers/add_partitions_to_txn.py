@@ -10,7 +10,7 @@ one, before they append a producer's first batch.
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kstore._native.connection import PENDING, Request
 from kstore.cluster.topic_names import INTERNAL_TOPICS
@@ -24,7 +24,6 @@ from kstore.errors import (
 )
 from kstore.model import TopicPartition
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import CLUSTER_ACTION, WRITE_TOPIC, WRITE_TRANSACTIONAL_ID
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, run_for
@@ -65,7 +64,7 @@ def asked_transactions(asked: AddPartitionsToTxnRequest, version: int) -> list[A
     ]
 
 
-def partitions_of(topics: Sequence[Any]) -> list[TopicPartition]:
+def partitions_of(topics: Sequence[AddPartitionsToTxnRequest.AddPartitionsToTxnTopic]) -> list[TopicPartition]:
     return list(dict.fromkeys(TopicPartition(topic.name, index) for topic in topics for index in topic.partitions))
 
 
@@ -175,8 +174,10 @@ class Additions:
         return respond(self.request, AddPartitionsToTxnResponse(error_code=NONE, results_by_transaction=results))
 
 
-def topic_results(codes: Mapping[TopicPartition, int]) -> list[MessageStruct]:
-    topics: dict[str, list[MessageStruct]] = {}
+def topic_results(
+    codes: Mapping[TopicPartition, int],
+) -> list[AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult]:
+    topics: dict[str, list[AddPartitionsToTxnResponse.AddPartitionsToTxnPartitionResult]] = {}
     for (topic, index), code in codes.items():
         topics.setdefault(topic, []).append(
             AddPartitionsToTxnResponse.AddPartitionsToTxnPartitionResult(

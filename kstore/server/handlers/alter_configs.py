@@ -11,7 +11,6 @@ from kstore._native.connection import Request
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.errors import NONE, KafkaError
 from kstore.protocol.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import ALTER_CLUSTER_CONFIGS, ALTER_TOPIC_CONFIGS
 from kstore.server.alter_configs import FindKey, Wish, change_configs
 from kstore.server.config.dynamic_config import after_replacement
@@ -55,7 +54,7 @@ async def change_allowed(
     return [denial or next(refusals) for denial in denials]
 
 
-def wish_for(resource: MessageStruct) -> Wish:
+def wish_for(resource: AlterConfigsRequest.AlterConfigsResource) -> Wish:
     def after(_stored: Mapping[str, str], _find_key: FindKey) -> dict[str, str]:
         return after_replacement([(config.name, config.value) for config in resource.configs])
 

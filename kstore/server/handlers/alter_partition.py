@@ -12,7 +12,6 @@ from kstore.cluster.alter_partition import IsrProposal
 from kstore.errors import NONE, KafkaError, UnknownTopicIdError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.alter_partition import AlterPartitionRequest, AlterPartitionResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
 
@@ -48,7 +47,7 @@ async def answer(context: Context, asked: AlterPartitionRequest, version: int) -
     )
 
 
-def proposal_of(asked: AlterPartitionRequest, part: MessageStruct, version: int) -> IsrProposal:
+def proposal_of(asked: AlterPartitionRequest, part: AlterPartitionRequest.PartitionData, version: int) -> IsrProposal:
     if version >= EPOCHS_FROM:
         isr = {each.broker_id: each.broker_epoch for each in part.new_isr_with_epochs}
     else:
@@ -57,8 +56,11 @@ def proposal_of(asked: AlterPartitionRequest, part: MessageStruct, version: int)
 
 
 def result(
-    context: Context, name: str | None, part: MessageStruct, results: dict[TopicPartition, KafkaError | None]
-) -> MessageStruct:
+    context: Context,
+    name: str | None,
+    part: AlterPartitionRequest.PartitionData,
+    results: dict[TopicPartition, KafkaError | None],
+) -> AlterPartitionResponse.PartitionData:
     data = AlterPartitionResponse.PartitionData(partition_index=part.partition_index)
     if name is None:
         data.error_code = UnknownTopicIdError.code

@@ -16,7 +16,6 @@ from kstore.protocol.messages.alter_partition_reassignments import (
     AlterPartitionReassignmentsRequest,
     AlterPartitionReassignmentsResponse,
 )
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, respond_later
@@ -91,8 +90,10 @@ def denied(asked: AlterPartitionReassignmentsRequest, denial: KafkaError) -> Alt
     )
 
 
-def topic_responses(results: Mapping[TopicPartition, KafkaError | None]) -> list[MessageStruct]:
-    by_topic: dict[str, list[MessageStruct]] = {}
+def topic_responses(
+    results: Mapping[TopicPartition, KafkaError | None],
+) -> list[AlterPartitionReassignmentsResponse.ReassignableTopicResponse]:
+    by_topic: dict[str, list[AlterPartitionReassignmentsResponse.ReassignablePartitionResponse]] = {}
     for key, refusal in results.items():
         by_topic.setdefault(key.topic, []).append(
             AlterPartitionReassignmentsResponse.ReassignablePartitionResponse(

@@ -9,7 +9,6 @@ from kstore._native.connection import Request
 from kstore.errors import NONE
 from kstore.model import TopicPartition
 from kstore.protocol.messages.alter_replica_log_dirs import AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
@@ -26,7 +25,7 @@ def handle(context: Context, request: Request) -> object:
     }
     denial = context.authorizer.denial(request, ALTER_CLUSTER)
     errors = dict.fromkeys(wishes, denial) if denial else context.log_dir_moves.ask(wishes)
-    topics: dict[str, list[MessageStruct]] = {}
+    topics: dict[str, list[AlterReplicaLogDirsResponse.AlterReplicaLogDirPartitionResult]] = {}
     for key, error in errors.items():
         result = AlterReplicaLogDirsResponse.AlterReplicaLogDirPartitionResult(
             partition_index=key.partition, error_code=NONE if error is None else error.code

@@ -15,11 +15,14 @@ from kstore.protocol.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
     AlterUserScramCredentialsResponse,
 )
-from kstore.protocol.schema import MessageStruct
 from kstore.security.scram_credential import ScramCredential
 from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
+
+Entry = (
+    AlterUserScramCredentialsRequest.ScramCredentialDeletion | AlterUserScramCredentialsRequest.ScramCredentialUpsertion
+)
 
 
 def handle(context: Context, request: Request) -> object:
@@ -32,8 +35,9 @@ def handle(context: Context, request: Request) -> object:
 async def alter(
     context: Context, request: Request, asked: AlterUserScramCredentialsRequest
 ) -> AlterUserScramCredentialsResponse:
-    entries_by_user: dict[str, list[MessageStruct]] = {}
-    for entry in (*asked.deletions, *asked.upsertions):
+    entries_by_user: dict[str, list[Entry]] = {}
+    asked_entries: list[Entry] = [*asked.deletions, *asked.upsertions]
+    for entry in asked_entries:
         entries_by_user.setdefault(entry.name, []).append(entry)
     results = []
     refusal = context.authorizer.denial(request, ALTER_CLUSTER)
@@ -51,7 +55,7 @@ async def alter(
     return AlterUserScramCredentialsResponse(results=results)
 
 
-def changes_of(entries: list[MessageStruct]) -> CredentialChanges:
+def changes_of(entries: list[Entry]) -> CredentialChanges:
     """The deletions and upsertions of one user. Raises KafkaError."""
     changes: dict[str, ScramCredential | None] = {}
     for entry in entries:

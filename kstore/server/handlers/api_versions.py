@@ -54,7 +54,7 @@ def handle(context: Context, request: Request) -> object:
     return respond(request, answer)
 
 
-def range_of(api_key: int, lowest: int, highest: int) -> object:
+def range_of(api_key: int, lowest: int, highest: int) -> ApiVersionsResponse.ApiVersion:
     return ApiVersionsResponse.ApiVersion(
         api_key=api_key, min_version=ADVERTISED_LOWEST.get(api_key, lowest), max_version=highest
     )

@@ -10,7 +10,6 @@ from kstore.cluster.access.acl import Acl
 from kstore.cluster.access.records import acl_from_fields
 from kstore.errors import KafkaError
 from kstore.protocol.messages.create_acls import CreateAclsRequest, CreateAclsResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
@@ -32,7 +31,7 @@ async def create(context: Context, request: Request, asked: CreateAclsRequest) -
     return CreateAclsResponse(results=[result(error) for error in errors])
 
 
-def parse(creation: MessageStruct) -> Acl | KafkaError:
+def parse(creation: CreateAclsRequest.AclCreation) -> Acl | KafkaError:
     try:
         acl = acl_from_fields(creation, creation.resource_pattern_type)
         acl.check()
@@ -41,7 +40,7 @@ def parse(creation: MessageStruct) -> Acl | KafkaError:
     return acl
 
 
-def result(error: KafkaError | None) -> MessageStruct:
+def result(error: KafkaError | None) -> CreateAclsResponse.AclCreationResult:
     if error is None:
         return CreateAclsResponse.AclCreationResult()
     return CreateAclsResponse.AclCreationResult(error_code=error.code, error_message=str(error))

@@ -12,7 +12,7 @@ from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import Placement, TooManyRecordsError, check_size, grow_topic
 from kstore.errors import NONE, InvalidRequestError, KafkaError, PartlyRefusedError, UnknownTopicOrPartitionError
 from kstore.protocol.messages.create_partitions import CreatePartitionsRequest, CreatePartitionsResponse
-from kstore.protocol.schema import Message, MessageStruct
+from kstore.protocol.schema import Message
 from kstore.server.access.actions import ALTER_TOPIC
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
@@ -55,7 +55,9 @@ async def create(context: Context, request: Request, asked: CreatePartitionsRequ
     )
 
 
-def grow(placement: Placement, image: ClusterImage, topic: MessageStruct) -> list[Message]:
+def grow(
+    placement: Placement, image: ClusterImage, topic: CreatePartitionsRequest.CreatePartitionsTopic
+) -> list[Message]:
     known = image.topics.get(topic.name)
     if known is None:
         raise UnknownTopicOrPartitionError(f"there is no topic {topic.name!r}")
@@ -68,7 +70,7 @@ def grow(placement: Placement, image: ClusterImage, topic: MessageStruct) -> lis
     )
 
 
-def result(name: str, refusal: KafkaError | None) -> MessageStruct:
+def result(name: str, refusal: KafkaError | None) -> CreatePartitionsResponse.CreatePartitionsTopicResult:
     return CreatePartitionsResponse.CreatePartitionsTopicResult(
         name=name,
         error_code=NONE if refusal is None else refusal.code,

@@ -25,7 +25,7 @@ from kstore.errors import (
 )
 from kstore.model import ZERO_UUID
 from kstore.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
-from kstore.protocol.schema import Message, MessageStruct
+from kstore.protocol.schema import Message
 from kstore.server.access.actions import DESCRIBE_TOPIC_CONFIGS
 from kstore.server.config.describe_config import describe_topic
 from kstore.server.config.dynamic_config import check_topic
@@ -43,7 +43,7 @@ def handle(context: Context, request: Request) -> object:
 async def create(context: Context, request: Request, asked: CreateTopicsRequest) -> CreateTopicsResponse:
     mentions = Counter(topic.name for topic in asked.topics)
     wanted = [topic for topic in asked.topics if mentions[topic.name] == 1 and topic.name != METADATA_TOPIC]
-    results: list[MessageStruct] = []
+    results: list[CreateTopicsResponse.CreatableTopicResult] = []
     told = Told(context) if request.api_version >= CONFIGS_FROM else None
 
     def decide(image: ClusterImage) -> list[Message]:
@@ -83,9 +83,9 @@ class Told:
 
     def __init__(self, context: Context) -> None:
         self._config = context.config
-        self._made: dict[frozenset[tuple[str, str]], list[MessageStruct]] = {}
+        self._made: dict[frozenset[tuple[str, str]], list[CreateTopicsResponse.CreatableTopicConfigs]] = {}
 
-    def of(self, configs: dict[str, str]) -> list[MessageStruct]:
+    def of(self, configs: dict[str, str]) -> list[CreateTopicsResponse.CreatableTopicConfigs]:
         key = frozenset(configs.items())
         if key not in self._made:
             self._made[key] = [
@@ -103,8 +103,13 @@ class Told:
 
 
 def accept(
-    context: Context, topic: MessageStruct, creation: TopicCreation, told: Told | None, *, validate_only: bool
-) -> MessageStruct:
+    context: Context,
+    topic: CreateTopicsRequest.CreatableTopic,
+    creation: TopicCreation,
+    told: Told | None,
+    *,
+    validate_only: bool,
+) -> CreateTopicsResponse.CreatableTopicResult:
     """Adds one topic to `creation`, or returns its error."""
     try:
         creation.check_name(topic.name)
@@ -131,14 +136,14 @@ def accept(
     )
 
 
-def configs_of(topic: MessageStruct) -> dict[str, str]:
+def configs_of(topic: CreateTopicsRequest.CreatableTopic) -> dict[str, str]:
     nulls = [config.name for config in topic.configs if config.value is None]
     if nulls:
         raise InvalidConfigError(f"no value is given for {', '.join(nulls)}")
-    return {config.name: config.value for config in topic.configs}
+    return {config.name: config.value or "" for config in topic.configs}
 
 
-def assignments_of(topic: MessageStruct) -> dict[int, list[int]]:
+def assignments_of(topic: CreateTopicsRequest.CreatableTopic) -> dict[int, list[int]]:
     assignments: dict[int, list[int]] = {}
     for each in topic.assignments:
         if each.partition_index in assignments:
@@ -147,5 +152,5 @@ def assignments_of(topic: MessageStruct) -> dict[int, list[int]]:
     return assignments
 
 
-def refused(name: str, error: KafkaError) -> MessageStruct:
+def refused(name: str, error: KafkaError) -> CreateTopicsResponse.CreatableTopicResult:
     return CreateTopicsResponse.CreatableTopicResult(name=name, error_code=error.code, error_message=str(error))

@@ -13,7 +13,6 @@ from kstore.cluster.access.acl_filter import AclFilter
 from kstore.cluster.access.records import acl_fields
 from kstore.errors import NONE, KafkaError
 from kstore.protocol.messages.delete_acls import DeleteAclsRequest, DeleteAclsResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
@@ -52,7 +51,7 @@ async def delete(context: Context, request: Request, asked: DeleteAclsRequest) -
     )
 
 
-def result(acl: Acl, error: KafkaError | None) -> MessageStruct:
+def result(acl: Acl, error: KafkaError | None) -> DeleteAclsResponse.DeleteAclsMatchingAcl:
     return DeleteAclsResponse.DeleteAclsMatchingAcl(
         error_code=error.code if error else NONE, error_message=str(error) if error else None, **acl_fields(acl)
     )

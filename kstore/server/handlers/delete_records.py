@@ -15,7 +15,6 @@ from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.errors import InvalidTopicError, KafkaError, RequestTimedOutError, UnknownTopicOrPartitionError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import DELETE_TOPIC
 from kstore.server.context import Context
 from kstore.server.requests.purgatory import DelayedRequest
@@ -84,7 +83,7 @@ def state_of(context: Context, key: TopicPartition, deletion: Deletion) -> int |
 
 
 def answer(context: Context, request: Request, deletions: dict[TopicPartition, Deletion]) -> bytes:
-    topics: dict[str, list[MessageStruct]] = {}
+    topics: dict[str, list[DeleteRecordsResponse.DeleteRecordsPartitionResult]] = {}
     for key, deletion in deletions.items():
         result = DeleteRecordsResponse.DeleteRecordsPartitionResult(partition_index=key.partition)
         state = state_of(context, key, deletion)

@@ -21,7 +21,7 @@ from kstore.errors import (
 )
 from kstore.model import ZERO_UUID, uuid_to_text
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
-from kstore.protocol.schema import Message, MessageStruct
+from kstore.protocol.schema import Message
 from kstore.server.access.actions import DELETE_ANY_TOPIC, DELETE_TOPIC, DESCRIBE_TOPIC
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, respond_later
@@ -50,7 +50,7 @@ def handle(context: Context, request: Request) -> object:
 
 
 async def delete(context: Context, request: Request, mentions: list[Mention]) -> DeleteTopicsResponse:
-    results: list[MessageStruct] = []
+    results: list[DeleteTopicsResponse.DeletableTopicResult] = []
     doomed: dict[bytes, TopicImage] = {}
 
     def decide(image: ClusterImage) -> list[Message]:
@@ -88,7 +88,9 @@ async def delete(context: Context, request: Request, mentions: list[Mention]) ->
     return DeleteTopicsResponse(responses=results)
 
 
-def denied(context: Context, request: Request, image: ClusterImage, mention: Mention) -> MessageStruct | None:
+def denied(
+    context: Context, request: Request, image: ClusterImage, mention: Mention
+) -> DeleteTopicsResponse.DeletableTopicResult | None:
     """The result for a topic that the client may not delete."""
     authorizer = context.authorizer
     name = image.topic_names.get(mention.topic_id) if mention.name is None else mention.name
@@ -132,7 +134,7 @@ def find(image: ClusterImage, mention: Mention, count: int) -> TopicImage:
     return topic
 
 
-def refused(mention: Mention, error: KafkaError) -> MessageStruct:
+def refused(mention: Mention, error: KafkaError) -> DeleteTopicsResponse.DeletableTopicResult:
     return DeleteTopicsResponse.DeletableTopicResult(
         name=mention.name, topic_id=mention.topic_id, error_code=error.code, error_message=str(error)
     )

@@ -11,7 +11,6 @@ from kstore.cluster.access.acl_filter import AclFilter
 from kstore.cluster.access.rules import group_by_pattern
 from kstore.errors import KafkaError
 from kstore.protocol.messages.describe_acls import DescribeAclsRequest, DescribeAclsResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import DESCRIBE_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
@@ -28,7 +27,7 @@ def handle(context: Context, request: Request) -> object:
     return respond(request, DescribeAclsResponse(resources=[describe(*each) for each in found.items()]))
 
 
-def describe(pattern: Pattern, acls: set[Acl]) -> MessageStruct:
+def describe(pattern: Pattern, acls: set[Acl]) -> DescribeAclsResponse.DescribeAclsResource:
     return DescribeAclsResponse.DescribeAclsResource(
         resource_type=pattern.resource_type.value,
         resource_name=pattern.name,

@@ -12,7 +12,6 @@ from collections import Counter
 from kstore._native.connection import Request
 from kstore.errors import InvalidRequestError, KafkaError, UnsupportedVersionError
 from kstore.protocol.messages.describe_client_quotas import DescribeClientQuotasRequest, DescribeClientQuotasResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import DESCRIBE_CLUSTER_CONFIGS
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
@@ -33,7 +32,7 @@ def handle(context: Context, request: Request) -> object:
     return respond(request, DescribeClientQuotasResponse())
 
 
-def check(components: list[MessageStruct]) -> None:
+def check(components: list[DescribeClientQuotasRequest.ComponentData]) -> None:
     """Raises the KafkaError that refuses a filter."""
     mentions = Counter(component.entity_type for component in components)
     for component in components:

@@ -11,7 +11,6 @@ from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.errors import InvalidRequestError, KafkaError, UnknownTopicOrPartitionError
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import DESCRIBE_CLUSTER_CONFIGS, DESCRIBE_GROUP_CONFIGS, DESCRIBE_TOPIC_CONFIGS
 from kstore.server.config.broker_loggers import describe_loggers
 from kstore.server.config.config_keys import find_broker_key, reason_for
@@ -68,7 +67,7 @@ def answer(
     results = []
     # A resource is described once, however often a small request asks for it.
     resources = {(resource.resource_type, resource.resource_name): resource for resource in asked.resources}
-    told: dict[object, list[MessageStruct]] = {}
+    told: dict[object, list[DescribeConfigsResponse.DescribeConfigsResourceResult]] = {}
     for resource in resources.values():
         result = DescribeConfigsResponse.DescribeConfigsResult(
             error_message=None,
@@ -90,7 +89,7 @@ def answer(
     return DescribeConfigsResponse(results=results)
 
 
-def action_for(resource: MessageStruct) -> tuple[Action, str]:
+def action_for(resource: DescribeConfigsRequest.DescribeConfigsResource) -> tuple[Action, str]:
     """The action that the client needs, and the resource name for it."""
     if resource.resource_type == TOPIC_RESOURCE:
         return DESCRIBE_TOPIC_CONFIGS, resource.resource_name
@@ -99,7 +98,7 @@ def action_for(resource: MessageStruct) -> tuple[Action, str]:
     return DESCRIBE_CLUSTER_CONFIGS, CLUSTER_NAME
 
 
-def what_is_described(image: ClusterImage, resource: MessageStruct) -> object:
+def what_is_described(image: ClusterImage, resource: DescribeConfigsRequest.DescribeConfigsResource) -> object:
     """A cache key that is equal for resources that have the same entries: most topics of a cluster have the brokers'
     configuration."""
     name, keys = resource.resource_name, resource.configuration_keys
@@ -108,7 +107,9 @@ def what_is_described(image: ClusterImage, resource: MessageStruct) -> object:
     return resource.resource_type, name
 
 
-def entries(context: Context, image: ClusterImage, resource: MessageStruct) -> list[ConfigEntry]:
+def entries(
+    context: Context, image: ClusterImage, resource: DescribeConfigsRequest.DescribeConfigsResource
+) -> list[ConfigEntry]:
     """The entries that are asked for. Raises the KafkaError that refuses the resource."""
     name, keys = resource.resource_name, resource.configuration_keys
     if resource.resource_type == TOPIC_RESOURCE:
@@ -133,7 +134,9 @@ def entries(context: Context, image: ClusterImage, resource: MessageStruct) -> l
     )
 
 
-def described(entry: ConfigEntry, resource_type: int, asked: DescribeConfigsRequest, version: int) -> MessageStruct:
+def described(
+    entry: ConfigEntry, resource_type: int, asked: DescribeConfigsRequest, version: int
+) -> DescribeConfigsResponse.DescribeConfigsResourceResult:
     return DescribeConfigsResponse.DescribeConfigsResourceResult(
         name=entry.name,
         value=entry.value,

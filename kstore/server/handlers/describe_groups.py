@@ -10,7 +10,6 @@ Up to version 5 a group that is not there is described as Dead, without an error
 from kstore._native.connection import Request
 from kstore.errors import NONE, GroupIdNotFoundError, KafkaError
 from kstore.protocol.messages.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import DESCRIBE_GROUP, GROUP_ACTIONS
 from kstore.server.access.authorizer import OPERATIONS_NOT_ASKED
 from kstore.server.context import Context
@@ -34,7 +33,9 @@ def handle(context: Context, request: Request) -> object:
     return respond(request, DescribeGroupsResponse(groups=groups))
 
 
-def describe(context: Context, request: Request, group_id: str, *, with_operations: bool) -> MessageStruct:
+def describe(
+    context: Context, request: Request, group_id: str, *, with_operations: bool
+) -> DescribeGroupsResponse.DescribedGroup:
     try:
         context.authorizer.require(request, DESCRIBE_GROUP, group_id)
         found = context.groups.ask(group_id, lambda shard, _: shard.describe_group(group_id))

@@ -13,7 +13,6 @@ from kstore.errors import KafkaStorageError
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import TopicPartition
 from kstore.protocol.messages.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import DESCRIBE_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, respond_later
@@ -51,14 +50,14 @@ def describe_one(
     log_dir: LogDir,
     wanted: Collection[TopicPartition] | None,
     volume: tuple[int, int] | None,
-) -> MessageStruct:
+) -> DescribeLogDirsResponse.DescribeLogDirsResult:
     result = DescribeLogDirsResponse.DescribeLogDirsResult(log_dir=log_dir.path)
     if log_dir.failure is not None:
         result.error_code = KafkaStorageError.code
         return result
     if volume is not None:
         result.total_bytes, result.usable_bytes = volume
-    topics: dict[str, list[MessageStruct]] = {}
+    topics: dict[str, list[DescribeLogDirsResponse.DescribeLogDirsPartition]] = {}
     for partition in context.replicas:
         topic, index = partition.topic_partition
         if partition.log.log_dir is log_dir and (wanted is None or partition.topic_partition in wanted):

@@ -10,7 +10,6 @@ from kstore.cluster.topic_names import validate_topic_name
 from kstore.errors import KafkaError
 from kstore.model import NO_SEQUENCE
 from kstore.protocol.messages.describe_producers import DescribeProducersRequest, DescribeProducersResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import READ_TOPIC
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
@@ -31,7 +30,7 @@ def handle(context: Context, request: Request) -> object:
     return respond(request, DescribeProducersResponse(topics=topics))
 
 
-def describe(context: Context, request: Request, topic: str, index: int) -> MessageStruct:
+def describe(context: Context, request: Request, topic: str, index: int) -> DescribeProducersResponse.PartitionResponse:
     """The producers of one partition, or the refusal."""
     try:
         validate_topic_name(topic)

@@ -12,7 +12,6 @@ from kstore.cluster.metadata_log import METADATA_PARTITION, MetadataLog
 from kstore.errors import UnknownTopicOrPartitionError
 from kstore.model import ZERO_UUID
 from kstore.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import DESCRIBE_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
@@ -41,7 +40,7 @@ def handle(context: Context, request: Request) -> object:
     return respond(request, DescribeQuorumResponse(topics=topics, nodes=nodes))
 
 
-def describe(context: Context, metadata: MetadataLog, version: int) -> MessageStruct:
+def describe(context: Context, metadata: MetadataLog, version: int) -> DescribeQuorumResponse.PartitionData:
     now_ms = context.clock.now_ms()
     end = metadata.image.offset + 1
     voter = DescribeQuorumResponse.ReplicaState(
@@ -60,7 +59,7 @@ def describe(context: Context, metadata: MetadataLog, version: int) -> MessageSt
     )
 
 
-def unknown(index: int) -> MessageStruct:
+def unknown(index: int) -> DescribeQuorumResponse.PartitionData:
     return DescribeQuorumResponse.PartitionData(
         partition_index=index,
         error_code=UnknownTopicOrPartitionError.code,
@@ -68,7 +67,7 @@ def unknown(index: int) -> MessageStruct:
     )
 
 
-def this_node(context: Context, request: Request) -> MessageStruct:
+def this_node(context: Context, request: Request) -> DescribeQuorumResponse.Node:
     """Describes this node with the endpoint that the client uses, because it has no controller endpoint."""
     listener = request.connection.listener_name
     endpoint = context.advertised[listener]

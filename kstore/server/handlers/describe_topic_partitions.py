@@ -15,7 +15,6 @@ from kstore.protocol.messages.describe_topic_partitions import (
     DescribeTopicPartitionsRequest,
     DescribeTopicPartitionsResponse,
 )
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import DESCRIBE_TOPIC, TOPIC_ACTIONS
 from kstore.server.context import Context
 from kstore.server.responses.live_brokers import partition_state
@@ -34,7 +33,7 @@ def handle(context: Context, request: Request) -> object:
     authorizer = context.authorizer
     answer = page(context, asked, [name for name in names if authorizer.allows(request, DESCRIBE_TOPIC, name)], limit)
     for topic in answer.topics:
-        topic.topic_authorized_operations = authorizer.operations(request, TOPIC_ACTIONS, topic.name)
+        topic.topic_authorized_operations = authorizer.operations(request, TOPIC_ACTIONS, topic.name or "")
     if asked.topics:
         denials = authorizer.denials(request, DESCRIBE_TOPIC, names)
         answer.topics += [problem(name, denial.code) for name, denial in denials.items()]
@@ -80,7 +79,7 @@ def page(
     return answer
 
 
-def cursor_at(topic: str, index: int) -> MessageStruct:
+def cursor_at(topic: str, index: int) -> DescribeTopicPartitionsResponse.Cursor:
     return DescribeTopicPartitionsResponse.Cursor(topic_name=topic, partition_index=index)
 
 
@@ -92,7 +91,7 @@ def why_unknown(name: str) -> int:
     return UnknownTopicOrPartitionError.code
 
 
-def problem(name: str, error_code: int) -> MessageStruct:
+def problem(name: str, error_code: int) -> DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic:
     return DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic(
         error_code=error_code,
         name=name,
@@ -102,7 +101,9 @@ def problem(name: str, error_code: int) -> MessageStruct:
     )
 
 
-def describe(context: Context, topic: TopicImage, indexes: range) -> MessageStruct:
+def describe(
+    context: Context, topic: TopicImage, indexes: range
+) -> DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic:
     partitions = []
     for index in indexes:
         partition = topic.partitions[index]

@@ -8,7 +8,6 @@ Kafka: TransactionCoordinator.handleDescribeTransactions, DescribeTransactionsRe
 from kstore._native.connection import Request
 from kstore.errors import KafkaError
 from kstore.protocol.messages.describe_transactions import DescribeTransactionsRequest, DescribeTransactionsResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import DESCRIBE_TOPIC, DESCRIBE_TRANSACTIONAL_ID
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
@@ -20,7 +19,9 @@ def handle(context: Context, request: Request) -> object:
     return respond(request, DescribeTransactionsResponse(transaction_states=states))
 
 
-def describe(context: Context, request: Request, transactional_id: str) -> MessageStruct:
+def describe(
+    context: Context, request: Request, transactional_id: str
+) -> DescribeTransactionsResponse.TransactionState:
     try:
         context.authorizer.require(request, DESCRIBE_TRANSACTIONAL_ID, transactional_id)
         runner = context.transactions.runner_for(transactional_id)

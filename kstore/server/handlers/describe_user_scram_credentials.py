@@ -14,7 +14,6 @@ from kstore.protocol.messages.describe_user_scram_credentials import (
     DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse,
 )
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import DESCRIBE_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
@@ -42,7 +41,9 @@ async def describe(context: Context, request: Request, names: list[str]) -> Desc
     )
 
 
-def result(name: str, credentials: Credentials | None, mentions: int) -> MessageStruct:
+def result(
+    name: str, credentials: Credentials | None, mentions: int
+) -> DescribeUserScramCredentialsResponse.DescribeUserScramCredentialsResult:
     if mentions > 1:
         return refused(name, DuplicateResourceError(f"user {name!r} is in the request {mentions} times"))
     if not credentials:
@@ -58,7 +59,7 @@ def result(name: str, credentials: Credentials | None, mentions: int) -> Message
     )
 
 
-def refused(name: str, error: KafkaError) -> MessageStruct:
+def refused(name: str, error: KafkaError) -> DescribeUserScramCredentialsResponse.DescribeUserScramCredentialsResult:
     return DescribeUserScramCredentialsResponse.DescribeUserScramCredentialsResult(
         user=name, error_code=error.code, error_message=str(error)
     )

@@ -23,7 +23,6 @@ from kstore.errors import (
 )
 from kstore.model import TopicPartition
 from kstore.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
@@ -55,7 +54,7 @@ async def elect(context: Context, request: Request, asked: ElectLeadersRequest) 
     if keys is None:
         # For a request about all partitions, the response has only those that needed an election.
         results = {key: error for key, error in results.items() if not isinstance(error, ElectionNotNeededError)}
-    by_topic: dict[str, list[MessageStruct]] = {}
+    by_topic: dict[str, list[ElectLeadersResponse.PartitionResult]] = {}
     for key, refusal in results.items():
         by_topic.setdefault(key.topic, []).append(
             ElectLeadersResponse.PartitionResult(

@@ -20,7 +20,7 @@ from kstore._native.fetch_session import (
     FetchContext,
     FetchPartition,
 )
-from kstore._native.hot_messages import decode_fetch, encode_fetch_response
+from kstore._native.hot_messages import FetchPayload, decode_fetch, encode_fetch_response
 from kstore.errors import (
     NONE,
     InconsistentTopicIdError,
@@ -59,7 +59,9 @@ ANY_REPLICA_FROM = 11
 def create_handler(context: Context) -> ConsumerFetches:
     """Creates the fast handler for ordinary consumer fetches. It leaves all others to `handle` and FetchOperation."""
 
-    def respond_otherwise(request: Request, payload: Any, fetch_context: FetchContext, *, has_waited: bool) -> object:
+    def respond_otherwise(
+        request: Request, payload: FetchPayload, fetch_context: FetchContext, *, has_waited: bool
+    ) -> object:
         operation = FetchOperation(context, request, payload, fetch_context)
         return operation.read_again_and_respond() if has_waited else operation.start()
 
@@ -112,7 +114,7 @@ class FetchOperation(DelayedFetch):
         "uncached",
     )
 
-    def __init__(self, context: Context, request: Request, payload: Any, fetch_context: FetchContext) -> None:
+    def __init__(self, context: Context, request: Request, payload: FetchPayload, fetch_context: FetchContext) -> None:
         self._context = context
         self._request = request
         self._payload = payload
@@ -442,7 +444,7 @@ class FetchOperation(DelayedFetch):
             context.replicas.quotas.leader.record(size, monotonic_ms)
 
 
-def has_nothing_new(partition: Partition, wanted: FetchPartition, payload: Any) -> bool:
+def has_nothing_new(partition: Partition, wanted: FetchPartition, payload: FetchPayload) -> bool:
     """True if an in-sync follower has all records and knows the high watermark and log start. This is the case for most
     partitions most of the time."""
     leader, log = partition.leader, partition.log
@@ -472,7 +474,7 @@ class ReplicaSelector:
         self._racks = racks
 
     @classmethod
-    def of(cls, context: Context, request: Request, payload: Any) -> "ReplicaSelector | None":
+    def of(cls, context: Context, request: Request, payload: FetchPayload) -> "ReplicaSelector | None":
         """The selector for this fetch; None if the consumer always reads from this broker."""
         name = context.config.replica_selector_class
         select = None if name is None else SELECTORS[name]

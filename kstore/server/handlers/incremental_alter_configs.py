@@ -14,7 +14,6 @@ from kstore.protocol.messages.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 )
-from kstore.protocol.schema import MessageStruct
 from kstore.server.alter_configs import FindKey, Wish
 from kstore.server.config.dynamic_config import Operation, after_operations
 from kstore.server.context import Context
@@ -45,7 +44,7 @@ async def alter(
     )
 
 
-def wish_for(resource: MessageStruct) -> Wish:
+def wish_for(resource: IncrementalAlterConfigsRequest.AlterConfigsResource) -> Wish:
     operations = [Operation(each.name, each.config_operation, each.value) for each in resource.configs]
 
     def after(stored: Mapping[str, str], find_key: FindKey) -> dict[str, str]:

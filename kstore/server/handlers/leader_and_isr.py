@@ -9,7 +9,6 @@ from kstore._native.connection import Request
 from kstore.errors import KafkaError, StaleBrokerEpochError, StaleControllerEpochError, UnknownTopicOrPartitionError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest, LeaderAndIsrResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
 
@@ -48,7 +47,11 @@ async def answer(context: Context, asked: LeaderAndIsrRequest) -> LeaderAndIsrRe
     return LeaderAndIsrResponse(topics=topics)
 
 
-def apply(context: Context, topic: MessageStruct, state: MessageStruct) -> int:
+def apply(
+    context: Context,
+    topic: LeaderAndIsrRequest.LeaderAndIsrTopicState,
+    state: LeaderAndIsrRequest.LeaderAndIsrPartitionState,
+) -> int:
     if context.node_id not in state.replicas:
         return UnknownTopicOrPartitionError.code
     key = TopicPartition(topic.topic_name, state.partition_index)

@@ -11,7 +11,6 @@ from kstore._native.connection import Request
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import UnsupportedVersionError
 from kstore.protocol.messages.list_config_resources import ListConfigResourcesRequest, ListConfigResourcesResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import DESCRIBE_CLUSTER_CONFIGS
 from kstore.server.context import Context
 from kstore.server.handlers.describe_configs import BROKER_LOGGER_RESOURCE, CLIENT_METRICS_RESOURCE, GROUP_RESOURCE
@@ -41,5 +40,5 @@ def names_of(context: Context, kind: int) -> Iterable[str]:
     return [str(context.node_id)] if kind in (BROKER_RESOURCE, BROKER_LOGGER_RESOURCE) else ()
 
 
-def resource(kind: int, name: str) -> MessageStruct:
+def resource(kind: int, name: str) -> ListConfigResourcesResponse.ConfigResource:
     return ListConfigResourcesResponse.ConfigResource(resource_name=name, resource_type=kind)

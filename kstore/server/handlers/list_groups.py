@@ -8,7 +8,6 @@ Kafka: KafkaApis.handleListGroupsRequest, GroupCoordinator.handleListGroups, Lis
 from kstore._native.connection import Request
 from kstore.errors import NONE, KafkaError
 from kstore.protocol.messages.list_groups import ListGroupsRequest, ListGroupsResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import DESCRIBE_CLUSTER, DESCRIBE_GROUP
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
@@ -16,7 +15,7 @@ from kstore.server.responses.respond import respond
 
 def handle(context: Context, request: Request) -> object:
     asked = ListGroupsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    groups: list[MessageStruct] = []
+    groups: list[ListGroupsResponse.ListedGroup] = []
     error_code = NONE
     may_see_all = context.authorizer.allows(request, DESCRIBE_CLUSTER)
     for group in context.groups.listed(asked.states_filter, asked.types_filter):

@@ -27,7 +27,7 @@ from kstore.model import (
     MAX_TIMESTAMP,
 )
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
-from kstore.protocol.schema import Message, MessageStruct
+from kstore.protocol.schema import Message
 from kstore.replica.partition import DEBUGGING_CONSUMER
 from kstore.server.access.actions import DESCRIBE_TOPIC
 from kstore.server.context import Context
@@ -107,7 +107,9 @@ class Search:
         self.replica_id = replica_id
         self.version = version
         # (topic, the partition of the request, its answer)
-        self.left: list[tuple[str, MessageStruct, MessageStruct]] = []
+        self.left: list[
+            tuple[str, ListOffsetsRequest.ListOffsetsPartition, ListOffsetsResponse.ListOffsetsPartitionResponse]
+        ] = []
 
     def __call__(self, wait: bool) -> list[Warmup | None]:
         """Looks up the remaining partitions.
@@ -131,7 +133,7 @@ class Search:
         self.left = cold
         return missing
 
-    def look_up(self, topic: str, part: MessageStruct, *, wait: bool) -> tuple[int, int, int]:
+    def look_up(self, topic: str, part: ListOffsetsRequest.ListOffsetsPartition, *, wait: bool) -> tuple[int, int, int]:
         """Finds (timestamp, offset, leader epoch) in one partition; all -1 if no record is that late, or nothing is
         tiered. Raises NotCachedError."""
         timestamp: int = part.timestamp

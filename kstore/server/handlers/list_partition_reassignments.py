@@ -12,7 +12,6 @@ from kstore.protocol.messages.list_partition_reassignments import (
     ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsResponse,
 )
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import DESCRIBE_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, respond_later
@@ -36,7 +35,7 @@ async def answer(context: Context, asked: ListPartitionReassignmentsRequest) -> 
     wanted = None
     if asked.topics is not None:
         wanted = {TopicPartition(topic.name, index) for topic in asked.topics for index in topic.partition_indexes}
-    by_topic: dict[str, list[MessageStruct]] = {}
+    by_topic: dict[str, list[ListPartitionReassignmentsResponse.OngoingPartitionReassignment]] = {}
     for key, partition in found.items():
         if wanted is None or key in wanted:
             by_topic.setdefault(key.topic, []).append(

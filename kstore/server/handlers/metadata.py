@@ -10,7 +10,6 @@ does. A single broker says that too, because kafkajs does not ask again after KR
 
 import contextlib
 from collections.abc import Mapping, Sequence
-from typing import Any
 
 from kstore._native.connection import Request
 from kstore.cluster.image import TopicImage
@@ -55,11 +54,11 @@ def denial_of(context: Context, request: Request, name: str, *, is_new: bool) ->
     return denial or (context.authorizer.creation_denial(request, name) if is_new else None)
 
 
-def names_ids(asked: Any) -> bool:
+def names_ids(asked: MetadataRequest) -> bool:
     return any(topic.topic_id != ZERO_UUID or topic.name is None for topic in asked.topics or ())
 
 
-def refuse_ids(asked: Any) -> Any:
+def refuse_ids(asked: MetadataRequest) -> MetadataResponse:
     """Refuses topics that are requested by id in versions 10 and 11, which have the field but forbid its use
     (KIP-516)."""
     return MetadataResponse(
@@ -67,7 +66,7 @@ def refuse_ids(asked: Any) -> Any:
             MetadataResponse.MetadataResponseTopic(
                 error_code=InvalidRequestError.code, name=topic.name or "", topic_id=topic.topic_id
             )
-            for topic in asked.topics
+            for topic in asked.topics or ()
         ]
     )
 
@@ -92,12 +91,13 @@ async def create(context: Context, names: Sequence[str]) -> None:
         context.topics.being_created.difference_update(names)
 
 
-def wanted_topics(asked: Any) -> Sequence[Any]:
+def wanted_topics(asked: MetadataRequest) -> Sequence[MetadataRequest.MetadataRequestTopic]:
     """The topics to describe. If some topics of the request have an id, only those count. Names are ignored then."""
-    return [topic for topic in asked.topics if topic.topic_id != ZERO_UUID] or asked.topics
+    topics = asked.topics or []
+    return [topic for topic in topics if topic.topic_id != ZERO_UUID] or topics
 
 
-def missing_topics(context: Context, asked: Any) -> list[str]:
+def missing_topics(context: Context, asked: MetadataRequest) -> list[str]:
     """Missing topics of the request that may be created automatically."""
     if not asked.topics or not asked.allow_auto_topic_creation or not context.config.auto_create_topics_enable:
         return []
@@ -132,7 +132,7 @@ def creation_codes(context: Context, names: Sequence[str]) -> dict[str, int]:
     return codes
 
 
-def answer(context: Context, request: Request, asked: Any, missing: Mapping[str, int]) -> Any:
+def answer(context: Context, request: Request, asked: MetadataRequest, missing: Mapping[str, int]) -> MetadataResponse:
     """Builds the response. `missing` has the error codes of the topics that the request wants to be created."""
     everything = asked.topics is None or (request.api_version == 0 and not asked.topics)
     image = context.topics.image
@@ -164,7 +164,9 @@ def answer(context: Context, request: Request, asked: Any, missing: Mapping[str,
     )
 
 
-def find(context: Context, request: Request, wanted: Any, missing: Mapping[str, int]) -> Any:
+def find(
+    context: Context, request: Request, wanted: MetadataRequest.MetadataRequestTopic, missing: Mapping[str, int]
+) -> MetadataResponse.MetadataResponseTopic:
     """Describes one topic that is requested by id or by name, or returns an entry with its error."""
     image = context.topics.image
     by_id = wanted.name is None or wanted.topic_id != ZERO_UUID
@@ -195,7 +197,7 @@ def why_unknown(name: str, missing: Mapping[str, int]) -> int:
     return missing.get(name, UnknownTopicOrPartitionError.code)
 
 
-def describe(context: Context, topic: TopicImage) -> Any:
+def describe(context: Context, topic: TopicImage) -> MetadataResponse.MetadataResponseTopic:
     partitions = []
     for index, partition in topic.partitions.items():
         state = partition_state(context, topic.name, index, partition)

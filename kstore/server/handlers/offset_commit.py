@@ -24,7 +24,7 @@ def handle(context: Context, request: Request) -> object:
     asked = OffsetCommitRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     if request.api_version >= IDS_FROM:
         for topic in asked.topics:
-            topic.name = context.topics.name_of(topic.topic_id)
+            topic.name = context.topics.name_of(topic.topic_id)  # type: ignore[assignment]  # None for an unknown id
     names = [topic.name for topic in asked.topics]
     if denial := context.authorizer.denial(request, READ_GROUP, asked.group_id):
         return respond(request, answer([], asked, [], dict.fromkeys(names, denial)))

@@ -14,7 +14,6 @@ from kstore._native.connection import Request
 from kstore.coordinator.group.results import FetchedOffset
 from kstore.errors import NONE, KafkaError, UnknownTopicIdError
 from kstore.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import DESCRIBE_GROUP, DESCRIBE_TOPIC
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
@@ -27,6 +26,7 @@ NO_OFFSET = -1
 NO_EPOCH = -1
 
 Topics = list[tuple[str, list[int]]]
+AskedTopic = OffsetFetchRequest.OffsetFetchRequestTopic | OffsetFetchRequest.OffsetFetchRequestTopics
 
 
 def handle(context: Context, request: Request) -> object:
@@ -43,7 +43,7 @@ def handle(context: Context, request: Request) -> object:
 
 
 def fetch(
-    context: Context, request: Request, group_id: str, topics: list[MessageStruct] | None, require_stable: bool
+    context: Context, request: Request, group_id: str, topics: Sequence[AskedTopic] | None, require_stable: bool
 ) -> Sequence[tuple[str, Sequence[FetchedOffset]]]:
     """The committed offsets of a group, after checking the client's rights. Raises KafkaError."""
     authorizer = context.authorizer
@@ -68,7 +68,9 @@ def fetch(
     return [*found, *denied]
 
 
-def answer_group(context: Context, request: Request, group: MessageStruct, require_stable: bool) -> MessageStruct:
+def answer_group(
+    context: Context, request: Request, group: OffsetFetchRequest.OffsetFetchRequestGroup, require_stable: bool
+) -> OffsetFetchResponse.OffsetFetchResponseGroup:
     """The result of one group, in a request for several groups."""
     try:
         found = fetch(context, request, group.group_id, group.topics, require_stable)
@@ -96,27 +98,27 @@ def answer_group(context: Context, request: Request, group: MessageStruct, requi
 
 
 def answer_group_by_ids(
-    context: Context, request: Request, group: MessageStruct, require_stable: bool
-) -> MessageStruct:
+    context: Context, request: Request, group: OffsetFetchRequest.OffsetFetchRequestGroup, require_stable: bool
+) -> OffsetFetchResponse.OffsetFetchResponseGroup:
     """Like `answer_group`, for topics that are requested by id."""
     unknown = []
     if group.topics is not None:
         for topic in group.topics:
-            topic.name = context.topics.name_of(topic.topic_id)
-        unknown = [topic for topic in group.topics if topic.name is None]
-        group.topics = [topic for topic in group.topics if topic.name is not None]
+            topic.name = context.topics.name_of(topic.topic_id) or ""
+        unknown = [topic for topic in group.topics if not topic.name]
+        group.topics = [topic for topic in group.topics if topic.name]
     answer = answer_group(context, request, group, require_stable)
     topics = context.topics.image.topics
     # A deleted topic has no id and is left out. Its offsets are deleted soon.
     answer.topics = [topic for topic in answer.topics if topic.name in topics]
-    for topic in answer.topics:
-        topic.topic_id = topics[topic.name].id
+    for found in answer.topics:
+        found.topic_id = topics[found.name].id
     if answer.error_code == NONE:
         answer.topics += [unknown_id(topic) for topic in unknown]
     return answer
 
 
-def unknown_id(topic: MessageStruct) -> MessageStruct:
+def unknown_id(topic: OffsetFetchRequest.OffsetFetchRequestTopics) -> OffsetFetchResponse.OffsetFetchResponseTopics:
     return OffsetFetchResponse.OffsetFetchResponseTopics(
         topic_id=topic.topic_id,
         partitions=[
@@ -136,7 +138,7 @@ def answer_one(context: Context, request: Request, asked: OffsetFetchRequest) ->
         if request.api_version >= ERROR_OF_GROUP_FROM:
             return OffsetFetchResponse(error_code=error.code)
         # This version has no error field for the group, so each partition gets the error.
-        return OffsetFetchResponse(topics=[refused(topic, error) for topic in asked.topics])
+        return OffsetFetchResponse(topics=[refused(topic, error) for topic in asked.topics or ()])
     return OffsetFetchResponse(
         error_code=NONE,
         topics=[
@@ -158,7 +160,9 @@ def answer_one(context: Context, request: Request, asked: OffsetFetchRequest) ->
     )
 
 
-def refused(topic: MessageStruct, error: KafkaError) -> MessageStruct:
+def refused(
+    topic: OffsetFetchRequest.OffsetFetchRequestTopic, error: KafkaError
+) -> OffsetFetchResponse.OffsetFetchResponseTopic:
     return OffsetFetchResponse.OffsetFetchResponseTopic(
         name=topic.name,
         partitions=[

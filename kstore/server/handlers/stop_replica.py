@@ -15,7 +15,6 @@ from kstore.errors import (
 )
 from kstore.model import TopicPartition
 from kstore.protocol.messages.stop_replica import StopReplicaRequest, StopReplicaResponse
-from kstore.protocol.schema import MessageStruct
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 
@@ -41,7 +40,7 @@ def handle(context: Context, request: Request) -> object:
     return respond(request, StopReplicaResponse(partition_errors=errors))
 
 
-def stop(context: Context, key: TopicPartition, state: MessageStruct) -> int:
+def stop(context: Context, key: TopicPartition, state: StopReplicaRequest.StopReplicaPartitionState) -> int:
     """Stops one replica. Returns NONE also if this broker does not have it (rule stale-requests)."""
     replicas = context.replicas
     # An offline replica may have files that cannot be deleted, unless a full disk has refused to create them.

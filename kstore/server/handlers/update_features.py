@@ -15,7 +15,7 @@ from kstore.cluster.image import METADATA_VERSION, TRANSACTION_VERSION, ClusterI
 from kstore.errors import InvalidRequestError, InvalidUpdateVersionError, KafkaError, NotControllerError
 from kstore.protocol.messages.metadata_records import FeatureLevelRecord
 from kstore.protocol.messages.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
-from kstore.protocol.schema import Message, MessageStruct
+from kstore.protocol.schema import Message
 from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.features import finalized, supported
@@ -83,7 +83,7 @@ async def on_transaction_version(context: Context) -> None:
         await write_snapshot(context.metadata, context.clock)
 
 
-def check(context: Context, wanted: MessageStruct) -> None:
+def check(context: Context, wanted: UpdateFeaturesRequest.FeatureUpdateKey) -> None:
     """Raises InvalidUpdateVersionError for a level that the feature cannot have."""
     name, level = wanted.feature, wanted.max_version_level
     levels = supported(context).get(name)

@@ -76,7 +76,7 @@ class MarkerAppends:
     def _response(self) -> bytes:
         results = []
         for producer_id, codes in self._codes.items():
-            topics: dict[str, list[object]] = {}
+            topics: dict[str, list[WriteTxnMarkersResponse.WritableTxnMarkerPartitionResult]] = {}
             for (topic, index), code in codes.items():
                 topics.setdefault(topic, []).append(
                     WriteTxnMarkersResponse.WritableTxnMarkerPartitionResult(partition_index=index, error_code=code)

@@ -11,9 +11,9 @@ import logging
 import socket
 from collections.abc import Callable
 from concurrent.futures import Executor
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from kstore._native.connection import Connection, MemoryBudget, Turns
+from kstore._native.connection import Connection, MemoryBudget, Request, Turns
 from kstore._native.durations import Durations
 from kstore._native.poller import Poller
 from kstore.errors import InvalidRequestError
@@ -57,7 +57,7 @@ class Listeners:
         config: ServerConfig,
         *,
         loop: asyncio.AbstractEventLoop,
-        dispatch: Callable[[Any], Any],
+        dispatch: Callable[[Request], object],
         end_turn: Callable[[], None],
         readers: Executor | None = None,
     ) -> None:

@@ -4,7 +4,7 @@ Appends and high watermarks are collected until the end of the turn (`TurnChange
 """
 
 from collections.abc import Callable, Mapping
-from typing import Any, Protocol
+from typing import Protocol
 
 from kstore._native.turn_changes import TurnChanges
 from kstore.model import TopicPartition
@@ -53,7 +53,7 @@ class EffectDispatcher(TurnChanges):
         deletes: DeletePurgatory,
         coordinators: Mapping[str, PartitionCoordinator],
         *,
-        call_soon: Callable[[Callable[[], None]], Any] | None = None,
+        call_soon: Callable[[Callable[[], None]], object] | None = None,
     ) -> None:
         super().__init__(produces, fetches, call_soon)
         self.deletes = deletes

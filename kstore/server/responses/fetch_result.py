@@ -1,11 +1,11 @@
 """The result of one partition in a Fetch response."""
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kstore._native.connection import Request
 from kstore._native.fetch_session import NO_SESSION
-from kstore._native.hot_messages import encode_fetch_response
+from kstore._native.hot_messages import FetchPayload, encode_fetch_response
 from kstore._native.records import FileSlice
 from kstore.errors import (
     NONE,
@@ -50,7 +50,7 @@ def error_result(index: int, error: KafkaError) -> FetchResult:
     return FetchResult(index, error.code, aborted_transactions=[] if isinstance(error, NOT_READ) else None)
 
 
-def refuse_fetch(context: Context, request: Request, payload: Any, *, is_denied: bool) -> object:
+def refuse_fetch(context: Context, request: Request, payload: FetchPayload, *, is_denied: bool) -> object:
     """The response to a fetch that names a replica but comes from no broker: an error for each partition."""
     if payload.session_id != NO_SESSION:
         code = FetchSessionIdNotFoundError.code

@@ -1,7 +1,6 @@
 """Builds and sends response frames for the APIs whose messages are declared as tables."""
 
 from collections.abc import Callable, Coroutine
-from typing import Any
 
 from kstore._native.connection import PENDING, Request
 from kstore.protocol.headers import encode_response_header
@@ -17,7 +16,7 @@ def respond(request: Request, response: Message, *, version: int | None = None) 
     return response.encode_frame(version, encode_response_header(request.api_key, version, request.correlation_id))
 
 
-def respond_later(context: Context, request: Request, response: Coroutine[Any, Any, Any]) -> object:
+def respond_later(context: Context, request: Request, response: Coroutine[object, None, Message]) -> object:
     """Runs the coroutine `response` in a task, and sends its result. Returns PENDING."""
 
     async def answer() -> None:
@@ -27,7 +26,7 @@ def respond_later(context: Context, request: Request, response: Coroutine[Any, A
     return PENDING
 
 
-def run_for(context: Context, request: Request, work: Coroutine[Any, Any, None]) -> None:
+def run_for(context: Context, request: Request, work: Coroutine[object, None, None]) -> None:
     """Runs `work`, which responds to `request`. If it fails, the client gets an error or a closed connection, so that
     it does not wait for ever."""
     body = kept_body(request)

@@ -24,7 +24,6 @@ from kstore.errors import (
 )
 from kstore.model import TopicPartition
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
-from kstore.protocol.schema import MessageStruct
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.coordinators.shard_runner import ShardRunner
 from kstore.server.transactions.marker_append import append_marker, has_later_transaction
@@ -268,7 +267,7 @@ def split_by_size(parts: list[EndedTransaction]) -> Iterator[list[EndedTransacti
     yield request
 
 
-def encode_marker(ended: EndedTransaction) -> MessageStruct:
+def encode_marker(ended: EndedTransaction) -> WriteTxnMarkersRequest.WritableTxnMarker:
     marker = ended.marker
     topics: dict[str, list[int]] = {}
     for topic, index in ended.partitions:

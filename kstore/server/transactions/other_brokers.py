@@ -5,13 +5,12 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from kstore.client.broker_client import BrokerClient, FindSecurity
-from kstore.client.connection import Response
 from kstore.cluster.image import NO_LEADER, BrokerEndpoint
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import NONE, BrokerUnreachableError, CoordinatorNotAvailableError, error_of
 from kstore.model import TopicPartition
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
-from kstore.protocol.schema import Message
+from kstore.protocol.schema import RequestMessage, ResponseType
 from kstore.server.interfaces import ClusterBroker
 
 # A connection can break without notice, and consumers wait for the markers on it. So the first time-out is short. It
@@ -107,7 +106,7 @@ class OtherBrokers:
             for partition in topic.results_by_partition
         }
 
-    async def ask(self, broker_id: int, request: Message, version: int) -> Response:
+    async def ask(self, broker_id: int, request: RequestMessage[ResponseType], version: int) -> ResponseType:
         """Sends a request to another broker and returns its response. Raises BrokerUnreachableError."""
         if self._is_closed:
             raise BrokerUnreachableError("this broker is stopping")

@@ -6,13 +6,13 @@ from kstore._native.connection import Request
 from kstore.protocol.framing import LENGTH_SIZE
 from kstore.protocol.headers import encode_response_header
 from kstore.protocol.messages import schema
-from kstore.protocol.schema import Message
+from kstore.protocol.schema import MessageStruct
 
 # The result of a handler: bytes, a list of bytes and file slices, or None for no response.
 Frame = Any
 
 
-def decode_response(request: Request, frame: Frame) -> Message:
+def decode_response(request: Request, frame: Frame) -> MessageStruct:
     parts = [frame] if isinstance(frame, bytes) else frame
     data = b"".join(part if isinstance(part, bytes) else part.read() for part in parts)
     position = LENGTH_SIZE + len(encode_response_header(request.api_key, request.api_version, 0))

@@ -8,7 +8,7 @@ from kstore._native.fetch_session import INITIAL_EPOCH
 from kstore.protocol.api_keys import FETCH, METADATA
 from kstore.protocol.error_responses.targets import Target, key_of, targets_of
 from kstore.protocol.messages import schema
-from kstore.protocol.schema import Message, MessageStruct
+from kstore.protocol.schema import MessageStruct
 from kstore.server.context import Context
 
 
@@ -21,7 +21,7 @@ class DecodedRequest:
         self.data = bytes(request.buffer[request.position : request.limit])
 
     @cached_property
-    def body(self) -> Message:
+    def body(self) -> MessageStruct:
         """Raises InvalidRequestError."""
         return schema(self.header.api_key)[0].decode(self.data, 0, len(self.data), self.header.api_version)
 
@@ -32,7 +32,7 @@ class DecodedRequest:
     def topic_name(self, element: MessageStruct, field: str) -> str | None:
         return key_of(element, field) or self.context.topics.name_of(getattr(element, "topic_id", None))
 
-    def _spelled_out(self) -> Message:
+    def _spelled_out(self) -> MessageStruct:
         """The body with the targets that it only implies: all topics, or the partitions of its fetch session."""
         body, kind = self.body, type(self.body)
         if kind.api_key == METADATA and body.topics is None:

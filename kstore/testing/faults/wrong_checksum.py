@@ -5,7 +5,8 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from kstore._native.batch import HEADER_SIZE, LOG_OVERHEAD
-from kstore.protocol.schema import Message, MessageStruct
+from kstore.protocol.messages.fetch import FetchResponse
+from kstore.protocol.schema import MessageStruct
 from kstore.server.responses.respond import respond
 from kstore.testing.faults.fault import WRONG_CHECKSUM, Fault, FaultList
 from kstore.testing.faults.frames import Frame, decode_response
@@ -28,7 +29,7 @@ class FetchedBatch(NamedTuple):
         self.partition.records = bytes(records)
 
 
-def fetched_batches(response: Message) -> Iterator[FetchedBatch]:
+def fetched_batches(response: FetchResponse) -> Iterator[FetchedBatch]:
     """The complete batches of a Fetch response."""
     for topic in response.responses:
         for partition in topic.partitions:
@@ -55,7 +56,7 @@ def with_wrong_checksum(request: DecodedRequest, faults: FaultList, frame: Frame
     return respond(request.header, response)
 
 
-def _selected_batch(request: DecodedRequest, response: Message, fault: Fault) -> FetchedBatch | None:
+def _selected_batch(request: DecodedRequest, response: FetchResponse, fault: Fault) -> FetchedBatch | None:
     for batch in fetched_batches(response):
         topic = request.topic_name(batch.topic, "topic")
         has_offset = fault.action.offset is None or fault.action.offset in batch.offsets

@@ -1,0 +1,9 @@
+# Written from the tables by `make stubs`. Do not edit.
+from kstore.protocol.schema import Message, RequestMessage
+
+class SaslHandshakeRequest(RequestMessage[SaslHandshakeResponse]):
+    mechanism: str = ...
+
+class SaslHandshakeResponse(Message):
+    error_code: int = ...
+    mechanisms: list[str] = ...
