@@ -5,6 +5,7 @@ Kafka's clients retry after errors that are `retriable` (Errors.java and the exc
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import ClassVar
 
 
@@ -37,6 +38,9 @@ class OffsetConflictError(KstoreError):
         super().__init__(message)
         self.expected = expected
         self.actual = actual
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return partial(type(self), expected=self.expected, actual=self.actual), self.args
 
 
 class CorruptMetadataError(KstoreError):
@@ -92,6 +96,9 @@ class LogTruncatedError(OffsetOutOfRangeError):
     def __init__(self, message: str, *, offset: int) -> None:
         super().__init__(message)
         self.offset = offset
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return partial(type(self), offset=self.offset), self.args
 
 
 class CorruptRecordError(RetriableError):

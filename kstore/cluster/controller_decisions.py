@@ -25,6 +25,7 @@ from kstore.cluster.last_replica_standing import (
     LogEndQuery,
     elect_longest,
     elect_longest_unclean,
+    is_restored,
     isr_integrity,
     must_wait_for_silent_replicas,
     needs_log_comparison,
@@ -339,7 +340,8 @@ class ControllerDecisions:
         (unclean.leader.election.enable)."""
         writes = {}
         for key, partition in self._partitions_with_state():
-            if partition.leader == NO_LEADER and key.topic in topics and key not in self.log_ends.awaiting:
+            is_waiting = key in self.log_ends.awaiting or is_restored(partition)
+            if partition.leader == NO_LEADER and key.topic in topics and not is_waiting:
                 elected = elect_unclean(partition, electable=self._live_replicas(key, partition).electable)
                 if elected is not None:
                     writes[key] = elected

@@ -58,13 +58,17 @@ class IsrIntegrity(NamedTuple):
     suspect: frozenset[int]
 
 
+def is_restored(partition: PartitionImage) -> bool:
+    return RESTORED in partition.incarnations.values()
+
+
 def isr_integrity(partition: PartitionImage, brokers: Mapping[int, BrokerImage]) -> IsrIntegrity:
     intact: set[int] = set()
     suspect: set[int] = set()
     for replica in partition.isr:
         joined_in = partition.incarnations.get(replica)
         current = brokers[replica].incarnation if replica in brokers else ""
-        if joined_in and current:
+        if joined_in and (current or (joined_in == RESTORED and replica in brokers)):
             (intact if joined_in == current else suspect).add(replica)
     return IsrIntegrity(frozenset(intact), frozenset(suspect))
 
@@ -120,7 +124,7 @@ def must_wait_for_silent_replicas(
     """
     if all(replica in ends for replica in partition.replicas):
         return False
-    return RESTORED in partition.incarnations.values() or 0 < suspects < min(min_isr, len(partition.replicas))
+    return is_restored(partition) or 0 < suspects < min(min_isr, len(partition.replicas))
 
 
 def elect_longest(

@@ -121,13 +121,12 @@ class AsyncReadonlyLog:
         """Waits for a record at `offset`. Raises ClosedError if the log is closed meanwhile."""
         await self._wait(offset, None, None)
 
-    async def _check(self, watch: TruncationWatch | None, offset: int) -> None:
+    async def _check(self, watch: TruncationWatch | None, offset: int) -> bool:
         if watch is None:
-            return
+            return False
         if isinstance(self._readable, ReadonlyLog):
-            await in_thread(watch.check, offset)  # it reads the log
-        else:
-            watch.check(offset)
+            return await in_thread(watch.check, offset)  # it reads the log
+        return watch.check(offset)
 
     async def _wait(self, offset: int, find_committed: FindCommitted | None, watch: TruncationWatch | None) -> None:
         log = self._readable
@@ -185,9 +184,11 @@ class AsyncReadonlyLog:
             try:
                 buffer = await _content(await self._fetch(offset, size))
             except KstoreError:
-                await self._check(watch, offset)
+                if await self._check(watch, offset):
+                    continue
                 raise
-            await self._check(watch, offset)
+            if await self._check(watch, offset):
+                continue
             if not buffer:
                 return
             for batch in iter_batches(buffer, allow_partial_tail=True):

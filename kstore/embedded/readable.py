@@ -11,6 +11,7 @@ from kstore.embedded import reader
 from kstore.embedded.isolation import READ_COMMITTED, READ_UNCOMMITTED, FindCommitted, Isolation, find_visible
 from kstore.embedded.sending import Sent, Slice, send
 from kstore.embedded.truncation_watch import TruncationWatch
+from kstore.errors import KstoreError
 from kstore.model import TopicPartition
 
 if TYPE_CHECKING:
@@ -141,10 +142,15 @@ class ReadableLog(ABC):
         self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None, watch: TruncationWatch
     ) -> Iterator[Record]:
         def fetch(position: int, max_bytes: int) -> bytes:
-            try:
-                return reader.content(self._fetch(position, max_bytes))
-            finally:
-                watch.check(position)
+            while True:
+                try:
+                    piece = reader.content(self._fetch(position, max_bytes))
+                except KstoreError:
+                    if not watch.check(position):
+                        raise
+                else:
+                    if not watch.check(position):
+                        return piece
 
         while self._wait(offset, timeout_s, find_committed, watch):
             visible = find_visible(find_committed, offset, self.end_offset)

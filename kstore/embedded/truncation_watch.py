@@ -24,8 +24,9 @@ class TruncationWatch(Protocol):
     def is_due(self, offset: int, end_offset: int) -> bool:
         """True if a follower that waits at `offset` should call `check`. Reads nothing."""
 
-    def check(self, offset: int) -> None:
-        """Raises LogTruncatedError if records before `offset` were removed from the end of the log."""
+    def check(self, offset: int) -> bool:
+        """Raises LogTruncatedError if records before `offset` were removed from the end of the log. True if later
+        ones were, so that a piece which was just read has to be read again."""
 
 
 def truncated(name: TopicPartition, position: int, offset: int) -> LogTruncatedError:
@@ -51,11 +52,12 @@ class OwnTruncations:
     def is_due(self, offset: int, end_offset: int) -> bool:
         return self._seen < len(self._ends)
 
-    def check(self, offset: int) -> None:
+    def check(self, offset: int) -> bool:
         new = self._do(lambda: self._ends[self._seen :])
         if new and min(new) < offset:
             raise truncated(self._name, offset, min(new))
         self._seen += len(new)
+        return bool(new)
 
 
 class ReadBatch(NamedTuple):
@@ -88,14 +90,14 @@ class ChangedBatches:
     def is_due(self, offset: int, end_offset: int) -> bool:
         return end_offset < offset
 
-    def check(self, offset: int) -> None:
+    def check(self, offset: int) -> bool:
         start_offset, end_offset = self._bounds()
 
         def is_replaced(read: ReadBatch) -> bool:
             return read.next_offset > end_offset or self._is_changed(read, start_offset)
 
         if offset <= end_offset and not (self._read and is_replaced(self._read[-1])):
-            return
+            return False  # the next check finds an outdated piece by its batches
         unchanged = bisect_left(self._read, True, key=is_replaced)
         resume_offset = self._read[unchanged - 1].next_offset if unchanged else start_offset
         raise truncated(self._name, offset, max(resume_offset, start_offset))

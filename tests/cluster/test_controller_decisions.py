@@ -9,6 +9,7 @@ from kstore.cluster.image import BrokerEndpoint, BrokerImage, PartitionImage, To
 from kstore.cluster.last_replica_standing import LogEnd, LogEndQuery
 from kstore.cluster.log_end_tracker import MAX_UNANSWERED_QUERIES
 from kstore.cluster.plan import Plan
+from kstore.cluster.zk.restore import restored_state
 from kstore.errors import (
     ElectionNotNeededError,
     EligibleLeadersNotAvailableError,
@@ -655,3 +656,18 @@ def test_new_controller_compares_logs_of_leaderless_partitions() -> None:
         assert controller.has_silent_replicas()
     apply_writes(controller, report_log_ends(controller, {}))
     assert (state(controller).leader, state(controller).isr) == (1, (1,))
+
+
+@pytest.mark.parametrize("lives", [LIVES, {}], ids=["kstore", "Kafka"])
+@pytest.mark.parametrize("first", [1, 2], ids=["in the ISR", "outside the ISR"])
+def test_restored_partition_waits_for_all_replicas(lives: dict[int, str], first: int) -> None:
+    backup = PartitionImage((1, 2), isr=(1,), leader=1, leader_epoch=3, partition_epoch=5)
+    topics = {"orders": TopicImage("orders", ID, {0: restored_state(backup, now_ms=0)})}
+    controller = ControllerDecisions(broker_id=3, epoch=5)
+    assert not controller.on_elected(brokers(first, 3, lives=lives), topics, []).writes
+    assert not controller.elect_unclean_leaders({"orders"}).writes
+    ends = {1: LogEnd(3, 5), 2: LogEnd(8, 9)}
+    assert not controller.elect_by_log_end(controller.log_end_queries(), {KEY: ends}, min_isr={"orders": 0}).writes
+    assert not controller.on_brokers_changed(brokers(1, 2, 3, lives=lives)).writes
+    plan = controller.elect_by_log_end(controller.log_end_queries(), {KEY: ends}, min_isr={"orders": 0})
+    assert (plan.writes[KEY].leader, plan.writes[KEY].isr) == (2, (2,))

@@ -1,11 +1,13 @@
 """A follower gets an error with the offset to continue from, instead of skipping records after a truncation."""
 
 import asyncio
+import pickle
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import kstore
+from kstore.embedded import reader
 
 
 def append(log, word, numbers):
@@ -51,6 +53,26 @@ def test_truncation_ahead_of_the_follower_is_no_error(logs):
     writer.truncate_to(3)
     append(writer, b"new", [3])
     assert [record.value for record in following] == [b"new 3"]
+
+
+def test_piece_that_was_read_just_before_a_truncation_is_read_again(tmp_path, monkeypatch):
+    def read_and_truncate(offset, max_bytes):
+        monkeypatch.undo()
+        old = reader.content(log._fetch(offset, max_bytes))
+        log.truncate_to(2)
+        append(log, b"new", range(2, 5))
+        return old
+
+    with kstore.Log.open(tmp_path) as log:
+        append(log, b"old", range(5))
+        monkeypatch.setattr(log, "_fetch", read_and_truncate)
+        assert [record.value[:3] for record in log.follow(0, timeout_s=0)] == [b"old"] * 2 + [b"new"] * 3
+
+
+def test_errors_keep_their_offsets_between_processes():
+    errors = kstore.LogTruncatedError("cut", offset=2), kstore.OffsetConflictError("late", expected=1, actual=3)
+    truncated, conflict = pickle.loads(pickle.dumps(errors))
+    assert (str(truncated), truncated.offset, conflict.expected, conflict.actual) == ("cut", 2, 1, 3)
 
 
 @pytest.mark.parametrize("readonly", [False, True])

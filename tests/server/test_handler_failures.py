@@ -12,8 +12,9 @@ from kstore.protocol.messages import schema
 from kstore.protocol.messages.create_topics import CreateTopicsRequest
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.protocol.messages.metadata import MetadataRequest
+from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
 from kstore.server.dispatch import APIS
-from kstore.server.handlers import create_topics, init_producer_id, metadata, produce
+from kstore.server.handlers import create_topics, init_producer_id, metadata, produce, write_txn_markers
 from tests.fix_broker import batch, produce_request
 from tests.protocol.values import random_message
 
@@ -59,6 +60,14 @@ def test_request_that_waits_gets_the_error(client, monkeypatch):
 def test_response_of_a_coordinator_gets_the_error(client, monkeypatch):
     monkeypatch.setattr(init_producer_id, "initialized", fail)
     assert client.ask(InitProducerIdRequest(transactional_id="t", transaction_timeout_ms=9), 4).error_code == CODE
+
+
+def test_connection_of_a_coordinator_is_closed_so_that_it_repeats_its_markers(start_broker, monkeypatch):
+    monkeypatch.setattr(write_txn_markers, "handle", fail)
+    client = start_broker().connect()
+    topic = WriteTxnMarkersRequest.WritableTxnMarkerTopic(name="t", partition_indexes=[0])
+    client.send(WriteTxnMarkersRequest(markers=[WriteTxnMarkersRequest.WritableTxnMarker(topics=[topic])]), 1)
+    assert client.is_closed_by_the_broker()
 
 
 @pytest.mark.parametrize("api_key", [METADATA, PRODUCE])

@@ -190,7 +190,7 @@ def run_expiry_step(context: DecisionContext) -> None:
 def expire(group: Group, context: DecisionContext, wall_ms: int) -> None:
     """Deletes the offsets that have expired at `wall_ms`, and the group if nothing is left of it."""
     newer = context.state.newer_groups.get(group.group_id)
-    if group.tombstone_write is not None or (newer is not None and (newer.is_reserved or newer.has_members)):
+    if group.tombstone_write is not None or (newer is not None and newer.keeps_offsets):
         return
     expired = group.expired_offsets(wall_ms=wall_ms, retention_ms=context.config.offsets_retention_ms)
     deletes_group = (

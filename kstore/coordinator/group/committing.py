@@ -75,7 +75,7 @@ def check_not_reserved(newer: NewerGroup | None) -> None:
         return
     if newer.is_share_group:
         raise GroupIdNotFoundError(f"{newer.group_id!r} is a share group of Kafka, which has no offsets")
-    if newer.is_reserved and newer.has_members:
+    if newer.is_reserved:
         raise UnknownMemberIdError(f"{newer.group_id!r} is a streams group of Kafka: only its members may commit")
 
 

@@ -87,7 +87,7 @@ class DecisionContext:
         self.writes.append(write)
 
     def _end_newer_group(self, write: "GroupWrite") -> None:
-        """Puts the tombstones of a consumer group before the classic record, or tombstone, that replaces it."""
+        """Puts the tombstones of a newer group before the classic record, or tombstone, that replaces it."""
         newer = self.state.newer_groups.get(write.group.group_id)
         *others, last = write.records
         if newer is not None and not newer.is_reserved and last[0] == group_key(newer.group_id):
@@ -95,7 +95,7 @@ class DecisionContext:
             write.ends_newer_group = newer.has_classic_record = True
 
     def is_reserved(self, group_id: str) -> bool:
-        """True if Kafka has a share or streams group with this id."""
+        """True if Kafka has a share group with this id, or a streams group with members."""
         newer = self.state.newer_groups.get(group_id)
         return newer is not None and newer.is_reserved
 

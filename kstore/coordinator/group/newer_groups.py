@@ -3,21 +3,34 @@
 kstore does not serve them, but Kafka may come back to the directory. It refuses to load a whole partition whose records
 contradict each other. So (GroupMetadataManager.java, ConsumerGroup.createGroupTombstoneRecords):
 
-- The id of a share or streams group is reserved.
-- A consumer group becomes a classic one in a single batch, which first has tombstones for all its keys.
+- The id of a share group, or of a streams group with members, is reserved.
+- Any other group becomes a classic one in a single batch, which first has tombstones for all its keys.
 
 Every key of these groups is a record type followed by the group id, so no value has to be decoded.
 """
 
+from typing import NamedTuple
+
 from kstore.coordinator.group.records import NewerKey, group_tombstone, newer_key
 from kstore.coordinator.writes import Record
 
-GROUP_EPOCH, TOPIC_METADATA, MEMBER, TARGET_EPOCH, MEMBER_TARGET, MEMBER_ASSIGNMENT, REGEX = 3, 4, 5, 6, 7, 8, 16
-# The record types of a consumer group, in the order in which Kafka has to read their tombstones.
-TOMBSTONE_ORDER = (MEMBER_ASSIGNMENT, MEMBER_TARGET, TARGET_EPOCH, MEMBER, REGEX, TOPIC_METADATA, GROUP_EPOCH)
+
+class RecordTypes(NamedTuple):
+    """The record types of one kind of group. Kafka expects the tombstones of `of_member` and `of_group` even for keys
+    that have no record."""
+
+    tombstone_order: tuple[int, ...]
+    member: int
+    of_member: tuple[int, ...]
+    of_group: tuple[int, ...]
+
+
+# kstore/protocol/messages/group_records.py has their names.
+CONSUMER = RecordTypes(tombstone_order=(8, 7, 6, 5, 16, 4, 3), member=5, of_member=(8, 7), of_group=(6, 4, 3))
+STREAMS = RecordTypes(
+    tombstone_order=(22, 21, 20, 19, 18, 17, 23), member=19, of_member=(22, 21), of_group=(20, 17, 23)
+)
 SHARE_TYPES = range(9, 16)
-STREAMS_TYPES = range(17, 24)
-STREAMS_MEMBER = 19
 
 
 class NewerGroup:
@@ -36,18 +49,31 @@ class NewerGroup:
         return any(key.record_type in SHARE_TYPES for key in self.keys)
 
     @property
-    def is_reserved(self) -> bool:
-        return self.is_share_group or any(key.record_type in STREAMS_TYPES for key in self.keys)
+    def is_streams_group(self) -> bool:
+        return any(key.record_type in STREAMS.tombstone_order for key in self.keys)
 
     @property
     def has_members(self) -> bool:
-        return any(key.record_type in (MEMBER, STREAMS_MEMBER) for key in self.keys)
+        return any(key.record_type in (CONSUMER.member, STREAMS.member) for key in self.keys)
+
+    @property
+    def is_reserved(self) -> bool:
+        return self.is_share_group or (self.is_streams_group and self.has_members)
+
+    @property
+    def keeps_offsets(self) -> bool:
+        """False only for an empty consumer group, whose offsets expire as in Kafka."""
+        return self.is_share_group or self.is_streams_group or self.has_members
 
     def tombstones(self) -> list[Record]:
-        """The records that end this consumer group. Kafka expects some tombstones even for keys that have no record."""
-        keys = self.keys | {NewerKey(each, self.group_id, b"") for each in (TARGET_EPOCH, TOPIC_METADATA, GROUP_EPOCH)}
-        for member in (key for key in self.keys if key.record_type == MEMBER):
-            keys |= {member._replace(record_type=each) for each in (MEMBER_ASSIGNMENT, MEMBER_TARGET)}
-        ordered = sorted(keys, key=lambda key: (TOMBSTONE_ORDER.index(key.record_type), key.rest))
-        first = [group_tombstone(self.group_id)] if self.has_classic_record else []
-        return [*first, *((newer_key(key), None) for key in ordered)]
+        """The records that end this group, which is not reserved."""
+        records = [group_tombstone(self.group_id)] if self.has_classic_record else []
+        for types in (CONSUMER, STREAMS):
+            keys = {key for key in self.keys if key.record_type in types.tombstone_order}
+            if keys:
+                members = [key for key in keys if key.record_type == types.member]
+                keys |= {member._replace(record_type=each) for member in members for each in types.of_member}
+                keys |= {NewerKey(each, self.group_id, b"") for each in types.of_group}
+                for record_type in types.tombstone_order:
+                    records += [(newer_key(key), None) for key in sorted(keys) if key.record_type == record_type]
+        return records

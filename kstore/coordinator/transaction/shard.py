@@ -237,6 +237,8 @@ class TransactionShard:
             message = "transactional id %r: the partitions are ahead of the coordinator, producer_epoch=%d"
             logger.warning(message, transaction.transactional_id, metadata.producer_epoch)
             transaction.metadata = metadata
+            if metadata.state is ONGOING:
+                self._start_timeout(transaction, call)
 
     def add_partitions(
         self,

@@ -24,7 +24,8 @@ def handle(context: Context, request: Request) -> object:
     is_admin = context.authorizer.allows(request, ALTER_CLUSTER)
     denial = None if is_admin else context.authorizer.denial(request, CLUSTER_ACTION)
     appends = MarkerAppends(context, request, asked)
-    return appends.refuse(denial) if denial else appends.start()
+    refusal = denial or context.transactions.marker_connections.refusal(request.client_id)
+    return appends.refuse(refusal) if refusal else appends.start()
 
 
 class MarkerAppends:

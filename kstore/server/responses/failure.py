@@ -6,18 +6,20 @@ from contextlib import suppress
 
 from kstore._native.connection import Request
 from kstore.errors import InvalidRequestError, UnknownServerError
-from kstore.protocol.api_keys import PRODUCE, api_name
+from kstore.protocol.api_keys import LEADER_AND_ISR, PRODUCE, STOP_REPLICA, UPDATE_METADATA, WRITE_TXN_MARKERS, api_name
 from kstore.protocol.headers import encode_response_header
 
 log = logging.getLogger(__name__)
 
 # A request that waits keeps a body up to this size, because most responses repeat the names of their request.
 KEPT_BYTES = 16 * 1024
+# Controllers and coordinators repeat these requests after a closed connection, but not after an error.
+REPEATED_BY_BROKERS = (LEADER_AND_ISR, STOP_REPLICA, UPDATE_METADATA, WRITE_TXN_MARKERS)
 
 
 def kept_body(request: Request) -> bytes | None:
-    """A copy of the body, if its handler still runs. None for Produce: its records may be in the log, and the closed
-    connection makes an idempotent producer find that out."""
+    """A copy of the body, if its handler still runs. None for Produce, which waits mostly after its records are in
+    the log: the closed connection makes an idempotent producer find that out."""
     if request.buffer is None or request.api_key == PRODUCE or request.limit - request.position > KEPT_BYTES:
         return None
     return bytes(request.buffer[request.position : request.limit])
@@ -30,6 +32,8 @@ def failure_response(request: Request, error: Exception, body: bytes | None) -> 
 
     api_key, version = request.api_key, request.api_version
     log.error("%s version %d failed", api_name(api_key), version, exc_info=error)
+    if api_key in REPEATED_BY_BROKERS:
+        return None
     with suppress(InvalidRequestError):  # the body cannot be decoded
         response = error_response(api_key, version, body, UnknownServerError.code)
         if response is not None:

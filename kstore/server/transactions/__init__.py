@@ -1,3 +1,4 @@
-"""Transactions, in dependency order: other_brokers, verification, addition, marker_append, marker_writer,
+"""Transactions, in dependency order: marker_connections, stored_producers,
+other_brokers, verification, addition, marker_append, marker_writer,
 transaction_runner, transaction_coordinator.
 """

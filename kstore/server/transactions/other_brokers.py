@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Collection
+from itertools import count
 from typing import NamedTuple
 
 from kstore.client.broker_client import BrokerClient, FindSecurity
@@ -12,9 +13,10 @@ from kstore.model import TopicPartition
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
 from kstore.protocol.schema import RequestMessage, ResponseType
 from kstore.server.interfaces import ClusterBroker
+from kstore.server.transactions.marker_connections import client_id_of
 
 # A connection can break without notice, and consumers wait for the markers on it. So the first time-out is short. It
-# doubles while the other broker does not respond, because that may only be slow.
+# is twice the time that the last request has waited, because the other broker may only be slow.
 FIRST_TIMEOUT_MS = 3000
 LONGEST_TIMEOUT_MS = 30_000
 ADD_PARTITIONS_VERSION = 4
@@ -39,6 +41,7 @@ class OtherBrokers:
         # replicas. So a verification has a connection of its own.
         self._clients: dict[Purpose, Link] = {}
         self._timeouts_ms: dict[Purpose, int] = {}
+        self._link_numbers = count()
         self._is_closed = False
 
     def leader_of(self, key: TopicPartition) -> int:
@@ -116,7 +119,7 @@ class OtherBrokers:
         if known is None or known.endpoint != endpoint:
             if known is not None:
                 known.client.close()
-            client_id = f"broker-{self._node_id}-transactions"
+            client_id = client_id_of(self._node_id, self._cluster.broker_epoch, next(self._link_numbers))
             known = self._clients[purpose] = Link(
                 endpoint,
                 BrokerClient.to(endpoint, self._security, client_id=client_id),
@@ -124,13 +127,14 @@ class OtherBrokers:
         loop, timeout_ms = asyncio.get_running_loop(), self._timeouts_ms.get(purpose, FIRST_TIMEOUT_MS)
         began_s = loop.time()
         try:
-            response = await known.client.ask(request, version, timeout_ms=timeout_ms)
+            return await known.client.ask(request, version, timeout_ms=timeout_ms)
         except BrokerUnreachableError:
-            if 2 * 1000 * (loop.time() - began_s) > timeout_ms:  # not a refused connection
-                self._timeouts_ms[purpose] = min(2 * timeout_ms, LONGEST_TIMEOUT_MS)
+            if self._clients.get(purpose) is known:
+                self._clients.pop(purpose).client.close()  # the next connection gets the next number
             raise
-        self._timeouts_ms.pop(purpose, None)
-        return response
+        finally:
+            waited_ms = min(round(1000 * (loop.time() - began_s)), timeout_ms)
+            self._timeouts_ms[purpose] = min(max(FIRST_TIMEOUT_MS, 2 * waited_ms), LONGEST_TIMEOUT_MS)
 
     def on_brokers_failed(self, broker_ids: Collection[int]) -> None:
         """Fails the requests to these brokers at once, because their partitions have other leaders now."""

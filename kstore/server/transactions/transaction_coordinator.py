@@ -9,6 +9,7 @@ from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.coordinators.coordinator import Coordinator
 from kstore.server.coordinators.internal_topic import InternalTopic
+from kstore.server.transactions.marker_connections import MarkerConnections
 
 if TYPE_CHECKING:
     from kstore.coordinator.transaction.metadata import TransactionMetadata
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from kstore.server.transactions.addition import Addition
     from kstore.server.transactions.marker_writer import MarkerWriter
     from kstore.server.transactions.other_brokers import OtherBrokers
+    from kstore.server.transactions.stored_producers import StoredProducers
     from kstore.server.transactions.transaction_runner import TransactionRunner
     from kstore.server.transactions.verification import Verification
 
@@ -40,18 +42,22 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
     def __init__(self, context: "CoreContext", groups: "GroupCoordinator") -> None:
         super().__init__(context, TOPIC, self._new_transaction_runner)
         self.other_brokers: OtherBrokers | None = None  # set in a cluster
+        self.marker_connections = MarkerConnections()
         self.verification_failures = 0
         self._groups = groups
         self._markers: MarkerWriter | None = None
+        self._stored: StoredProducers | None = None
 
     def _new_transaction_runner(self, topic_partition: TopicPartition, leader_epoch: int) -> "TransactionRunner":
         # Most brokers have no transactions. The modules are imported with the first one.
         from kstore.server.transactions.marker_writer import MarkerWriter
+        from kstore.server.transactions.stored_producers import StoredProducers
         from kstore.server.transactions.transaction_runner import TransactionRunner
 
         if self._markers is None:
             self._markers = MarkerWriter(self._context, self._groups, self.other_brokers)
-        return TransactionRunner(self._context, self._markers, topic_partition, leader_epoch)
+            self._stored = StoredProducers(self._context.replicas) if self.other_brokers is None else None
+        return TransactionRunner(self._context, self._markers, self._stored, topic_partition, leader_epoch)
 
     def listed(self) -> "Iterator[tuple[str, TransactionMetadata]]":
         """All transactional ids. Raises KafkaError if a partition is being loaded."""

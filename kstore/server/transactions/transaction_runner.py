@@ -1,20 +1,19 @@
 """Runs one shard of transactions."""
 
 import logging
-from functools import partial
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import TRANSACTION_VERSION
 from kstore.coordinator.transaction.config import TransactionConfig
 from kstore.coordinator.transaction.shard import TransactionShard
-from kstore.coordinator.transaction.transaction import Decision, ProducerInPartitions
-from kstore.model import NO_PRODUCER_EPOCH, TopicPartition
-from kstore.replica.manager import ReplicaManager
+from kstore.coordinator.transaction.transaction import Decision
+from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.coordinators.coordinator_append import ALL_REPLICAS, TIMEOUT_MS
 from kstore.server.coordinators.shard_runner import LogSettings, ShardRunner
 from kstore.server.requests.purgatory import DelayedRequest
 from kstore.server.transactions.marker_writer import MarkerWriter
+from kstore.server.transactions.stored_producers import StoredProducers
 
 if TYPE_CHECKING:
     from kstore.server.config.server_config import ServerConfig
@@ -38,23 +37,12 @@ def is_committed(partition: Partition) -> bool:
     return partition.log.high_watermark >= partition.log.log_end_offset
 
 
-def find_producer(replicas: ReplicaManager, producer_id: int) -> ProducerInPartitions:
-    entries = {
-        partition.topic_partition: entry
-        for partition in replicas
-        if (entry := partition.log.producer_state.producers.get(producer_id)) is not None
-    }
-    return ProducerInPartitions(
-        max((entry.epoch for entry in entries.values()), default=NO_PRODUCER_EPOCH),
-        frozenset(key for key, entry in entries.items() if entry.current_txn_first_offset >= 0),
-    )
-
-
 class TransactionRunner(ShardRunner[TransactionShard]):
     def __init__(
         self,
         context: "CoreContext",
         markers: MarkerWriter,
+        stored: StoredProducers | None,
         topic_partition: TopicPartition,
         leader_epoch: int,
     ) -> None:
@@ -62,7 +50,7 @@ class TransactionRunner(ShardRunner[TransactionShard]):
             topic_partition.partition,
             transaction_config(context.config),
             lambda: context.topics.image.features.get(TRANSACTION_VERSION, 0),
-            partial(find_producer, context.replicas) if context.metadata is not None else None,
+            None if stored is None else stored.find,
         )
         super().__init__(context, topic_partition, shard, self._log_settings, leader_epoch=leader_epoch)
         self._markers = markers

@@ -94,6 +94,12 @@ def test_id_of_a_share_or_streams_group_is_reserved(keys, error):
     assert not written(coordinator)
 
 
+def test_classic_group_ends_an_empty_streams_group():
+    coordinator = left_by_kafka([(17, b""), (23, b"")])
+    coordinator.stable_group()
+    assert written(coordinator) == [["20x", "17x", "23x", "2"]]
+
+
 def test_offsets_of_a_streams_group_are_not_deleted():
     coordinator = left_by_kafka(STREAMS)
     assert coordinator.response(coordinator.delete_groups("g")) == [NonEmptyGroupError.code]

@@ -25,7 +25,9 @@ def test_requests_to_a_failed_broker_fail_at_once() -> None:
 
         async with await asyncio.start_server(is_paused, "127.0.0.1", 0) as server:
             port = server.sockets[0].getsockname()[1]
-            cluster: Any = SimpleNamespace(endpoint_of=lambda _id: BrokerEndpoint("PLAINTEXT", "127.0.0.1", port))
+            cluster: Any = SimpleNamespace(
+                broker_epoch=5, endpoint_of=lambda _id: BrokerEndpoint("PLAINTEXT", "127.0.0.1", port)
+            )
             others = OtherBrokers(cluster, node_id=1, security=lambda _listener: None)
             asking = asyncio.ensure_future(others.ask(2, WriteTxnMarkersRequest(markers=[]), 1))
             await asyncio.wait_for(asked.wait(), 10)
@@ -44,9 +46,11 @@ def test_request_on_a_silent_connection_ends_soon_and_the_next_one_waits_longer(
     async def ask() -> None:
         async with await asyncio.start_server(lambda reader, _: reader.read(), "127.0.0.1", 0) as server:
             port = server.sockets[0].getsockname()[1]
-            cluster: Any = SimpleNamespace(endpoint_of=lambda _id: BrokerEndpoint("PLAINTEXT", "127.0.0.1", port))
+            cluster: Any = SimpleNamespace(
+                broker_epoch=5, endpoint_of=lambda _id: BrokerEndpoint("PLAINTEXT", "127.0.0.1", port)
+            )
             others = OtherBrokers(cluster, node_id=1, security=lambda _listener: None)
-            for timeout_ms in (20, 40, 80):
+            for timeout_ms in ("20", "[34].", "[678]."):
                 with pytest.raises(BrokerUnreachableError, match=f"within {timeout_ms} ms"):
                     await others.ask(2, WriteTxnMarkersRequest(markers=[]), 1)
 

@@ -10,7 +10,12 @@ from kstore._native.builder import BatchBuilder
 from kstore.clock import ManualClock
 from kstore.cluster.topic_names import TRANSACTIONS_TOPIC
 from kstore.coordinator.transaction.records import transaction_key, transaction_record
-from kstore.errors import CoordinatorLoadInProgressError, InvalidTopicError, TopicAuthorizationError
+from kstore.errors import (
+    CoordinatorLoadInProgressError,
+    InvalidTopicError,
+    NotLeaderOrFollowerError,
+    TopicAuthorizationError,
+)
 from kstore.log.partition.append import COORDINATOR
 from kstore.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
@@ -25,7 +30,9 @@ from kstore.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
 from kstore.server.descriptors import raise_descriptor_limit
 from kstore.server.metrics.transaction_metrics import partition_transactions
+from kstore.server.transactions.marker_connections import client_id_of
 from tests.fix_broker import batch, produce_request
+from tests.judge.java import wait_until
 from tests.server.handlers.members import Member
 
 NONE, UNKNOWN_TOPIC, INVALID_EPOCH, INVALID_STATE, NO_PRODUCER = 0, 3, 47, 48, 49
@@ -255,6 +262,22 @@ def test_administrator_aborts_a_hanging_transaction(client, version):
     assert (result.producer_id, codes) == (producer.id, {0: NONE, 5: UNKNOWN_TOPIC})
     assert client.ask(WriteTxnMarkersRequest(markers=[]), version).markers == []
     assert committed_values(client) == []
+
+
+def test_marker_on_an_abandoned_connection_does_not_end_the_next_transaction(client):
+    def send_abort_marker(connection_number):
+        topics = [WriteTxnMarkersRequest.WritableTxnMarkerTopic(name="orders", partition_indexes=[0])]
+        marker = WriteTxnMarkersRequest.WritableTxnMarker(producer_id=producer.id, topics=topics)
+        client.client_id = client_id_of(2, 30, connection_number)
+        return client.ask(WriteTxnMarkersRequest(markers=[marker]), 1).markers[0].topics[0].partitions[0].error_code
+
+    producer = TransactionalProducer(client)
+    assert send_abort_marker(10) == NONE
+    producer.add(0)
+    assert producer.produce(0, b"next") == NONE
+    assert send_abort_marker(9) == NotLeaderOrFollowerError.code
+    assert producer.end(commit=True) == NONE
+    wait_until(lambda: committed_values(client) == [b"next"], timeout=20, what="the commit")
 
 
 def test_transactions_survive_a_restart(start_broker):
