@@ -21,7 +21,7 @@ from benchmarks.side_by_side.cells import CELLS, FULL, SHORT, Contest, Figure, S
 from benchmarks.side_by_side.cluster import both as both_clusters
 from benchmarks.side_by_side.load import BROKER_CPU, Placement, Run, build_programs
 from benchmarks.side_by_side.machine import pin
-from benchmarks.side_by_side.report import write
+from benchmarks.side_by_side.report import verdict, write
 from benchmarks.side_by_side.workloads import CLUSTER_WORKLOADS, WORKLOADS, WorkloadContest, WorkloadScale
 from tests.judge import home
 
@@ -175,6 +175,7 @@ def main() -> int:
                 discarded=discarded_of,
             )
             print(path.read_text())
+            print(*map(verdict, figures_of), sep="\n")
             say(f"written to {path}")
     return 0
 

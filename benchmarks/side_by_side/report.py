@@ -18,19 +18,29 @@ from benchmarks.side_by_side.workloads import FIGURES as WORKLOAD_FIGURES
 ORDER = {name: place for place, name in enumerate((*FIGURES, *WORKLOAD_FIGURES, *GROWTH_FIGURES, *ACL_FIGURES))}
 
 
+# A word of the file's name -> the subject of its page.
+SUBJECTS = {"workloads": "Ordinary clients", "clusters": "Three brokers", "tls": "TLS", "acls": "ACLs"}
+
+
+def number(value: float) -> str:
+    """Three significant digits, without an exponent."""
+    rounded = float(f"{value:.3g}")
+    return f"{rounded:,.0f}" if rounded >= 1000 else f"{rounded:g}"
+
+
 def spread(values: list[float]) -> str:
     if not values:
         return "-"
     if len(values) == 1:
-        return f"{values[0]:.3g}"
-    return f"{median(values):.3g} ({min(values):.3g} - {max(values):.3g})"
+        return number(values[0])
+    return f"{number(median(values))} ({number(min(values))} - {number(max(values))})"
 
 
 def verdict(figure: Figure) -> str:
+    """How the figure compares with its goals, for the terminal."""
     value = median(figure.kstore) if figure.absolute else ratio_of_pairs(figure.kafka, figure.kstore).median
-    if value <= figure.aim:
-        return "aim"
-    return "reached" if value <= figure.reach else "short"
+    outcome = "aim reached" if value <= figure.aim else "reached" if value <= figure.reach else "short"
+    return f"{figure.name}: {number(value)}, {outcome} (to reach {number(figure.reach)}, aim {number(figure.aim)})"
 
 
 def line(figure: Figure) -> str:
@@ -38,17 +48,7 @@ def line(figure: Figure) -> str:
     if figure.kafka:
         ratio = ratio_of_pairs(figure.kafka, figure.kstore)
         interval = f"{ratio.median:.3f} [{ratio.low:.3f}, {ratio.high:.3f}]"
-    unit = f" {figure.unit}" if figure.absolute else ""
-    cells = [
-        figure.title,
-        figure.unit,
-        spread(figure.kafka),
-        spread(figure.kstore),
-        interval,
-        f"{figure.reach:.3g}{unit}",
-        f"{figure.aim:.3g}{unit}",
-        verdict(figure),
-    ]
+    cells = [figure.title, figure.unit, spread(figure.kafka), spread(figure.kstore), interval]
     return "| " + " | ".join(cells) + " |"
 
 
@@ -62,7 +62,7 @@ def details(name: str, runs: Mapping[str, list[Run]]) -> list[str]:
         other = sum(run.machine_busy - run.client_cpu for run in of_side)
         latency = [run.latency_us for run in of_side if run.latency_us]
         p50, p99, p999 = (
-            (f"{median(one[key] for one in latency) / 1000:.3g}" for key in ("p50", "p99", "p999"))
+            (number(median(one[key] for one in latency) / 1000) for key in ("p50", "p99", "p999"))
             if latency
             else ("-", "-", "-")
         )
@@ -73,18 +73,20 @@ def details(name: str, runs: Mapping[str, list[Run]]) -> list[str]:
     return found
 
 
-def markdown(figures: list[Figure], runs: Mapping[str, Mapping[str, list[Run]]], facts: Mapping[str, str]) -> str:
+def markdown(
+    name: str, figures: list[Figure], runs: Mapping[str, Mapping[str, list[Run]]], facts: Mapping[str, str]
+) -> str:
     other = "Kafka" if facts["kafka"].startswith("kafka-") else "the other kstore"
+    subject = next((SUBJECTS[word] for word in name.split("-") if word in SUBJECTS), "One busy client")
     lines = [
-        f"# {facts['kafka']} and kstore side by side",
+        f"# {subject}: {facts['kafka']} and kstore side by side",
         "",
         *(f"- {key}: {value}" for key, value in facts.items()),
         "",
         f"Median (smallest - largest); ratio is kstore's of {other}'s, the median of the pairs with its 95 % interval.",
-        "Goals are ratios unless a unit stands there.",
         "",
-        f"| figure | unit | {other} | kstore | ratio | to reach | to aim at | |",
-        "|---|---|---|---|---|---|---|---|",
+        f"| figure | unit | {other} | kstore | ratio |",
+        "|---|---|---|---|---|",
         *(line(figure) for figure in figures),
         "",
         *(f"- {figure.title}: {figure.notes}" for figure in figures if figure.notes),
@@ -95,8 +97,8 @@ def markdown(figures: list[Figure], runs: Mapping[str, Mapping[str, list[Run]]],
         "| load | broker | MB/s | broker CPUs | of it kernel % | rest of machine | p50 ms | p99 ms | p99.9 ms |",
         "|---|---|---|---|---|---|---|---|---|",
     ]
-    for name, of_cell in runs.items():
-        lines += details(name, of_cell)
+    for load, of_cell in runs.items():
+        lines += details(load, of_cell)
     return "\n".join(lines) + "\n"
 
 
@@ -145,5 +147,5 @@ def write(
     record.write_text(json.dumps(found, indent=1) + "\n")
     path = directory / f"{name}.md"
     measured = {"measured": ", ".join(sorted(set(dates.values()))), "runs discarded for stolen time": str(discarded)}
-    path.write_text(markdown(figures, runs, facts | measured))
+    path.write_text(markdown(name, figures, runs, facts | measured))
     return path
