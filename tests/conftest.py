@@ -33,8 +33,11 @@ NOT_RUN = pytest.StashKey[Counter[str]]()
 def pytest_configure(config: pytest.Config) -> None:
     config.stash[NOT_RUN] = Counter()
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
-        # So a shell starts what is to run in the background, and so would every process here that is to be interrupted.
+        # A shell ignores it in background jobs. The processes that tests interrupt would inherit that.
         signal.signal(signal.SIGINT, signal.default_int_handler)
+    if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
+        # The same under nohup. A handler keeps the run alive too, and other programs do not inherit it.
+        signal.signal(signal.SIGHUP, lambda _number, _frame: None)
 
 
 @pytest.hookimpl(trylast=True)  # after -m and -k have had their say
