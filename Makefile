@@ -13,7 +13,11 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.pyx kstore/_native/*.pxd kstore/_native/_os_build.py) setup.py pyproject.toml
 
-.PHONY: build run test test-fast stubs docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-figures clean
+.DEFAULT_GOAL := build
+.PHONY: help build run test test-fast stubs docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-figures clean
+
+help: ## this list
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "make %-18s %s\n", $$1, $$2}' Makefile
 
 $(VENV)/.created: pyproject.toml
 	@$(PYTHON) tests/setup/prepare.py compiler
@@ -37,73 +41,73 @@ $(VENV)/.lint: $(VENV)/.built
 	touch $@
 
 # The second line only writes the version: a commit that changes no SOURCES builds nothing.
-build: $(VENV)/.built
+build: $(VENV)/.built ## compiles kstore into .venv
 	@$(BIN)/python setup.py --version > /dev/null
 
-run: build
+run: build ## starts a broker: PORT=n DATA=dir
 	@echo "A broker on localhost:$(PORT) over $(DATA); Ctrl-C stops it. In another terminal:"
 	@echo "  echo hello | kcat -P -b 127.0.0.1:$(PORT) -t greetings"
 	@echo "  kcat -C -b 127.0.0.1:$(PORT) -t greetings -e"
 	@$(BIN)/kstore-server --data-dir $(DATA) --port $(PORT)
 
-# All of its own set-up: see tests/setup/prepare.py. KSTORE_CACHE names a cache of Kafka's jars to share between clones.
+# tests/setup/prepare.py installs what is missing. KSTORE_CACHE names a cache of Kafka's jars to share between clones.
 # Three workers keep two cores busy, because many tests wait for other processes.
-test: $(VENV)/.test
+test: $(VENV)/.test ## all tests but the slow ones
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/pytest -n 3 --dist worksteal -m "not slow"
 
 # The loop while you write code: under a minute, without Kafka, ZooKeeper or other processes.
-test-fast: $(VENV)/.test
+test-fast: $(VENV)/.test ## the unit tests, in under a minute
 	$(BIN)/pytest -q -n 2 --dist worksteal -m "not (full or slow or kafka or kcat or fuse)" \
 	    tests/_native tests/client tests/cluster tests/coordinator tests/golden tests/log/*/ tests/protocol \
 	    tests/replica tests/test_*.py
 
 # Kafka and kstore side by side: SHORT=1 for a quick look, KAFKA=kafka-4.3.0, ONLY=produce-16k,start. KSTORE=../other
 # compares with the kstore of another clone instead.
-bench-kafka: $(VENV)/.test
+bench-kafka: $(VENV)/.test ## Kafka and kstore side by side
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/python -m benchmarks.side_by_side $(if $(SHORT),--short) $(if $(KAFKA),--kafka $(KAFKA)) $(if $(ONLY),--only $(ONLY)) $(if $(PINNED),--pinned) $(if $(KSTORE),--against $(KSTORE))
 
 # A process that appends is killed with -9 so many times (20 in `make test`).
 ROUNDS ?= 1000
 
-kill-test: $(VENV)/.test
+kill-test: $(VENV)/.test ## kills a writing process again and again
 	KSTORE_KILL_ROUNDS=$(ROUNDS) $(BIN)/pytest -q -o timeout=7200 tests/log/test_kill.py
 
 # Every byte of 256 KiB of log directories flipped, and every file cut at every length (some hundreds in `make test`).
-damage: $(VENV)/.test
+damage: $(VENV)/.test ## flips every byte and cuts every file
 	KSTORE_DAMAGE=all $(BIN)/pytest -q -n 2 tests/log/test_damage.py
 
 # A process whose N-th open, write, fsync, rename, read, truncate or unlink fails, for every N (some in `make test`).
-fail-calls: $(VENV)/.test
+fail-calls: $(VENV)/.test ## fails every system call in turn
 	KSTORE_FAIL_CALLS=all $(BIN)/pytest -q -n 2 tests/embedded/test_system_calls.py
 
 # Clusters on a real ZooKeeper whose sessions end and whose brokers are killed, beside Kafka's too (the short ones are in
 # `make test`).
-cluster-test: $(VENV)/.test
+cluster-test: $(VENV)/.test ## clusters on a real ZooKeeper
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/pytest -q tests/zk tests/chaos
 
-# Three brokers under load, with every fault at random for MINUTES: SEED=n for one of before, BESIDE_KAFKA=1 makes one of
+# Three brokers under load and random faults for MINUTES. SEED=n repeats an earlier run. BESIDE_KAFKA=1 makes one of
 # the three an Apache Kafka broker. A failure leaves all directories and logs, and says where.
-chaos: $(VENV)/.test
+chaos: $(VENV)/.test ## three brokers under random faults: MINUTES=n
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/python -m tests.chaos --minutes $(or $(MINUTES),60) $(if $(SEED),--seed $(SEED)) $(if $(BESIDE_KAFKA),--kafka)
 
 .PHONY: chaos-version-2 transaction-test security-test
 
 # One broker at transaction version 2, with kills and late EndTxn requests, for MINUTES.
-chaos-version-2: $(VENV)/.test
+chaos-version-2: $(VENV)/.test ## the same for transaction version 2
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	KSTORE_CHAOS_MINUTES=$(or $(MINUTES),60) $(BIN)/pytest -q -s tests/chaos/test_transactions.py -k version_2
 
 # Transactions with all clients and faults, and in 10,000 partitions. Needs Go.
-transaction-test: $(VENV)/.test
+transaction-test: $(VENV)/.test ## transactions with all clients and faults
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/pytest -q tests/server/transactions tests/interop/test_transactions.py tests/zk/test_transactions.py
 
 # TLS, logins and ACLs with all clients, beside Kafka and in clusters. Needs Node.js with npm.
-security-test: $(VENV)/.test
+security-test: $(VENV)/.test ## TLS, logins and ACLs with all clients
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/pytest -q tests/security
 
@@ -111,24 +115,24 @@ security-test: $(VENV)/.test
 # stopped (build/sim); `make sim-story SEED=20017` tells one, `make sim-mutants` breaks the rules in turn.
 SEEDS ?= 20000:20400
 
-sim: $(VENV)/.test
+sim: $(VENV)/.test ## clusters in virtual time: SEEDS=a:b
 	$(BIN)/python -m tests.sim $(SEEDS)
 
-sim-story: $(VENV)/.test
+sim-story: $(VENV)/.test ## prints one run of the simulator: SEED=n
 	$(BIN)/python -m tests.sim --story $(SEED)
 
-sim-mutants: $(VENV)/.test
+sim-mutants: $(VENV)/.test ## breaks the replication rules one by one
 	$(BIN)/python -m tests.sim.mutants $(RULES)
 
 # Renews the stubs that tell type checkers the fields of messages.
-stubs: $(VENV)/.built
+stubs: $(VENV)/.built ## renews the stubs of the messages
 	$(BIN)/python -m tests.setup.message_stubs
 
 # Renews the tables of the manual that come from the code.
-docs: $(VENV)/.built
+docs: $(VENV)/.built ## renews the generated tables of the manual
 	$(BIN)/python docs/generate.py
 
-lint: $(VENV)/.lint
+lint: $(VENV)/.lint ## linters and the type checker
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/python tests/setup/check_text.py
@@ -141,7 +145,7 @@ lint: $(VENV)/.lint
 # little at its exit, so that every report of them would be about the interpreter.
 SANITIZED := build/sanitize/lib
 
-sanitize: $(VENV)/.test
+sanitize: $(VENV)/.test ## the native code under AddressSanitizer and UBSan
 	KSTORE_STRICT=1 KSTORE_SANITIZE=1 $(BIN)/python setup.py --quiet build \
 	    --build-base build/sanitize --build-lib $(SANITIZED)
 	env LD_PRELOAD="$$(gcc -print-file-name=libasan.so) $$(gcc -print-file-name=libstdc++.so)" \
@@ -151,63 +155,63 @@ sanitize: $(VENV)/.test
 	    -o "pythonpath=$(SANITIZED) ." tests/_native
 
 # libFuzzer over the C core: MINUTES=n for all targets together, or RUNS=n inputs for each.
-fuzz:
+fuzz: ## libFuzzer over the C code
 	@$(PYTHON) tests/setup/prepare.py clang
 	$(PYTHON) tests/fuzz/native $(if $(RUNS),--runs $(RUNS),--minutes $(or $(MINUTES),5)) $(if $(ONLY),--only $(ONLY)) $(if $(KEEP),--keep)
 
-# Whatever reads bytes above C, with RUNS=n mutations for each version of each request and each kind of file and record.
-fuzz-python: $(VENV)/.test
+# All parsers above the C code. RUNS=n mutations for each version of each request, and each kind of file and record.
+fuzz-python: $(VENV)/.test ## mutated requests, files and records
 	KSTORE_FUZZ_RUNS=$(or $(RUNS),200000) $(BIN)/pytest -q -n 2 tests/fuzz/test_parsers.py \
 	    tests/fuzz/test_handshakes.py tests/fuzz/test_access_parsers.py tests/protocol/test_hostile.py
 
 # 2,000 idle connections, 200 that never read, 200 that send a byte a second: on a machine that does nothing else.
-crowd: $(VENV)/.test
+crowd: $(VENV)/.test ## thousands of idle and slow clients
 	KSTORE_CROWD=all $(BIN)/pytest -q -s tests/fuzz/test_crowds.py
 
 # Results are kept in .benchmarks, so that `make bench COMPARE=0001` compares with an earlier run; TABLE=file keeps the
 # closing table.
-bench: $(VENV)/.test
+bench: $(VENV)/.test ## measures the parts of kstore
 	$(BIN)/pytest benchmarks -o python_files='bench_*.py' -p no:cacheprovider --benchmark-only --benchmark-autosave \
 	    --benchmark-group-by=group --benchmark-sort=name --benchmark-columns=min,median,iqr,rounds \
 	    $(if $(COMPARE),--benchmark-compare=$(COMPARE)) $(if $(TABLE),--table $(TABLE))
 
 # The table of docs/fixtures.md.
-bench-fixtures: $(VENV)/.test
+bench-fixtures: $(VENV)/.test ## measures the test fixtures
 	$(BIN)/python -m compileall -q kstore
 	$(BIN)/python -m benchmarks.fixtures
 
 # Wheels in dist, for x86-64 and arm64 and every CPython of this machine: ONLY="--python 3.12 --architecture x86_64".
-wheels:
+wheels: ## builds wheels into dist
 	@$(PYTHON) -m deploy.wheels $(ONLY)
 
 # The same with all packages that kstore needs, as directories that install without a network.
-bundle:
+bundle: ## builds wheels with all dependencies
 	@$(PYTHON) -m deploy.bundle $(ONLY)
 
-wheel-test: $(VENV)/.test
+wheel-test: $(VENV)/.test ## installs and starts the wheels
 	$(BIN)/pytest -q tests/setup/test_wheels.py
 
 # Seven booted machines on this one, set up by deploy/ansible. As root; DEBIAN=12, 13 or 12,13 (docs/internals/lab.md).
-lab:
+lab: ## seven machines on this one
 	@$(PYTHON) -m deploy.lab up
 
-lab-down:
+lab-down: ## removes the lab
 	@$(PYTHON) -m deploy.lab down
 
 # The playbooks under load and with faults, in a new lab. A failure leaves the lab running, for CONTINUE=1.
-lab-test: $(VENV)/.test
+lab-test: $(VENV)/.test ## the playbooks under load and faults
 	@$(PYTHON) tests/setup/prepare.py jars
 	$(BIN)/pytest -v -s --durations=0 --stepwise $(if $(CONTINUE),,--stepwise-reset) tests/lab/story.py
 
 # A cluster with kstore_secured, in a new lab. It keeps running until `make lab-down`.
-lab-test-secured: $(VENV)/.test
+lab-test-secured: $(VENV)/.test ## the playbooks of a secured cluster
 	@$(PYTHON) tests/setup/prepare.py jars
 	$(BIN)/pytest -v -s --durations=0 --stepwise $(if $(CONTINUE),,--stepwise-reset) tests/lab/secured.py
 
 # Memory, CPU and disk of each machine under load, with kstore and with Kafka, in a new lab.
-lab-figures: $(VENV)/.test
+lab-figures: $(VENV)/.test ## measures the seven machines
 	@$(PYTHON) tests/setup/prepare.py jars
 	$(BIN)/python -m tests.lab.figures
 
-clean:
+clean: ## removes everything that was built
 	rm -rf build $(VENV) *.egg-info kstore/_native/*.so

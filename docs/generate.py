@@ -143,11 +143,20 @@ def versions(lowest: int, highest: int) -> str:
     return f"{lowest}" if lowest == highest else f"{lowest}-{highest}"
 
 
+def api_note(key: int) -> str:
+    name = api_name(key)
+    if "DelegationToken" in name or name.startswith("ConsumerGroup") or name == "AlterClientQuotas":
+        return "always refused"
+    if name == "DescribeClientQuotas":
+        return "quotas have no effect"
+    return "not in a cluster" if key in KRAFT_APIS else ""
+
+
 def client_apis() -> str:
     return table(
         ("API", "key", "versions", "notes"),
         (
-            (api_name(key), f"{key}", versions(lowest, highest), "not in a cluster" if key in KRAFT_APIS else "")
+            (api_name(key), f"{key}", versions(lowest, highest), api_note(key))
             for key, (_, lowest, highest) in sorted(APIS.items())
         ),
     )

@@ -49,7 +49,8 @@ def test_alerts_use_existing_metrics(collected: set[str]) -> None:
 
 
 def test_alert_rules_and_the_table_of_alerts_use_the_same_metrics() -> None:
-    table = TEXT[TEXT.index("## Alerts") : TEXT.index("Before a restart")]
+    alerts = TEXT[TEXT.index("## Alerts") : TEXT.index("## Topics and requests")]
+    table = "\n".join(line for line in alerts.splitlines() if line.startswith("|"))
     rules = (Path(__file__).parents[2] / "deploy/monitoring/alerts.yml").read_text()
     in_table, in_rules = (set(re.findall(r"(?:kafka|kstore)_\w+", text)) for text in (table, rules))
     assert in_rules == in_table
