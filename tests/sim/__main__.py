@@ -1,4 +1,4 @@
-"""The command: many seeds on all cores, or one seed told."""
+"""Runs many seeds on all cores, or prints the events of one seed."""
 
 import argparse
 import json
@@ -21,7 +21,7 @@ REPORT_S = 10.0
 
 
 def run_chunk(seeds: list[int]) -> list[tuple[int, str | None, str, float, float, dict[str, int]]]:
-    """(seed, violation, trace, simulated seconds, CPU seconds, faults) of each."""
+    """Returns (seed, violation, trace, simulated seconds, CPU seconds, faults) for each seed."""
     results = []
     for seed in seeds:
         began = time.process_time()
@@ -40,7 +40,7 @@ def run_chunk(seeds: list[int]) -> list[tuple[int, str | None, str, float, float
 
 
 def intervals(seeds: set[int]) -> list[list[int]]:
-    """[first, behind the last] of each run of seeds."""
+    """Returns [first, end] for each range of consecutive seeds. The end is exclusive."""
     found: list[list[int]] = []
     for seed in sorted(seeds):
         if found and found[-1][1] == seed:
@@ -51,7 +51,7 @@ def intervals(seeds: set[int]) -> list[list[int]]:
 
 
 class State:
-    """What has been run, in a file: `done` as intervals, `failed` with their reasons, sums of the rest."""
+    """The progress of a run, kept in a file: finished seeds as intervals, failed seeds with reasons, and totals."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -68,7 +68,7 @@ class State:
             self.faults = found["faults"]
 
     def take(self, results: list[Any]) -> list[int]:
-        """Notes results; gives the seeds among them that failed."""
+        """Records the results, and returns the seeds that failed."""
         bad = []
         for seed, violation, _trace, simulated_s, cpu_s, faults in results:
             self.done.add(seed)

@@ -1,4 +1,4 @@
-"""Makes and deletes topics, as an administrator would: asks until the controller has said yes."""
+"""An admin client that creates, deletes and reassigns topics. It retries until the controller accepts."""
 
 import asyncio
 import random
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from tests.sim.world import World
 
 CREATE_VERSION, DELETE_VERSION, DELETE_RECORDS_VERSION, REASSIGN_VERSION, ELECT_VERSION = 5, 5, 2, 0, 2
-# LEADER_NOT_AVAILABLE, REQUEST_TIMED_OUT, INVALID_REPLICATION_FACTOR (too few are there), NOT_CONTROLLER
+# LEADER_NOT_AVAILABLE, REQUEST_TIMED_OUT, INVALID_REPLICATION_FACTOR (too few live brokers), NOT_CONTROLLER
 ASK_AGAIN = {5, 7, 38, 41}
 
 
@@ -42,7 +42,7 @@ class Admin(Client):
         self._wishes.put_nowait((key, keeps, -1))
 
     async def _delete_records(self, key: TopicPartition, keeps: int) -> None:
-        """Once: whoever leads does it, or nobody."""
+        """Sends one DeleteRecords request to the leader, if there is one, without a retry."""
         leader = await self.leader_of(key)
         self.forget_leader(key)
         before = self.world.judge.history_of(*key).end - keeps
@@ -85,7 +85,7 @@ class Admin(Client):
 
 
 def error_codes(answer: Any) -> Iterator[int]:
-    """Of the whole and of each topic or partition in it."""
+    """Yields the error codes of a response: at the top level, for each topic and for each partition."""
     if getattr(answer, "error_code", 0):
         yield answer.error_code
     for name in ("topics", "responses", "replica_election_results"):

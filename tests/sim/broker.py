@@ -1,4 +1,4 @@
-"""One broker of the simulation: kstore's own `App` in a process that can be killed, paused, and lose its power."""
+"""One broker of the simulation: kstore's own `App` in a process that can be killed, paused, and lose power."""
 
 import logging
 from collections.abc import Mapping
@@ -16,10 +16,10 @@ if TYPE_CHECKING:
     from tests.sim.world import World
 
 PORT = 9092
-# A supervisor starts a broker again that has ended by itself.
+# A supervisor restarts a broker that has exited by itself after this delay.
 RESTART_S = 2.0
 
-# How often transactions are looked through for those that are open too long.
+# The interval of the coordinator's check for timed-out transactions.
 TIMEOUT_CHECK_MS = 2000
 
 PROPERTIES = {
@@ -50,7 +50,7 @@ _configs: dict[tuple[tuple[str, str], ...], ServerConfig] = {}
 
 
 def config_of(properties: Mapping[str, str]) -> ServerConfig:
-    """Parsed once in a process, for brokers start by the thousand."""
+    """Parses each configuration once per process, because a run starts thousands of brokers."""
     key = tuple(sorted(properties.items()))
     if key not in _configs:
         _configs[key] = ServerConfig([Property(name, value, "simulation") for name, value in key])
@@ -83,7 +83,7 @@ class SimBroker:
         return self.process is not None and self.process.is_alive
 
     def partition(self, key: TopicPartition) -> Partition | None:
-        """What this broker holds, while it lives."""
+        """Returns this broker's replica of a partition, or None if it has none or is down."""
         replicas = getattr(self.app.context, "replicas", None) if self.app is not None and self.is_alive else None
         return None if replicas is None else replicas.partitions.get(key)
 
@@ -127,7 +127,7 @@ class SimBroker:
             self.start()
 
     def stop(self) -> None:
-        """In order, as SIGTERM asks."""
+        """Starts a controlled shutdown, as SIGTERM does."""
         self.is_wanted = False
         if self.app is not None and self.is_alive and not self.app.stopping.is_set():
             process = self.process
@@ -135,13 +135,13 @@ class SimBroker:
             self.world.loop.call_soon(self.app.ask_to_stop, lambda _code: self.kill(), context=process.context)
 
     def kill(self) -> None:
-        """As `kill -9` does: what was written is in the page cache."""
+        """Kills the broker as `kill -9` does: written data survives in the page cache."""
         self.is_wanted = False
         if self.is_alive:
             self._ended(power_lost=False)
 
     def lose_power(self) -> int:
-        """How many bytes of logs are gone."""
+        """Cuts the power of the machine, and returns the number of log bytes that are lost."""
         self.is_wanted = False
         if not self.is_alive:
             return 0
@@ -184,7 +184,7 @@ class SimBroker:
 
 
 class Complaints(logging.Handler):
-    """What kstore logs as an error with an exception: nobody expected it."""
+    """Reports each exception that kstore logs as an error, because such an exception is unexpected."""
 
     def __init__(self, take: Any) -> None:
         super().__init__(logging.ERROR)

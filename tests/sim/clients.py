@@ -1,4 +1,4 @@
-"""Producers and consumers that remember, over kstore's own client and codecs."""
+"""Producers and consumers that record their results in the ledger. They use kstore's own client and codecs."""
 
 import asyncio
 import random
@@ -27,7 +27,7 @@ READ_UNCOMMITTED, READ_COMMITTED = 0, 1
 TIMEOUT_MS = 5000
 BACKOFF_S = 0.25
 OFFSET_OUT_OF_RANGE, OUT_OF_ORDER = 1, 45
-# What never happens to one who does no wrong: the client would tell its user.
+# A correct producer never gets these errors. A real client would report them to the application.
 FATAL = {
     2: "corrupt message",
     OUT_OF_ORDER: "out of order sequence",
@@ -37,7 +37,7 @@ FATAL = {
 
 
 class Client:
-    """Knows brokers and leaders, as far as it was told."""
+    """A client with connections to the brokers and a cache of partition leaders."""
 
     def __init__(self, world: "World", name: str, choose: random.Random) -> None:
         self.world = world
@@ -66,7 +66,7 @@ class Client:
         raise NotImplementedError
 
     async def ask(self, host: str, request: Any, version: int) -> Any:
-        """The answer, or None."""
+        """Returns the response, or None if no valid response arrives."""
         client = self._clients.get(host)
         if client is None:
             client = self._clients[host] = BrokerClient(host, PORT, client_id=self.name)
@@ -79,11 +79,11 @@ class Client:
         return answer
 
     def some_broker(self) -> str:
-        """Not the one that has just given no answer: a client goes on to another."""
+        """Picks a random broker, except the one that has just failed to respond."""
         return self.choose.choice([name for name in self.world.broker_names if name != self._silent])
 
     async def leader_of(self, key: TopicPartition) -> tuple[str, int] | None:
-        """Host and epoch of the leader; None where nobody says one."""
+        """Returns the host and the epoch of the leader, or None if the metadata names no leader."""
         if key not in self._leaders:
             host = self.some_broker()
             request = MetadataRequest(
@@ -108,7 +108,7 @@ class Client:
 
 
 class Sent:
-    """A batch on its way; `offset` is -1 until it is acknowledged."""
+    """A batch in flight; `offset` is -1 until it is acknowledged."""
 
     __slots__ = ("offset", "sequence", "values")
 
@@ -119,7 +119,7 @@ class Sent:
 
 
 class Producer(Client):
-    """Sends to one partition, each batch until it is acknowledged; an idempotent one has up to five on their way."""
+    """Sends to one partition, and retries until acknowledged. An idempotent one has up to five batches in flight."""
 
     def __init__(
         self,
@@ -132,7 +132,7 @@ class Producer(Client):
         idempotent: bool,
         batches: int | None = None,
     ) -> None:
-        """`batches` says how many; otherwise there are more until all is quiet."""
+        """`batches` is the number of batches to send. With None, the producer sends until the faults end."""
         super().__init__(world, name, choose)
         self.key = key
         self._left = batches
@@ -179,14 +179,14 @@ class Producer(Client):
         sent = []
         for _ in range(self.choose.choice((1, 1, 1, 2, 5))):
             self._number += 1
-            # Of different lengths, so that logs roll at different places.
+            # The lengths differ, so that segments roll at different offsets.
             sent.append(f"{self.name}:{self._number}:".encode() + b"x" * self.choose.choice((4, 40, 200)))
         self.world.ledger.sent += len(sent)
         self._sequence += len(sent)
         return Sent(sent, self._sequence - len(sent))
 
     async def _send_window(self) -> None:
-        """All that has no answer yet, in order. What comes behind a batch that was not taken is not taken either."""
+        """Sends all unacknowledged batches in order. If the broker refuses one, it refuses the later ones too."""
         leader = await self.leader_of(self.key)
         waiting = [batch for batch in self._window if batch.offset < 0]
         if leader is None:
@@ -195,16 +195,16 @@ class Producer(Client):
             codes = await asyncio.gather(*(self._send(batch, leader[0]) for batch in waiting))
         is_next = self.idempotent and self.acks == -1 and codes[0] in FATAL and waiting[0] is self._window[0]
         if is_next and leader is not None and self.world.leads(leader[0], self.key):
-            # All before it is acknowledged, so that this one is next. Only who leads no more, and does not know it, may
-            # say otherwise; and a leader that has it and has started anew since, for a snapshot of producers holds the
-            # last batch of each, as Kafka's does.
+            # All earlier batches are acknowledged, so this one has the next sequence. Only two brokers may refuse it: a
+            # stale leader, and a leader that has the batch and has restarted since. The second refuses because a
+            # producer snapshot holds only the last batch of each producer, as in Kafka.
             first = waiting[0]
             offset = self.world.offset_of(leader[0], self.key, first.values[0])
             if offset < 0:
                 raise Violation(f"{self.name} is told: {FATAL[codes[0]]} (sequence {first.sequence} of {self.key})")
             if self.world.judge.is_committed(self.key, offset + len(first.values)):
                 first.offset = offset
-        # Like librdkafka, take a success for the acknowledgement of all earlier batches.
+        # Like librdkafka, treat a success as the acknowledgement of all earlier batches.
         while any(batch.offset >= 0 for batch in self._window):
             batch = self._window.pop(0)
             if self.idempotent and self.acks == -1:
@@ -214,7 +214,7 @@ class Producer(Client):
             await self.back_off()
 
     async def _send(self, sent: Sent, host: str) -> int:
-        """The error code; -1 where none came."""
+        """Sends one batch. Returns the error code, or -1 if no response arrives."""
         if self.idempotent:
             batch = BatchBuilder(producer_id=self._id, producer_epoch=0, base_sequence=sent.sequence)
         else:
@@ -242,7 +242,7 @@ class Producer(Client):
 
 
 class Consumer(Client):
-    """Reads one partition from its beginning, and sometimes from there again."""
+    """Reads one partition from its start, and sometimes seeks back to the start."""
 
     def __init__(
         self,
@@ -257,7 +257,7 @@ class Consumer(Client):
         self.key = key
         self._isolation_level = isolation_level
         self.position = 0
-        # The epoch of the last record that was read, which a leader is asked by whether it still has it (KIP-320).
+        # The leader epoch of the last record read. The leader uses it to detect truncation (KIP-320).
         self._epoch = -1
         self._end = 0
 
@@ -271,7 +271,7 @@ class Consumer(Client):
             await asyncio.sleep((0.01 if self.world.is_quiet else 1.5) * self.choose.random())
 
     async def _ask_for_end(self) -> bool:
-        """Where the partition ends never goes back (rule new-leader-watermark)."""
+        """Checks that the latest offset of the partition never decreases (rule new-leader-watermark)."""
         end = await self._list_offset(LATEST_TIMESTAMP)
         if end is None:
             return False
@@ -334,7 +334,7 @@ class Consumer(Client):
             )
         if data.error_code:
             if data.error_code == OFFSET_OUT_OF_RANGE:
-                # Records were deleted; or a leader that is not up to date yet knows no better: it is asked again.
+                # Either records were deleted, or the leader is not up to date yet. The consumer retries.
                 self.world.trace_only("out of range", self.name, self.position)
                 await self._ask_for_start()
             return False

@@ -1,8 +1,8 @@
-"""What must hold at every moment, asked after each callback that changed a log, a role or a znode.
+"""The invariants of replication, checked after each callback that changed a log, a role or a znode.
 
-The judge sees all: every broker's logs and roles, what ZooKeeper holds, and what clients were promised. It reads
-batches itself, from their bytes. Its rules are those of the TLA+ models of Kafka's replication, as far as they can be
-seen from outside: what a leader has once called committed is in the logs of all who are in sync, for ever.
+The judge sees every broker's logs and roles, the znodes, and the acknowledgements to clients. It parses batches itself,
+from their bytes. Its rules are those of the TLA+ models of Kafka's replication, as far as they can be seen from
+outside: a record that a leader has committed stays in the log of every ISR member.
 """
 
 import json
@@ -46,7 +46,7 @@ def batches(data: bytes) -> list[Batch]:
 
 
 def read_log(log: PartitionLog, start: int, end: int) -> list[Batch]:
-    """The batches of a log from `start` up to `end`."""
+    """The batches of a log from `start` up to `end`, which is exclusive."""
     found: list[Batch] = []
     while start < end:
         records = log.read(start, max_bytes=1 << 22).records
@@ -63,7 +63,7 @@ Key = tuple[str, int, bytes]
 
 
 class History:
-    """What was committed of one partition, in order."""
+    """The committed batches of one partition, in order."""
 
     __slots__ = ("bases", "committed", "end", "epochs", "leaders")
 
@@ -71,12 +71,12 @@ class History:
         self.committed: list[Batch] = []
         self.bases: list[int] = []
         self.end = 0
-        # Epoch -> who led in it, and whose log was looked at.
+        # Leader epoch -> the broker that was the leader in it.
         self.leaders: dict[int, str] = {}
         self.epochs: set[tuple[str, int, int]] = set()
 
     def take(self, who: str, batch: Batch) -> None:
-        """A batch below a high watermark: the one that was there before, or the next."""
+        """Records a batch below a high watermark. It must equal the known batch at its offset, or be the next one."""
         if batch.base >= self.end:
             if batch.base != self.end:
                 raise Violation(f"{who}: {batch.base} follows {self.end} in what is committed")
@@ -102,7 +102,7 @@ class State(NamedTuple):
 
 
 class Replica:
-    """What the judge knows of one broker's replica, in one life of the broker."""
+    """The judge's view of one replica since the last start of its broker."""
 
     __slots__ = ("checked", "end", "end_before_loss", "epoch", "high_watermark")
 
@@ -110,14 +110,17 @@ class Replica:
         self.checked = 0
         self.end = 0
         self.end_before_loss = -1
-        # Of the present tenure of a leader.
+        # The epoch and the high watermark of the replica's current term as leader.
         self.epoch = -1
         self.high_watermark = -1
 
 
 class Judge:
-    """`member(name)` gives a living broker's Partition for a key, or None. `in_debt` are brokers that lost what they
-    had not synced, and have not been brought up to date since. `safe` says whether the promises hold for a topic."""
+    """Checks the invariants.
+
+    `member` returns a live broker's Partition for a key, or None. `in_debt` holds the brokers that lost unsynced
+    records and have not caught up since. `is_safe` says whether a topic must never lose committed records.
+    """
 
     def __init__(
         self,
@@ -138,7 +141,8 @@ class Judge:
         self.controller_epoch = 0
         self.in_debt: set[str] = set()
         self.min_in_sync = 2
-        # When things happened, in changes of znodes: losses and registrations by broker, states by partition.
+        # Logical times, counted in znode changes: each broker's last data loss and registration, and each partition's
+        # last state change.
         self._changes = 0
         self._lost_at: dict[str, int] = {}
         self._registered_at: dict[str, int] = {}
@@ -192,13 +196,13 @@ class Judge:
             self._maybe_pay_off(name)
 
     def _count_copies(self, name: str, key: Key, history: History) -> None:
-        """What is committed lies in at least min.insync.replicas logs at that moment (rule min-isr-commit)."""
+        """Checks that newly committed records are in at least min.insync.replicas logs (rule min-isr-commit)."""
         holders = self.holders(key, history.end)
         if len(holders) < self.min_in_sync:
             raise Violation(f"{name} {key[0]}-{key[1]}: {history.end} is committed, and only {holders} end there")
 
     def holders(self, key: Key, end: int) -> list[str]:
-        """Who has all below `end`, or had it before a loss that nobody knows of yet."""
+        """Returns the brokers that have all records below `end`, or had them before an undetected data loss."""
         return [
             name
             for (name, known), each in self.replicas.items()
@@ -206,7 +210,7 @@ class Judge:
         ]
 
     def _maybe_pay_off(self, name: str) -> None:
-        """A broker that lost records owes nothing more when it is in sync everywhere in its new life, and has all."""
+        """Removes a broker from `in_debt` once it has registered again, rejoined every ISR and caught up."""
         registered_at = self._registered_at.get(name, 0)
         if registered_at <= self._lost_at.get(name, 0):
             return
@@ -251,7 +255,7 @@ class Judge:
         if state is not None and state.epoch < epoch:
             raise Violation(f"{name} leads {log.topic_partition} in epoch {epoch}, ZooKeeper has {state.epoch}")
         if replica.checked < history.end and epoch == max(history.leaders) and state is not None:
-            # Elected: all that was ever committed is there.
+            # A newly elected leader must have every committed record.
             who = f"{name}, leader of {log.topic_partition} in epoch {epoch}"
             if log.log_end_offset < history.end:
                 raise Violation(f"{who}, ends at {log.log_end_offset}, and up to {history.end} was committed")
@@ -269,7 +273,7 @@ class Judge:
             raise Violation(f"{who}: offsets from {at} to {end} cannot be read")
 
     def _look_at_isr(self, topic_partition: TopicPartition, key: Key, history: History) -> None:
-        """Whoever is in sync has all that was committed."""
+        """Checks that every ISR member has all committed records."""
         state = self.states.get(topic_partition)
         if state is None:
             return
@@ -285,14 +289,14 @@ class Judge:
                 )
 
     def forget_life(self, name: str) -> None:
-        """A broker has ended: the next one looks at its logs anew. Where they end is remembered."""
+        """A broker has exited. Its logs are checked again after the restart, but their end offsets are kept."""
         for (other, _), replica in self.replicas.items():
             if other == name:
                 replica.checked = 0
                 replica.epoch = -1
 
     def forget_ends(self, name: str) -> None:
-        """A broker has lost what it had not synced."""
+        """A broker has lost its unsynced records, so its log end offsets are unknown."""
         self._lost_at[name] = self._changes
         for (other, _), replica in self.replicas.items():
             if other == name:
@@ -353,8 +357,8 @@ class Judge:
             return
         if now.epoch < before.epoch or (now.leader != before.leader and now.epoch == before.epoch):
             raise Violation(f"{key}: {before} became {now}")
-        # Who is not in sync is elected only where nobody led, as the one who holds most (rule last-replica-standing):
-        # its log tells.
+        # A replica outside the ISR may be elected only for a leaderless partition, if it has the most complete log
+        # (rule last-replica-standing). That log is checked when the replica becomes the leader.
         if NO_LEADER not in (before.leader, now.leader) and now.leader not in before.isr:
             raise Violation(f"{key}: {now.leader} was elected and was not in sync: {before}")
         if self._is_safe(key.topic):
@@ -363,12 +367,15 @@ class Judge:
                     self._look_at_isr(key, known, history)
 
     def history_of(self, topic: str, partition: int) -> History:
-        """Of the latest topic of the name."""
+        """Returns the history of a partition. If the topic was recreated, the latest one counts."""
         found = [history for key, history in self.histories.items() if key[:2] == (topic, partition)]
         return found[-1] if found else History()
 
     def is_committed(self, key: TopicPartition, end: int) -> bool:
-        """Whether all below `end` was seen to be committed, or is so though its leader's disk has failed since."""
+        """True if all records below `end` were seen committed, or are on enough replicas.
+
+        The second case arises when the leader's disk fails before the judge sees the new high watermark.
+        """
         if self.history_of(*key).end >= end:
             return True
         return any(len(self.holders(known, end)) >= self.min_in_sync for known in self.histories if known[:2] == key)

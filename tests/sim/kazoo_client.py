@@ -1,9 +1,9 @@
-"""kazoo's client without its threads: the calls that kstore makes of it, over a ZooKeeper of the simulation.
+"""kazoo's client without its threads: the calls that kstore uses, on the simulated ZooKeeper.
 
-As kazoo 2.10 has it: what is asked while there is no connection waits for the next one; a connection that is lost
-fails what is under way, tells SUSPENDED, and calls every watcher once; a session that is over tells LOST, and a new one
-is begun by itself (client.py, _session_callback; protocol/connection.py). A write that was under way when its
-connection was lost was done, or not.
+It behaves like kazoo 2.10 (client.py, _session_callback; protocol/connection.py). A request without a connection waits
+for the next one. A lost connection fails the requests in flight, reports SUSPENDED, and calls every watcher once. An
+expired session reports LOST, and a new session starts automatically. A write that was in flight when the connection was
+lost may or may not have been applied.
 """
 
 import contextlib
@@ -37,7 +37,7 @@ class Request:
 
 
 class Wiring:
-    """What all clients of one simulation share."""
+    """The state that all ZooKeeper clients of one simulation share."""
 
     def __init__(self, zookeeper: ZooKeeper, network: Network, choose: random.Random) -> None:
         self.zookeeper = zookeeper
@@ -68,13 +68,12 @@ class SimKazooClient(KazooCalls):
         self._told = KazooState.LOST
         self._listeners: list[Callable[[str], Any]] = []
         self._session: SimSession | None = None
-        # Requests under way, and those that wait for a connection.
-        # Connection -> answers and events on their way to this client.
+        # Connection number -> responses and watch events in flight to this client.
         self._coming: dict[int, deque[Callable[[], None]]] = {}
         self._pending: deque[Request] = deque()
         self._queue: deque[Request] = deque()
         self._watchers: dict[tuple[str, str], dict[Callable[[Any], None], None]] = {}
-        # Which connection this is: what belongs to an earlier one is lost.
+        # The number of the current connection. Messages of an earlier connection are dropped.
         self._connection = 0
         self._last_sent = self._last_came = 0.0
         self._is_stopped = False
@@ -82,7 +81,7 @@ class SimKazooClient(KazooCalls):
     # --- life ---
 
     async def begin(self, name: str, *arguments: Any) -> None:
-        """`start` and what else kstore has a thread wait for."""
+        """Runs a blocking call of kazoo, such as `start`, as a coroutine. kstore runs these calls in a thread."""
         import asyncio
 
         if name == "start":
@@ -115,7 +114,7 @@ class SimKazooClient(KazooCalls):
         raise AssertionError("a thread waits for this, see `begin`")
 
     def stop(self) -> None:
-        """Says good-bye, if there is somebody to say it to."""
+        """Closes the session if ZooKeeper is reachable. Otherwise the session is left to expire."""
         if self._is_stopped or not self._process.is_alive:
             return
         self._is_stopped = True
@@ -191,7 +190,7 @@ class SimKazooClient(KazooCalls):
         self._loop.call_later(RETRY_S, self._try_to_connect, RETRY_S)
 
     def drop(self, heard_s_ago: float = 0.0) -> None:
-        """The connection is lost, and this end knows. ZooKeeper has last heard of it a while ago."""
+        """The client notices a lost connection. ZooKeeper last heard from it `heard_s_ago` seconds ago."""
         if self.state != KeeperState.CONNECTED or self._is_stopped or not self._process.is_alive:
             return
         self._lose_connection(heard_s_ago)
@@ -202,7 +201,7 @@ class SimKazooClient(KazooCalls):
         self._try_to_connect(RETRY_S)
 
     def _lose_connection(self, heard_s_ago: float = 0.0) -> None:
-        """The first of what is under way may have reached ZooKeeper still."""
+        """Drops the connection. A random prefix of the requests in flight still reaches ZooKeeper."""
         session = self._session
         assert session is not None
         sent = [request for request in self._pending if not request.is_at_server]
@@ -215,21 +214,21 @@ class SimKazooClient(KazooCalls):
             self._zookeeper.disconnected(session, heard_s_ago)
 
     def died(self) -> None:
-        """The process is gone: its session ends when nothing has been heard of it for long enough."""
+        """The process has died. Its session expires after the session timeout."""
         if self._session is not None and self.state == KeeperState.CONNECTED:
             self._lose_connection()
         self._is_stopped = True
         self.state = KeeperState.CLOSED
 
     def silenced(self, for_s: float) -> None:
-        """ZooKeeper does not hear of this client for so long (a pause, a cut). It is told at the end."""
+        """ZooKeeper hears nothing from this client for `for_s` (a pause, a cut). An expiry is noticed afterwards."""
         session = self._session
         if session is None or self.state != KeeperState.CONNECTED:
             return
         connection = self._connection
 
         def over() -> None:
-            # A session that nobody heard of.
+            # The session expires if the silence has lasted for the whole session timeout.
             if self._connection == connection and not session.is_over and self._silent_until > self._loop.now:
                 self._zookeeper.expire(session)
 
@@ -269,7 +268,7 @@ class SimKazooClient(KazooCalls):
     # --- requests ---
 
     def _on_the_way(self, connection: int, take: Callable[..., None], *what: Any) -> None:
-        """From ZooKeeper to this client, in order."""
+        """Delivers a message from ZooKeeper to this client, in order and after a network delay."""
         delay = self._wiring.network.delay(ZooKeeper.NAME, self._process.name)
         self._last_came = max(self._last_came, self._loop.now + delay)
 
@@ -307,7 +306,7 @@ class SimKazooClient(KazooCalls):
         self._loop.call_at(self._last_sent, self._reach, self._connection, context=NOBODY)
 
     def _reach(self, connection: int) -> None:
-        """The oldest request on its way has come to ZooKeeper."""
+        """The oldest request in flight arrives at ZooKeeper."""
         if self._connection != connection:
             return
         if self._is_cut():
@@ -322,7 +321,7 @@ class SimKazooClient(KazooCalls):
         try:
             value = self._zookeeper.do(session, request.operation)
         except exceptions.SessionExpiredError:
-            # The connection is closed on those whose session is over.
+            # ZooKeeper closes the connection of an expired session.
             self._loop.call_soon(self.drop, context=self._process.context)
             return
         except exceptions.KazooException as raised:

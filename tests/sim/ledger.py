@@ -1,4 +1,4 @@
-"""What clients were promised, and what they saw."""
+"""The ledger of the records that were acknowledged to producers or read by consumers."""
 
 from typing import Any
 
@@ -19,19 +19,19 @@ def values(data: bytes) -> dict[int, bytes]:
 class Ledger:
     def __init__(self, judge: Judge) -> None:
         self._judge = judge
-        # Acknowledged by all, by offset.
+        # The values acknowledged with acks=all, by offset.
         self.acknowledged: dict[TopicPartition, dict[int, bytes]] = {}
-        # What idempotent producers have had acknowledged, in their order.
+        # The acknowledged values of each idempotent producer, in the order of sending.
         self.in_order: dict[tuple[str, TopicPartition], list[bytes]] = {}
         self.seen: dict[TopicPartition, dict[int, bytes]] = {}
         self.sent = 0
 
     def is_next(self, producer: str, key: TopicPartition, sent: list[bytes]) -> None:
-        """An idempotent producer has had these acknowledged, and all that it sent before."""
+        """Records that these values of an idempotent producer are acknowledged, like all its earlier ones."""
         self.in_order.setdefault((producer, key), []).extend(sent)
 
     def was_acknowledged(self, producer: str, key: TopicPartition, base_offset: int, sent: list[bytes]) -> None:
-        """By all that are in sync."""
+        """Records an acknowledgement with acks=all, and checks that the records are committed."""
         if not self._judge.is_committed(key, base_offset + len(sent)):
             raise Violation(
                 f"{key}: offsets {base_offset} to {base_offset + len(sent) - 1} are acknowledged to {producer}, and"
@@ -50,7 +50,7 @@ class Ledger:
             raise Violation(f"{consumer} sees {value!r} at offset {offset} of {key}, and {other!r} was seen there")
 
     def compare(self, key: TopicPartition, log: dict[int, bytes], start: int) -> None:
-        """Against what the log holds in the end, from `start` on; below it records were deleted."""
+        """Compares the ledger with the final log from `start` on. Records below `start` were deleted."""
         for what, promised in (("acknowledged", self.acknowledged), ("seen", self.seen)):
             for offset, value in promised.get(key, {}).items():
                 if offset >= start and log.get(offset) != value:
@@ -65,7 +65,7 @@ class Ledger:
             for value in sent:
                 found = places.get(value, [])
                 if not found and start > 0 and last < 0:
-                    continue  # deleted, and so was all before it
+                    continue  # deleted, like all earlier records
                 if len(found) != 1:
                     raise Violation(f"{key}: {value!r} of {producer}, which is idempotent, lies at {found}")
                 if found[0] <= last:

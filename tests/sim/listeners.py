@@ -1,8 +1,8 @@
 """The server's end of a simulated connection: the broker's own `Connection` over a pair of sockets.
 
-The bytes that come are written into one end; the broker reads them from the other with its own system calls, answers
-there, and what it has written is read at once and sent on its simulated way. They are written frame by frame: a turn
-that has more of them ends by the true clock (LONGEST_TURN_NS), which must not be seen here.
+Arriving bytes are written into one socket. The broker reads them from the other with its own system calls and responds
+there. The response is read at once and sent through the simulated network. Requests are written one frame at a time,
+because a turn with several frames ends by the real clock (LONGEST_TURN_NS), which is not deterministic.
 """
 
 import fcntl
@@ -63,7 +63,7 @@ class SimListeners(Listeners):
 
 
 class Door:
-    """One listener's place in the network."""
+    """Accepts the connections of one listener in the simulated network."""
 
     def __init__(self, listeners: SimListeners, endpoint: Endpoint) -> None:
         self.process = listeners.process
@@ -76,7 +76,7 @@ class Door:
 
 
 class ServerEnd:
-    """What a Connection takes for its loop, and the network for an end."""
+    """Acts as the event loop of a `Connection`, and as the server's end of a link in the network."""
 
     def __init__(self, listeners: SimListeners, link: Link, endpoint: Endpoint) -> None:
         self._loop: SimLoop = link.network.loop
@@ -86,9 +86,9 @@ class ServerEnd:
         self._theirs.setblocking(False)
         self._reader: Callable[[], None] | None = None
         self._writer: Callable[[], None] | None = None
-        # What came, as it was sent: a frame each.
+        # Received frames that are not yet written into the socket.
         self._inbox: deque[bytes] = deque()
-        # Whether some of what was written into the socket still lies there.
+        # True while the socket holds bytes that the broker has not read.
         self._is_unread = False
         self._is_asked = False
         self._is_open = True
@@ -161,7 +161,7 @@ class ServerEnd:
         self._reader = self._writer = None
 
     def give_up(self) -> None:
-        """The broker's process is gone; what it had open is closed for it."""
+        """Closes the sockets after the broker's process has died."""
         self._is_open = False
         if self._ours is not None:
             self._ours.close()
@@ -206,12 +206,12 @@ class ServerEnd:
         self._send_on()
 
     def _send_on(self) -> None:
-        """What the broker has written goes its way."""
+        """Forwards the bytes that the broker has written to the simulated network."""
         size = CHUNK
         while size == CHUNK and self._ours is not None:
             try:
                 data = self._ours.recv(CHUNK)
-            except OSError:  # nothing there now, or the broker has ended meanwhile
+            except OSError:  # no bytes are available, or the broker has exited
                 return
             if not data:
                 return
@@ -228,7 +228,7 @@ class ServerEnd:
 
 
 class Answering:
-    """A thread's future whose callbacks may answer."""
+    """Wraps the future of a thread's job, so that responses written by its callbacks are forwarded."""
 
     def __init__(self, end: ServerEnd, future: Any) -> None:
         self._end = end

@@ -1,8 +1,8 @@
 """An event loop in virtual time that runs several processes in one thread.
 
-Always true: what is ready runs in the order in which it became ready; time moves only when nothing is ready; nothing
-here asks the system's clock, a socket or a thread. Every callback belongs to the process in whose context it was
-scheduled: those of a process that was killed never run again, those of one that is paused wait for it.
+Always true: callbacks run in the order in which they became ready; time advances only when none is ready; nothing here
+uses the system clock, a socket or a thread. Every callback belongs to the process in whose context it was scheduled.
+The callbacks of a killed process never run, and those of a paused process wait until it resumes.
 """
 
 import asyncio
@@ -26,9 +26,9 @@ class Process:
         self.name = name
         self.is_alive = True
         self.is_paused = False
-        # What wanted to run while it was paused.
+        # Callbacks that became ready while the process was paused.
         self.held: list[Handle] = []
-        # All its tasks: one that can never go on must not be collected, for that would run its `finally`.
+        # References to all its tasks, because garbage collection of a stuck task would run its `finally`.
         self.tasks: list[asyncio.Task[Any]] = []
         # How far its wall clock is ahead.
         self.clock_offset_ms = 0
@@ -68,8 +68,11 @@ class Handle:
 
 
 class SimLoop(asyncio.AbstractEventLoop):
-    """`connect` makes connections, `executor_delay` says how long a job of a thread waits and how long its result
-    does; `failed` hears of exceptions that nobody caught."""
+    """The event loop of a simulation.
+
+    `connect` opens connections. `executor_delay` returns the delays before a thread's job runs and before its result
+    arrives. `failed` is called with uncaught exceptions.
+    """
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -81,7 +84,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         self.connect: Callable[..., Coroutine[Any, Any, Any]] | None = None
         self.executor_delay: Callable[[], tuple[float, float]] = lambda: (0.0, 0.0)
         self.failed: Callable[[dict[str, Any]], None] = lambda what: None
-        # Called after every callback that touched something.
+        # Called after every callback that changed a log. `touched` holds those logs.
         self.looked_at: Callable[[], None] | None = None
         self.touched: dict[Any, None] = {}
 
@@ -149,8 +152,10 @@ class SimLoop(asyncio.AbstractEventLoop):
     def run_in_executor(  # type: ignore[override]
         self, executor: object, function: Callable[..., Any], *args: Any
     ) -> "asyncio.Future[Any]":
-        """A thread's work is done in one piece, some time later; its result comes some time after that. What can only
-        be waited for (`begin`) is a coroutine here."""
+        """Runs a thread's job in one step after a delay, and delivers its result after another delay.
+
+        A blocking call on an object with a `begin` method runs as a coroutine instead.
+        """
         begin = getattr(getattr(function, "__self__", None), "begin", None)
         if begin is not None:
             return self.create_task(begin(function.__name__, *args))
@@ -192,7 +197,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         self.ready.extend(held)
 
     def run_until(self, deadline: float, is_done: Callable[[], bool] | None = None) -> bool:
-        """Runs what happens up to `deadline`; True as soon as `is_done`."""
+        """Runs callbacks until `deadline`. Returns True as soon as `is_done` does."""
         before = events._get_running_loop()
         events._set_running_loop(self)
         try:
@@ -234,14 +239,14 @@ class SimLoop(asyncio.AbstractEventLoop):
                 ready.append(handle)
 
     def end(self, processes: list[Process]) -> None:
-        """Lets go of all that never ended. Whatever that does has no effect any more."""
+        """Closes all unfinished tasks. Their cleanup code no longer affects the simulation."""
         self._is_over = True
         for process in processes:
             process.is_alive = False
             for task in process.tasks:
                 if not task.done():
                     task._log_destroy_pending = False  # type: ignore[attr-defined]
-                    # A `finally` may wait, or ask for what is gone.
+                    # A `finally` block may await, or use objects that are gone.
                     with contextlib.suppress(BaseException):
                         task.get_coro().close()  # type: ignore[union-attr]
             process.tasks.clear()
@@ -250,7 +255,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         self.timers.clear()
 
 
-# What is under way between processes belongs to none: it goes on whatever becomes of its sender.
+# The context of messages in flight. It belongs to no process, so they arrive even if the sender dies.
 NOBODY = copy_context()
 
 

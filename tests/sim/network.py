@@ -1,8 +1,8 @@
-"""Connections between processes: bytes in order, late, held up by a cut, or gone with the connection.
+"""Simulated TCP connections: bytes arrive in order, but can be delayed, held by a cut, or lost with the connection.
 
-Each direction of a connection is a pipe. A cut holds its bytes back as TCP would (they are sent again and again); a
-connection that is lost takes what is under way with it, and one end, or both, or neither learns of it. Who speaks to
-an end that is gone is told so (RST), unless the machine there is off.
+Each direction of a connection is a pipe. A cut holds its bytes back, as TCP's retransmission would. A lost connection
+drops the bytes in flight, and one end, both or neither notices. A write to a closed end gets a reset (RST), unless that
+machine is off.
 """
 
 import asyncio
@@ -30,7 +30,10 @@ class Accepting(Protocol):
 
 
 class Pipe:
-    """One direction. `None` on the way is the end of the stream, an exception its reset."""
+    """One direction of a connection.
+
+    It carries bytes, `None` for the end of the stream, or an exception for a reset.
+    """
 
     def __init__(self, link: "Link", side: int) -> None:
         self._link = link
@@ -47,7 +50,7 @@ class Pipe:
             return
         self._last = max(self._last, network.loop.now + network.delay(source, target))
         process = link.processes[self._side]
-        # What comes for a process that is gone its machine answers.
+        # If the process is dead, its machine still responds with a reset.
         context = process.context if process.is_alive else NOBODY
         network.loop.call_at(self._last, self._arrive, item, link.generation, context=context)
 
@@ -69,7 +72,7 @@ class Pipe:
             end.ended(item)
 
     def look_again(self) -> None:
-        """After a cut has ended."""
+        """Resends the held bytes after a cut has ended."""
         held, self._held = self._held, []
         for item in held:
             self.send(item)
@@ -79,7 +82,7 @@ class Pipe:
 
 
 class Link:
-    """A connection; side 0 asked for it."""
+    """A connection. Side 0 is the client, and side 1 is the server."""
 
     __slots__ = ("ends", "generation", "names", "network", "pipes", "processes")
 
@@ -88,7 +91,7 @@ class Link:
         self.processes = (client, server)
         self.names = (client.name, server.name)
         self.ends: list[End | None] = [None, None]
-        # What was sent in an earlier one is lost.
+        # Increases when the connection is lost. Bytes sent in an earlier generation are dropped.
         self.generation = 0
         self.pipes = (Pipe(self, 0), Pipe(self, 1))
 
@@ -103,14 +106,14 @@ class Link:
         self.network.forget_if_over(self)
 
     def refuse(self, side: int) -> None:
-        """The other side is gone: `side` is told, if there is a machine that can."""
+        """Sends a reset to `side` because its peer is gone, unless the peer's machine is off."""
         other = self.names[1 - side]
         if self.network.is_off(other):
             return
         self.pipes[side].send(ConnectionResetError("reset by peer"))
 
     def lose(self, notices: tuple[bool, bool]) -> None:
-        """The connection is lost with all that is under way; each side notices, or not."""
+        """Loses the connection and the bytes in flight. `notices` says which sides get an error."""
         self.generation += 1
         for side in (0, 1):
             self.pipes[side].forget()
@@ -123,7 +126,7 @@ class Link:
 
 
 class ClientTransport:
-    """The asking end: what asyncio's protocols expect of a transport."""
+    """The client's end of a connection, with the transport methods that asyncio's protocols use."""
 
     def __init__(self, loop: SimLoop, link: Link, protocol: Any) -> None:
         self._loop = loop
@@ -142,7 +145,7 @@ class ClientTransport:
         self._end(None)
 
     def abort(self) -> None:
-        """What a cut holds back is discarded (DISCARD_UNSENT in the client)."""
+        """Discards the bytes that a cut holds back, like DISCARD_UNSENT in the client."""
         if self._is_open:
             self._link.pipes[1].forget()
         self._end(ConnectionResetError("aborted by peer"))
@@ -190,18 +193,18 @@ class Network:
         self._links: dict[Link, None] = {}
         # (from, to) -> how many cuts are in force.
         self._cuts: dict[tuple[str, str], int] = {}
-        # Name -> extra seconds for all that comes from there.
+        # Process name -> extra delay in seconds for everything that it sends.
         self.slow: dict[str, float] = {}
         # Machines without power.
         self._off: set[str] = set()
         loop.connect = self.connect
 
-    # --- what it does to bytes ---
+    # --- delays and cuts ---
 
     def delay(self, source: str, target: str) -> float:
         chance = self._choose.random()
         extra = self.slow.get(source, 0.0)
-        # Mostly half a millisecond, rarely some tens: a lost packet that was sent again.
+        # The delay is usually about 0.5 ms, and rarely tens of milliseconds, as for a retransmitted packet.
         base = 0.0002 + 0.0006 * chance if chance < 0.97 else 0.04 * self._choose.random()
         return base + extra * (0.5 + self._choose.random()) if extra else base
 
@@ -241,7 +244,7 @@ class Network:
         self._listening.pop(address, None)
 
     def ended(self, process: Process, *, power_lost: bool = False) -> None:
-        """A process is gone. Its kernel closes what it had open, unless that is gone too."""
+        """A process has exited. Its kernel resets its connections, unless the machine has lost power."""
         for address, accepting in list(self._listening.items()):
             if accepting.process is process:
                 del self._listening[address]
@@ -279,7 +282,7 @@ class Network:
                 link.ends[0] = transport
                 first = self.delay(client.name, host)
                 loop.call_later(first, accepting.accept, link, context=accepting.process.context)
-                # Its first bytes come behind this.
+                # The client's first bytes must arrive after the accept.
                 link.pipes[1]._last = loop.now + first
                 loop.call_later(first + self.delay(host, client.name), succeed, transport, protocol)
 

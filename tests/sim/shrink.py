@@ -1,4 +1,4 @@
-"""A failing plan made small: faults, clients and brokers are left out while it still fails."""
+"""Shrinks a failing plan: removes faults, clients and brokers as long as it still fails."""
 
 from collections.abc import Callable
 
@@ -9,7 +9,7 @@ MOST_TRIES = 120
 
 
 def shrink(plan: Plan, fails: Callable[[Plan], Outcome | None] | None = None, *, most: int = MOST_TRIES) -> Plan:
-    """The smallest plan that was found. `fails` gives the outcome of a plan that fails, None of one that does not."""
+    """Returns the smallest failing plan found. `fails` returns the outcome of a failing plan, and otherwise None."""
     tries = 0
 
     def still_fails(candidate: Plan) -> bool:

@@ -1,7 +1,7 @@
 """Producers that start just before a fault, and send their first batches during it, several at once.
 
 The first batches are the dangerous ones, because a partition lets an unknown producer start at any sequence. Like
-librdkafka, these producers wait long for a response, and take a success for the acknowledgement of all earlier batches.
+librdkafka, these producers wait long for a response, and treat a success as the acknowledgement of all earlier batches.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ from tests.sim.transactions import Transaction
 if TYPE_CHECKING:
     from tests.sim.world import World
 
-# A producer starts so long before its fault.
+# A producer starts this long before its fault.
 LEAD_S = 1.0
 BATCHES = 5
 REQUEST_TIMEOUT_MS = 15_000

@@ -1,4 +1,4 @@
-"""What the simulator has in place of the system behaves as the system does."""
+"""The simulated event loop, network, ZooKeeper and disks behave like the real ones."""
 
 import asyncio
 import errno
@@ -33,7 +33,7 @@ def test_time_passes_only_when_nothing_is_ready() -> None:
     assert loop.time() == 10
 
 
-def test_what_belongs_to_a_killed_process_never_runs_again() -> None:
+def test_callbacks_of_a_killed_process_never_run() -> None:
     loop, process, seen = SimLoop(), Process("b1"), []
 
     async def wait() -> None:
@@ -52,7 +52,7 @@ def test_what_belongs_to_a_killed_process_never_runs_again() -> None:
     loop.end([process])
 
 
-def test_a_paused_process_goes_on_with_all_that_came_meanwhile_in_order() -> None:
+def test_a_resumed_process_runs_its_held_callbacks_in_order() -> None:
     loop, process, seen = SimLoop(), Process("b1"), []
     process.is_paused = True
     for number in range(3):
@@ -65,7 +65,7 @@ def test_a_paused_process_goes_on_with_all_that_came_meanwhile_in_order() -> Non
 
 
 @pytest.mark.parametrize("step_ms", [-3_600_000, 3_600_000])
-def test_a_clock_that_is_set_is_one_processs_and_tells_the_date_only(step_ms: int) -> None:
+def test_setting_a_clock_changes_only_the_wall_clock_of_one_process(step_ms: int) -> None:
     loop, process = SimLoop(), Process("b1")
     clock, other = SimClock(loop, process), SimClock(loop, Process("b2"))
     began_ms = clock.now_ms()
@@ -124,7 +124,7 @@ class Pair:
         self.link.ends[:] = self.ends
 
 
-def test_bytes_come_in_order_though_each_takes_its_time() -> None:
+def test_bytes_arrive_in_order_despite_random_delays() -> None:
     pair = Pair()
     for number in range(200):
         pair.link.send(0, b"%03d" % number)
@@ -145,14 +145,14 @@ def test_a_cut_holds_bytes_back_and_they_come_when_it_ends() -> None:
     assert pair.ends[1].got == b"ab"
 
 
-def test_a_lost_connection_takes_what_is_under_way_and_one_end_may_not_notice() -> None:
+def test_a_lost_connection_drops_bytes_in_flight_and_one_end_may_not_notice() -> None:
     pair = Pair()
     pair.link.send(0, b"lost")
     pair.link.lose((True, False))
     pair.loop.run_until(1)
     assert pair.ends[1].got == b""
     assert (len(pair.ends[0].over), pair.ends[1].over) == (1, [])
-    # The end that did not notice is told as soon as it speaks.
+    # The end that did not notice gets a reset as soon as it writes.
     pair.link.send(1, b"hello?")
     pair.loop.run_until(2)
     (error,) = pair.ends[1].over
@@ -217,7 +217,7 @@ def test_a_multi_operation_is_done_whole_or_not_at_all(zookeeper: ZooKeeper) -> 
     assert told == [("children", "/", EventType.CHILD)]
 
 
-def test_a_watch_tells_once(zookeeper: ZooKeeper) -> None:
+def test_a_watch_fires_once(zookeeper: ZooKeeper) -> None:
     session = zookeeper.open("b1", 6)
     told = news(zookeeper, session)
     zookeeper.do(session, Operation("get", "/a", watched=True))
@@ -228,7 +228,7 @@ def test_a_watch_tells_once(zookeeper: ZooKeeper) -> None:
     assert told == [("data", "/a", EventType.CHANGED), ("data", "/b", EventType.CREATED)]
 
 
-def test_ephemeral_znodes_go_with_their_session_when_nothing_is_heard_of_it(zookeeper: ZooKeeper) -> None:
+def test_ephemeral_znodes_are_deleted_when_their_session_expires(zookeeper: ZooKeeper) -> None:
     session, other = zookeeper.open("b1", 6), zookeeper.open("b2", 6)
     told = news(zookeeper, other)
     zookeeper.do(session, Operation("create", "/e", ephemeral=True))
@@ -256,7 +256,7 @@ def test_sequential_znodes_are_numbered_by_their_parent(zookeeper: ZooKeeper) ->
 # --- disks ---
 
 
-def test_a_power_loss_takes_what_was_not_synced_and_no_more(tmp_path: Path) -> None:
+def test_a_power_loss_drops_only_unsynced_bytes(tmp_path: Path) -> None:
     sizes = set()
     for seed in range(40):
         disks = Disks(str(tmp_path / str(seed)))
@@ -272,7 +272,7 @@ def test_a_power_loss_takes_what_was_not_synced_and_no_more(tmp_path: Path) -> N
     assert len(sizes) > 5
 
 
-def test_a_failed_disk_refuses_what_is_on_it(tmp_path: Path) -> None:
+def test_access_to_a_failed_disk_raises_eio(tmp_path: Path) -> None:
     disks = Disks(str(tmp_path))
     disks.failed.add(disks.directory_of("b1", 0))
     with pytest.raises(OSError, match="injected") as raised:
@@ -281,7 +281,7 @@ def test_a_failed_disk_refuses_what_is_on_it(tmp_path: Path) -> None:
     disks.check(disks.directory_of("b1", 1) + "/orders-0/x.log")
 
 
-def test_what_is_under_way_belongs_to_nobody() -> None:
+def test_a_message_in_flight_arrives_after_its_sender_dies() -> None:
     loop, process, seen = SimLoop(), Process("b1"), []
     process.context.run(lambda: loop.call_later(1, seen.append, "under way", context=NOBODY))
     process.is_alive = False

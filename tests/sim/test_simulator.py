@@ -1,4 +1,4 @@
-"""The simulator itself: seeds that run clean, the same seed the same trace, a broken rule found, a story shrunk."""
+"""Tests of the simulator itself: it passes seeds, is deterministic, finds broken rules, and shrinks failing plans."""
 
 import io
 import json
@@ -17,7 +17,7 @@ from tests.sim.plan import Event, Plan, plan_of
 from tests.sim.shrink import shrink
 from tests.sim.world import Outcome, simulate
 
-# Others are run by `make sim`.
+# `make sim` runs more seeds.
 SEEDS = int(os.environ.get("KSTORE_SIM_SEEDS", "24"))
 GROUP = 4
 HERE = Path(__file__).resolve().parents[2]
@@ -50,7 +50,7 @@ def trace_in_another_process(seed: int, hash_seed: str) -> str:
 
 
 @pytest.mark.parametrize(("seed", "transactional_ids"), [(5, 0), (0, 2)])
-def test_the_same_seed_gives_the_same_trace_whatever_python_hashes(seed: int, transactional_ids: int) -> None:
+def test_the_same_seed_gives_the_same_trace_with_any_hash_seed(seed: int, transactional_ids: int) -> None:
     assert plan_of(seed).transactional_ids == transactional_ids
     here = simulate(plan_of(seed))
     assert len(here.trace) == 32
@@ -59,13 +59,13 @@ def test_the_same_seed_gives_the_same_trace_whatever_python_hashes(seed: int, tr
 
 
 def scattered(chance: random.Random) -> list[bytearray]:
-    """Memory with holes, so that objects come to lie elsewhere and in another order."""
+    """Fragments the heap, so that later objects get other addresses in another order."""
     found = [bytearray(chance.choice((30, 60, 100, 200, 300, 400, 500))) for _ in range(20_000)]
     return [each for each in found if chance.random() < 0.5]
 
 
-def test_the_same_seed_gives_the_same_trace_wherever_objects_lie() -> None:
-    """A set of objects is gone through in the order of their addresses."""
+def test_the_same_seed_gives_the_same_trace_with_any_object_addresses() -> None:
+    """The iteration order of a set of objects depends on their addresses."""
     traces = set()
     held = []
     for number in range(5):
@@ -75,7 +75,7 @@ def test_the_same_seed_gives_the_same_trace_wherever_objects_lie() -> None:
 
 
 def broken(rule: str, seeds: range) -> str | None:
-    """What the simulator says of a broken rule, in a process that dies with it."""
+    """Returns the first violation with the mutant of a rule. A child process keeps the mutant out of other tests."""
     (mutant,) = [each for each in MUTANTS if each.rule == rule]
     with multiprocessing.get_context("fork").Pool(1, initializer=mutant.apply) as pool:
         return pool.apply(first_violation, (seeds,))
@@ -86,7 +86,7 @@ def first_violation(seeds: range) -> str | None:
 
 
 def test_a_broken_rule_is_found() -> None:
-    """A new leader that takes all it has for committed (rule new-leader-watermark)."""
+    """The mutant is a new leader that treats its whole log as committed (rule new-leader-watermark)."""
     found = broken("new-leader-watermark/1", range(12))
     assert found is not None
     assert "committed" in found
@@ -99,11 +99,11 @@ def test_slow_producers_find_a_batch_that_overtakes_a_refused_one() -> None:
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=[mutant.rule for mutant in MUTANTS])
-def test_every_mutant_has_its_place_in_the_source(mutant: object) -> None:
+def test_every_mutant_matches_the_source(mutant: object) -> None:
     assert mutant.made() is not None  # type: ignore[attr-defined]
 
 
-def test_a_failing_plan_is_shrunk_to_what_it_fails_by() -> None:
+def test_a_failing_plan_is_shrunk_to_the_faults_that_cause_the_failure() -> None:
     plan = plan_of(2)._replace(
         events=tuple(Event(float(number), "kill" if number in (3, 11) else "slow", "b1") for number in range(16))
     )
@@ -117,7 +117,7 @@ def test_a_failing_plan_is_shrunk_to_what_it_fails_by() -> None:
     assert (small.brokers, small.log_dirs, small.partitions, len(small.producers)) == (3, 1, 1, 1)
 
 
-def test_a_run_that_was_stopped_goes_on_where_it_was(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_interrupted_run_resumes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     run: list[int] = []
 
     def run_chunk(seeds: list[int]) -> list[tuple[int, str | None, str, float, float, dict[str, int]]]:

@@ -1,4 +1,4 @@
-"""Stories that the simulator has found, told with as few faults as they need; each seed once ended in a violation."""
+"""Fault sequences that replication must survive, each with as few faults as possible and with fixed seeds."""
 
 import pytest
 
@@ -28,24 +28,31 @@ def told(*events: Event, seed: int) -> Outcome:
 
 @pytest.mark.parametrize("seed", [1, 2, 3, 4])
 def test_a_new_controller_notices_a_leader_that_came_back_while_there_was_none(seed: int) -> None:
-    """The leader loses its power and comes back; the controller dies before it has seen the leader's znode go. The next
-    one found the leader alive and the state as it was, and it led on without its lost tail."""
+    """The leader loses power and restarts, and the controller dies before it sees the leader's znode disappear.
+
+    The next controller finds the leader alive and the state unchanged. It must still detect the restart, because the
+    leader may have lost its tail.
+    """
     told(Event(20.0, "power", "leader", 1.0), Event(23.0, "kill", "controller", 9.0), seed=seed)
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3, 4])
 def test_a_broker_that_came_back_does_not_obey_what_was_meant_for_its_earlier_life(seed: int) -> None:
-    """The session of before is not over yet, so that the controller takes the broker for the one that it was. What it
-    sends then (here because a new one is elected) was taken, and the old epoch was led without its lost tail."""
+    """The old session has not expired, so a newly elected controller does not know that the broker has restarted.
+
+    The broker must refuse its requests. Otherwise it would lead in the old epoch without its lost tail.
+    """
     told(Event(20.0, "power", "leader", 1.0), Event(23.0, "depose", "b1"), seed=seed)
 
 
 @pytest.mark.parametrize("loss", ["power", "wipe"])
 @pytest.mark.parametrize(("lags", "dies", "seed"), [("b3", "b1", 1), ("b1", "b2", 4), ("b1", "b2", 6), ("b2", "b3", 7)])
 def test_election_waits_for_the_only_complete_log(lags: str, dies: str, seed: int, loss: str) -> None:
-    """A follower lags behind, the other one dies, and then the leader, alone in sync, loses its power (or is replaced
-    by an empty machine): it came back, was compared with the one that lagged, and led without what only the dead one
-    still had (rule last-replica-standing)."""
+    """One follower lags, the other dies, and then the leader, alone in the ISR, loses power or its whole disk.
+
+    The election must wait for the dead follower, because only that replica has all committed records (rule
+    last-replica-standing).
+    """
     told(
         Event(20.0, "cut", "leader", 29.0, lags),
         Event(34.0, "kill", dies, 26.0),
@@ -55,8 +62,8 @@ def test_election_waits_for_the_only_complete_log(lags: str, dies: str, seed: in
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3, 4])
-def test_a_follower_whose_clock_is_set_back_fetches_on(seed: int) -> None:
-    """It had lost its connections a moment before: its back-off was over an hour later by that clock."""
+def test_a_follower_keeps_fetching_after_its_clock_is_set_back(seed: int) -> None:
+    """The follower has just lost its connections. By the wall clock, its back-off would end an hour later."""
     told(
         Event(20.0, "lose connections", "follower"),
         Event(20.05, "set clock", "b1", 0.0, "b1", -3_600_000.0),
@@ -73,7 +80,7 @@ POWER_CUTS = [Event(at_s, "power", broker, 1.0) for at_s in (20.0, 50.0) for bro
 def test_what_is_flushed_before_it_is_acknowledged_survives_the_end_of_all_machines(
     monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
-    """With flush.messages=1. Without it, here as with Kafka, each of these seeds loses what was acknowledged."""
+    """This needs flush.messages=1. Without it, each of these seeds loses acknowledged records, as Kafka would."""
     monkeypatch.setattr(Faults, "_may_lose", lambda _faults, _who: True)
     plan = plan_with(*POWER_CUTS, seed=seed)
     flushed = simulate(plan, overrides={"log.flush.interval.messages": "1"})

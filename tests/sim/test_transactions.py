@@ -1,4 +1,4 @@
-"""The simulator's checks of transactions tell the effects of late requests from violations."""
+"""The simulator's checks of transactions distinguish the effects of late requests from violations."""
 
 import pytest
 

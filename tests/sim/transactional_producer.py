@@ -1,5 +1,6 @@
-"""A producer with a transactional id: it writes one transaction after the other, repeats requests as Java's producer
-does, and may die in a transaction or be replaced by another one with its id (TransactionManager.java)."""
+"""A producer with a transactional id: it writes one transaction after the other, retries requests as Java's producer
+does, and may die in a transaction or be replaced by another one with its id (TransactionManager.java).
+"""
 
 import asyncio
 import random
@@ -96,7 +97,7 @@ class TransactionalProducer(Client):
     """`number` counts the producers with the same transactional id. Its group has the same name as the id."""
 
     def __init__(self, world: "World", transactional_id: str, number: int, *, transactions: int | None = None) -> None:
-        """`transactions` is their number; otherwise there are more until all is quiet."""
+        """`transactions` is the number of transactions to run. With None, the producer runs until the faults end."""
         name = f"{transactional_id}.{number}"
         super().__init__(world, name, random.Random(f"transactional producer {world.plan.seed} {name}"))
         self.transactional_id = transactional_id
@@ -304,7 +305,7 @@ class TransactionalProducer(Client):
     # --- its id, its coordinators and its offsets ---
 
     async def _initialize(self, producer: ProducerEpoch) -> None:
-        """Gets the producer id and a new epoch. `producer` is the present one, if it is to go on."""
+        """Gets the producer id and a new epoch. `producer` is the present one, if the same producer continues."""
         request = InitProducerIdRequest(
             transactional_id=self.transactional_id,
             transaction_timeout_ms=self._timeout_ms,

@@ -207,7 +207,7 @@ class Transactions:
         return self._all[found.group().decode()]
 
     def blocking(self, now_s: float, reachable_since_s: float, grace_s: float) -> str | None:
-        """A transaction that has been open for longer than its time-out and `grace_s`, while all was reachable."""
+        """Describes a transaction that is open for longer than its timeout plus `grace_s` without an outage, if any."""
         for (key, producer_id), opened in self._open.items():
             timeout_s = max(each.timeout_s for each in opened.transactions.values())
             open_s = now_s - max(opened.since_s, reachable_since_s)
@@ -224,7 +224,7 @@ class Transactions:
             raise Violation(f"{reader} reads offset {offset} of {key}, but {self._of(value).name} is not committed")
 
     def was_dropped(self, reader: str, key: TopicPartition, offset: int, value: bytes) -> None:
-        """A reader with `read_committed` took a record for one of an aborted transaction."""
+        """A reader with `read_committed` dropped a record as aborted."""
         if self._record_outcomes.get((key, offset), True):
             raise Violation(f"{reader} drops offset {offset} of {key}, but {self._of(value).name} is not aborted")
 

@@ -1,4 +1,4 @@
-"""One simulation: a cluster and its clients, what goes wrong, and what came of it."""
+"""One simulation: a cluster, its clients, the faults, and the outcome."""
 
 import hashlib
 import os
@@ -43,7 +43,7 @@ FIRST_SLOW_ID = 100
 class Outcome(NamedTuple):
     seed: int
     violation: str | None
-    trace: str  # its hash
+    trace: str  # the hash of all events
     story: list[str]
     counts: Mapping[str, Any]
 
@@ -85,10 +85,10 @@ class World:
         self.loop.looked_at = self._look
         self.zookeeper.on_write = self._written
 
-    # --- what others ask ---
+    # --- queries for clients and faults ---
 
     def is_safe(self, topic: str) -> bool:
-        """Whether what was acknowledged for a topic must never be lost."""
+        """True if the acknowledged records of a topic must never be lost."""
         return topic in SAFE_TOPICS
 
     @property
@@ -111,7 +111,7 @@ class World:
         return leader is not None and state is not None and leader.epoch == state.epoch
 
     def offset_of(self, name: str, key: TopicPartition, value: bytes) -> int:
-        """Where a broker's log holds a value; -1 where it does not."""
+        """Returns the offset of a value in a broker's log, or -1 if it is not there."""
         partition = self._member(name, key)
         log = {} if partition is None else values(content(partition.log, 0))
         return next((offset for offset, held in log.items() if held == value), -1)
@@ -120,7 +120,7 @@ class World:
         return self._by_name[name]
 
     def later(self, delay_s: float, callback: Callable[..., Any], *arguments: Any) -> None:
-        """By nobody's doing: whatever becomes of the brokers."""
+        """Schedules a callback that belongs to no process, so it runs even if brokers are killed or paused."""
         self.loop.call_later(delay_s, callback, *arguments, context=NOBODY)
 
     def trace(self, text: str) -> None:
@@ -283,7 +283,7 @@ class World:
             producer.start()
 
     def _look_around(self) -> None:
-        """Where nothing has been out of order for long, everybody is in sync."""
+        """Checks periodically that all replicas are in sync when there has been no fault for a long time."""
         if self.is_quiet or self.violation is not None:
             return
         if self.faults.calm_s > PATIENCE_S and (missing := self._out_of_sync()) is not None:
@@ -292,11 +292,11 @@ class World:
         self.later(LOOK_EVERY_S, self._look_around)
 
     def _look_at_open_transactions(self) -> None:
-        """While all is reachable, a transaction holds its readers back for a limited time."""
+        """Checks that, without an outage, an open transaction blocks its readers only for a limited time."""
         is_starting = any(not broker.has_started for broker in self.brokers)
         if self.faults.calm_s == 0 or is_starting or self._out_of_sync() is not None:
             self._reachable_since_s = self.loop.now
-        # A short fault may begin and end between two looks.
+        # A short fault may begin and end between two checks.
         self._reachable_since_s = max(self._reachable_since_s, self.faults.last_outage_s)
         grace_s = TIMEOUT_CHECK_MS / 1000 + MARKERS_S
         blocking = self.transactions.blocking(self.loop.now, self._reachable_since_s, grace_s)
@@ -313,12 +313,12 @@ class World:
         return None
 
     def _close(self) -> bool:
-        """One broker goes away, and the others go on; then it comes back."""
+        """Checks that the cluster accepts writes while one broker is away, and recovers when it returns."""
         choose = random.Random(f"closing {self.plan.seed}")
         candidates = self.brokers
         if self.plan.closing == "isolate":
-            # A leader that still has its session leads on, and its controller has to be reached. Who is preferred may
-            # be elected any moment.
+            # Leaders and the controller are not isolated: a leader with a live session stays the leader, and must reach
+            # the controller. Preferred replicas are excluded too, because they may be elected at any moment.
             leaders = {self.judge.states[key].leader for key in self.keys}
             leaders |= {self.judge.assignments[key][0] for key in self.keys}
             candidates = [each for each in self.brokers if each.id not in leaders and not each.controls]
@@ -335,7 +335,7 @@ class World:
             last.append(producer)
             producer.start()
         if self.plan.transactional_ids and self.plan.closing != "isolate":
-            # A leader that is isolated leads on, and does not get the markers.
+            # An isolated leader stays the leader, and would not get the transaction markers.
             last.append(self.start_transactional_producer(f"t{self.plan.transactional_ids}", 0, transactions=4))
 
         def waiting() -> str | None:
@@ -364,7 +364,7 @@ class World:
         return self.violation is None
 
     def _missing(self) -> str | None:
-        """What the cluster still lacks to be whole."""
+        """Returns the reason why the cluster has not fully recovered yet, or None."""
         for broker in self.brokers:
             if not broker.is_alive or not broker.has_started:
                 return f"{broker.name} is not there"
@@ -391,7 +391,7 @@ class World:
         return None
 
     def _compare(self) -> None:
-        """All replicas of a partition are the same, byte for byte, and hold what was promised."""
+        """Checks that all replicas of a partition are equal byte for byte, and hold every acknowledged record."""
         for key in self.safe_keys:
             logs = {}
             for number in self.judge.assignments[key]:
@@ -422,7 +422,7 @@ class World:
 
 
 def content(log: PartitionLog, start: int) -> bytes:
-    """The batches that reach `start` or lie behind it, as they lie in the files."""
+    """Returns the bytes of the batches that end at or after `start`, read from the segment files."""
     found = b""
     for segment in log.segments:
         with open(segment.records.path, "rb") as file:

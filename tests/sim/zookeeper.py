@@ -24,7 +24,7 @@ class ZooKeeper(ZnodeTree):
         session.notify = notify
 
     def disconnected(self, session: "SimSession", heard_s_ago: float = 0.0) -> None:
-        """Nothing is heard of the session; it ends unless it is back in time. Its watches were the connection's."""
+        """The session loses its connection and its watches. It expires unless the client reconnects in time."""
         self._unwatch(session)
         session.notify = None
         session.number += 1
@@ -36,7 +36,7 @@ class ZooKeeper(ZnodeTree):
             if self.is_up:
                 self.expire(session)
             else:
-                # Nobody counts while the ensemble is away, and each session begins anew when it is back.
+                # Sessions do not expire while the ensemble is down, so the timeout starts again.
                 self._loop.call_later(session.timeout_s, look, context=NOBODY)
 
         self._loop.call_later(max(session.timeout_s - heard_s_ago, 0.001), look, context=NOBODY)
@@ -47,5 +47,5 @@ class SimSession(Session):
         super().__init__(session_id)
         self.owner = owner
         self.timeout_s = timeout_s
-        # Counts the connections, and the times without one.
+        # Increases at each connect and disconnect, which cancels a pending expiry.
         self.number = 0

@@ -47,7 +47,7 @@ def search(mutant: Mutant, *, most: int, jobs: int) -> Found:
     return Found(mutant, None, count, "", time.monotonic() - began)
 
 
-# What is asked where a mutant names no tests of its own.
+# The tests that run for a mutant that names none.
 TESTS = (
     "tests/replica",
     "tests/cluster",
@@ -57,7 +57,7 @@ TESTS = (
 
 
 class FirstFailure:
-    """A plugin of pytest that remembers."""
+    """A pytest plugin that records the name of the first failed test."""
 
     def __init__(self) -> None:
         self.name = ""
@@ -68,7 +68,7 @@ class FirstFailure:
 
 
 def failing_test(mutant: Mutant) -> str:
-    """The first of the named tests that fails; to be called in a process that dies with the mutant."""
+    """Returns the first named test that fails. Call it in a child process, because the mutant cannot be undone."""
     import pytest
 
     mutant.apply()

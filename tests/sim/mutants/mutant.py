@@ -1,6 +1,6 @@
-"""A rule broken: a piece of one function's source replaced by another, while a process lives.
+"""A mutant breaks a rule: it replaces a piece of one function's source for the life of the process.
 
-The piece must be there exactly once: a mutant whose place has moved fails, and is mended with it.
+The piece must occur exactly once. If the source changes, the mutant fails and must be updated.
 """
 
 import inspect
@@ -12,8 +12,10 @@ from typing import Any, NamedTuple
 
 
 class Mutant(NamedTuple):
-    """`target` is `module:function` or `module:Class.method`; the module stands below `kstore`. `named_tests` find it
-    where a simulation cannot."""
+    """`target` is `module:function` or `module:Class.method`, relative to `kstore`.
+
+    `named_tests` detect the mutant if a simulation cannot.
+    """
 
     rule: str
     broken: str
@@ -23,18 +25,18 @@ class Mutant(NamedTuple):
     named_tests: tuple[str, ...] = ()
 
     def apply(self) -> None:
-        """For the rest of this process."""
+        """Installs the broken function for the rest of this process."""
         module, owner, name, original = self._place()
         changed = self.made()
         setattr(owner, name, changed)
         if owner is module:
-            # Who has imported it by name has the old one.
+            # Modules that imported the function by name still refer to the original.
             for other in list(sys.modules.values()):
                 if getattr(other, "__name__", "").startswith("kstore.") and getattr(other, name, None) is original:
                     setattr(other, name, changed)
 
     def _place(self) -> tuple[Any, Any, str, Any]:
-        """Module, owner, name, and what is there."""
+        """Returns the module, the owner, the name and the current object of the target."""
         module_name, _, place = self.target.partition(":")
         module = import_module(f"kstore.{module_name}")
         owner_name, _, name = place.rpartition(".")

@@ -1,4 +1,4 @@
-"""Guards of the rules in docs/internals/replication.md, and what each is broken into. The rule's name comes first."""
+"""Mutants of the code that enforces the rules in docs/internals/replication.md. Each starts with its rule's name."""
 
 from tests.sim.mutants.mutant import Mutant
 
