@@ -1,7 +1,7 @@
 """`make chaos MINUTES=60`: clusters of three brokers under load, every fault at random, one history after the other.
 
-A seed stands for the faults, their order and their length; what they hit depends on the machine. Stops at the first
-history that is not in order, and leaves all of its directories and logs.
+The seed determines the faults, their order and their duration. Their effect depends on the machine's timing. The run
+stops at the first history with an anomaly, and keeps all its directories and logs.
 """
 
 import argparse
@@ -78,7 +78,7 @@ class Chaos:
         return 0
 
     def _cluster(self, directory: Path, first: int) -> int:
-        """Some histories on one cluster; the number of the next."""
+        """Runs several histories on one cluster, and returns the number of the next history."""
         rng = random.Random(f"{self.seed} cluster {first}")
         can_fail = why_disks_cannot_fail() is None
         kinds = [KSTORE, KSTORE, KAFKA if self.options.kafka else KSTORE]
@@ -96,7 +96,7 @@ class Chaos:
     def _history(self, cluster: Cluster, number: int, directory: Path) -> None:
         topic = f"history-{number}"
         with_java = number % JAVA_EVERY == JAVA_EVERY - 1
-        with_java_transactions = number % JAVA_EVERY == 0  # not both: a JVM takes much of a small machine
+        with_java_transactions = number % JAVA_EVERY == 0  # never both, because a JVM needs much memory and CPU
 
         def load(history: History, where: Where) -> list[Worker]:
             found = full_load(history, where)

@@ -1,20 +1,20 @@
-"""What is wrong with a history: the anomalies of Jepsen's test of Kafka (jepsen/src/jepsen/tests/kafka.clj), and a few
-that follow from offsets being dense and known. Those of transactions are in `transaction_checker.py`.
+"""Finds anomalies in a history: those of Jepsen's Kafka test (jepsen/src/jepsen/tests/kafka.clj), and a few more that
+follow from offsets being dense and known. Transaction anomalies are in `transaction_checker.py`.
 
-    lost-write            acknowledged at an offset, others read above it, and nobody ever read it
-    unseen                acknowledged, and no reader has come so far
+    lost-write            acknowledged and never read, although later offsets were read
+    unseen                acknowledged, and no reader has reached its offset
     misplaced             acknowledged at one offset, and read at another
-    duplicate             of an idempotent producer, at two offsets
+    duplicate             a record of an idempotent producer is at two offsets
     inconsistent-offsets  two values at one offset
-    nonmonotonic-send     of an idempotent producer: sent later, and lies earlier
+    nonmonotonic-send     a later record of an idempotent producer has an earlier offset
     nonmonotonic-poll     a reader went backwards, from one poll to the next; int-nonmonotonic-poll: within one
     poll-skip             a reader left out an offset that has a record, from one poll to the next; int-poll-skip
-    unsent                read, and sent by nobody
-    hole                  a reader of everything found no record at an offset below others
+    unsent                read, but never sent
+    hole                  a reader of the whole partition found a gap in the offsets
     group-unseen          acknowledged, and read by no member of a group
-    end-went-back         a consumer was told an end below one that it was told before
-    lost-commit           a group's offset went back behind one that was certain, or is one that nobody committed
-    complaint             a client was told what it must never be told
+    end-went-back         the latest offset of a partition decreased
+    lost-commit           a group's offset fell below an acknowledged commit, or was never committed
+    complaint             a client got an error that must never occur
 """
 
 from collections import defaultdict
@@ -49,7 +49,7 @@ def anomalies(history: History) -> list[Anomaly]:
 
 
 def exposed_anomalies(history: History) -> list[Anomaly]:
-    """Those of transactions that a late request ended. Kafka's protocol allows them before transaction version 2."""
+    """Anomalies of transactions that a late request ended. The protocol allows them before transaction version 2."""
     return [Anomaly(each.kind, each.what) for each in of_transactions(history) if each.is_exposed]
 
 
@@ -61,11 +61,11 @@ Place = tuple[int, int]  # partition, offset
 
 
 class Log(NamedTuple):
-    """What readers and acknowledgements say of all partitions together."""
+    """The contents of all partitions, reconstructed from reads and acknowledgements."""
 
     values: dict[Place, set[bytes]]
     read_places: dict[bytes, set[Place]]
-    read_ends: dict[int, int]  # of each partition: the highest offset that anybody read
+    read_ends: dict[int, int]  # partition -> the highest offset that was read
 
 
 def log_of(history: History) -> Log:
@@ -109,7 +109,7 @@ def offset_anomalies(history: History) -> Iterator[Anomaly]:
 
 
 def order_anomalies(history: History) -> Iterator[Anomaly]:
-    """By what was acknowledged: a client that gives up one record and takes up its order anew may well do so."""
+    """Checks the order of acknowledged records only, because a record that the client gave up may be out of order."""
     latest: dict[tuple[str, int], tuple[int, int]] = {}
     for send in sorted(history.acked, key=lambda send: (send.producer, send.number)):
         if send.producer not in history.idempotent or send.offset < 0:
@@ -188,7 +188,7 @@ def end_anomalies(history: History) -> Iterator[Anomaly]:
 
 
 def commit_anomalies(history: History) -> Iterator[Anomaly]:
-    """What was not certain may still be on its way, and be done after what is certain by now."""
+    """Checks committed offsets. An unacknowledged commit may be delayed, and take effect after a later one."""
     certain: dict[str, int] = {}
     possible: dict[str, set[int]] = defaultdict(set)
     uncertain: dict[str, set[int]] = defaultdict(set)

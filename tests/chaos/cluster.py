@@ -1,4 +1,4 @@
-"""Three brokers on a ZooKeeper, and between all of them a network that can be cut.
+"""Three brokers and ZooKeeper, connected by a network that can be cut.
 
     with Cluster(directory) as cluster:                    # three kstore brokers
         cluster.bootstrap                                  # for clients, over the network
@@ -6,8 +6,9 @@
         cluster.network.cut("1", "2")
         cluster.brokers[1].server.kill()
 
-Each broker has a listener for clients and one for brokers, and advertises the network's doors to them; whose connection
-it is that comes to the brokers' door the network finds out. To ZooKeeper each broker has doors of its own.
+Each broker has a listener for clients and one for brokers, and advertises a door for each: a port of the network that
+relays to the listener. At the inter-broker door, the network finds out which process has connected. Each broker has its
+own doors to ZooKeeper.
 """
 
 import json
@@ -41,7 +42,7 @@ KSTORE, KAFKA = "kstore", "kafka"
 CLIENTS, ZOOKEEPER = "clients", "zookeeper"
 GROUPS_TOPIC, TRANSACTIONS_TOPIC = "__consumer_offsets", "__transaction_state"
 
-# Failures are noticed in seconds, and segments roll.
+# Timeouts are short and segments are small, so that failures are detected in seconds and segments roll.
 SETTINGS = {
     "zookeeper.session.timeout.ms": "4000",
     "zookeeper.connection.timeout.ms": "20000",
@@ -65,7 +66,7 @@ SETTINGS = {
 
 
 class Broker:
-    """A place in the cluster: its number, ports, doors and directories stay, whoever serves there."""
+    """One broker id with its ports, doors and directories. These stay the same when the server is replaced."""
 
     def __init__(self, number: int, directory: Path, disks: int) -> None:
         self.id = number
@@ -74,26 +75,26 @@ class Broker:
         self.clients_door = self.brokers_door = 0
         self.disks = [Disk(directory / ("data" if index == 0 else f"data-{index}")) for index in range(disks)]
         self.server: Server
-        self.pid = 0  # of who serves there, or did so last: he connects anew while he stops
+        self.pid = 0  # kept after the stop begins, because a stopping broker opens new connections
 
     @property
     def rack(self) -> str:
-        """Of its own."""
+        """Each broker has its own rack."""
         return f"rack-{self.id}"
 
     @property
     def bootstrap(self) -> str:
-        """As clients reach it."""
+        """The address that clients use."""
         return f"127.0.0.1:{self.clients_door}"
 
     def partition_directory(self, topic: str, partition: int = 0) -> Path:
-        """On whichever disk it lies."""
+        """The directory of a partition, on the disk that holds it."""
         places = [disk.directory / f"{topic}-{partition}" for disk in self.disks]
         return next((place for place in places if place.is_dir()), places[0])
 
 
 class State(NamedTuple):
-    """A partition, as ZooKeeper has it."""
+    """The state of a partition in ZooKeeper."""
 
     leader: int
     isr: frozenset[int]
@@ -115,11 +116,11 @@ class Cluster:
         failing_disks: bool = False,
         overrides: Mapping[str, str] | None = None,
     ) -> None:
-        """`kinds` of the brokers 1, 2, 3...; with `failing_disks` their disks can be made to fail."""
+        """`kinds` has the kind of each broker, from id 1 on. With `failing_disks`, their disks can be made to fail."""
         self.directory = directory
         self.overrides = dict(overrides or {})
         self.failing_disks = failing_disks
-        # Those whose end nobody asked for are noticed by `check_alive`.
+        # Brokers that were stopped on purpose. `check_alive` reports any other broker that has exited.
         self.down: set[int] = set()
         alone = [ZooKeeper(directory / "zookeeper")]
         self.zookeepers = alone if zookeepers == 1 else zookeeper_ensemble(directory / "zookeeper", zookeepers)
@@ -134,7 +135,7 @@ class Cluster:
             broker.server = self.new_server(broker, kind)
         self._znodes = KazooClient(",".join(each.connect for each in self.zookeepers), timeout=10)
 
-    # --- making ---
+    # --- setup ---
 
     def _pids(self) -> dict[str, int]:
         for broker in self.brokers.values():
@@ -164,7 +165,7 @@ class Cluster:
         return SETTINGS | own | self.overrides
 
     def new_server(self, broker: Broker, kind: str) -> Server:
-        """A broker of this kind for the place, not started yet."""
+        """Creates a server of this kind for the broker, without starting it."""
         environment = environment_of(broker.disks) if self.failing_disks else None
         for disk in broker.disks:
             disk.directory.mkdir(parents=True, exist_ok=True)
@@ -197,7 +198,7 @@ class Cluster:
         eventually(self.registered, wanted=lambda found: found == set(self.brokers), what="all are registered")
 
     def close(self) -> None:
-        """Whatever still runs is killed."""
+        """Kills all processes that still run."""
         for broker in self.brokers.values():
             broker.server.kill()
         self._znodes.stop()
@@ -219,7 +220,7 @@ class Cluster:
     ) -> None:
         self.close()
 
-    # --- brokers that go and come ---
+    # --- stopping and starting brokers ---
 
     def kill(self, number: int) -> None:
         self.down.add(number)
@@ -232,30 +233,30 @@ class Cluster:
         self.brokers[number].server.stop(timeout)
 
     def bring_up(self, number: int, timeout: float = 60) -> None:
-        """Starts it where it does not run."""
+        """Starts the broker unless it is running."""
         server = self.brokers[number].server
         if not server.is_running:
-            server.end(9, 10)  # what ended by itself has left its process object
+            server.end(9, 10)  # clears the process object of a broker that exited by itself
             server.start(timeout)
         self.down.discard(number)
 
     def replace(self, number: int, kind: str) -> None:
-        """Stops the broker in order, and starts one of another kind on its directories."""
+        """Stops the broker cleanly, and starts one of another kind on its directories."""
         broker = self.brokers[number]
         self.stop(number)
         broker.server = self.new_server(broker, kind)
         self.bring_up(number, timeout=90)
 
     def check_alive(self) -> None:
-        """Raises JudgeError if a broker ended that nobody had asked to."""
+        """Raises JudgeError if a broker has exited unexpectedly."""
         for broker in self.brokers.values():
             if broker.id not in self.down and not broker.server.is_running:
                 raise JudgeError(f"broker {broker.id} ended by itself\n{broker.server.log_tail()}")
 
-    # --- what ZooKeeper says ---
+    # --- state in ZooKeeper ---
 
     def znode(self, path: str) -> Any:
-        """The JSON in it, None where there is none. Raises UnknownError."""
+        """Returns the JSON of a znode, or None if it does not exist. Raises UnknownError without a response."""
         try:
             return json.loads(self._znodes.get_async(path).get(timeout=5)[0])
         except NoNodeError:
@@ -296,7 +297,7 @@ class Cluster:
         return {} if found is None else {int(index): each for index, each in found["partitions"].items()}
 
     def leader(self, topic: str, partition: int = 0) -> int | None:
-        """None where there is none."""
+        """The id of the leader, or None if the partition has none."""
         found = self.state(topic, partition)
         return None if found is None or found.leader < 0 else found.leader
 
@@ -306,11 +307,11 @@ class Cluster:
         return others[0] if others else None
 
     def coordinator(self) -> int | None:
-        """Of all groups: their topic has one partition."""
+        """The coordinator of all groups, because the offsets topic has one partition."""
         return self.leader(GROUPS_TOPIC)
 
     def transaction_coordinator(self) -> int | None:
-        """Of all transactional ids."""
+        """The coordinator of all transactional ids, because the transaction state topic has one partition."""
         return self.leader(TRANSACTIONS_TOPIC)
 
     def out_of_sync(self) -> list[str]:
@@ -332,10 +333,10 @@ class Cluster:
         )
 
     def end_session(self, number: int) -> bool:
-        """Ends a broker's session behind its back; False where it has none.
+        """Closes a broker's ZooKeeper session from outside. Returns False if the broker has none.
 
-        Whoever knows a session's id and password may take it over, and close it. The password follows from the id
-        (ZooKeeperServer.generatePasswd).
+        Any client with a session's id and password can take the session over and close it. The password is derived from
+        the id (ZooKeeperServer.generatePasswd).
         """
         try:
             _, stat = self._znodes.get_async(f"/brokers/ids/{number}").get(timeout=5)
@@ -354,7 +355,7 @@ class Cluster:
     def _znodes_hosts(self) -> str:
         return ",".join(each.connect for each in self.zookeepers if each.is_running)
 
-    # --- what clients do ---
+    # --- client operations ---
 
     @property
     def bootstrap(self) -> str:
@@ -368,7 +369,7 @@ class Cluster:
         assignment: list[list[int]] | None = None,
         configs: Mapping[str, str] | None = None,
     ) -> None:
-        """With a replica on every broker, and everything in sync."""
+        """Creates a topic, by default with a replica on every broker, and waits until each partition has a leader."""
         given = {"replica_assignment": assignment} if assignment else {"replication_factor": len(self.brokers)}
         topic = NewTopic(name, len(assignment or ()) or partitions, config=dict(configs or {}), **given)
         admin = AdminClient({"bootstrap.servers": self.bootstrap})
@@ -381,7 +382,7 @@ class Cluster:
         )
 
     def delete_first_records(self, topic: str, partitions: int, count: int) -> None:
-        """So many are sent to each partition, and deleted: it begins there."""
+        """Sends `count` records to each partition and deletes them, so that its log start offset is `count`."""
         producer = Producer({"bootstrap.servers": self.bootstrap, "acks": "all"})
         for partition in range(partitions):
             for _ in range(count):
@@ -393,7 +394,7 @@ class Cluster:
             assert deleted.result(30).low_watermark == count
 
     def create_groups_topic(self) -> None:
-        """Has the groups' topic made, by a group that commits nothing."""
+        """Makes the brokers create the offsets topic, by means of a consumer that commits nothing."""
 
         def is_there() -> bool:
             consumer = Consumer({"bootstrap.servers": self.bootstrap, "group.id": "first"})
@@ -406,7 +407,7 @@ class Cluster:
 
         eventually(is_there, wanted=bool, what="the groups' topic is there")
 
-    # --- what the directories say ---
+    # --- files of the brokers ---
 
     def log_bytes(self, number: int, topic: str, partition: int, *, begin: int = 0) -> bytes:
         """All segments of a replica, one after the other, without the batches that end below `begin`."""
@@ -416,7 +417,10 @@ class Cluster:
         return log[sum(batch.size_in_bytes for batch in before if batch.last_offset < begin) :]
 
     def wait_for_same_logs(self, topic: str, timeout: float = 30, *, begin: int = 0) -> None:
-        """Byte by byte, on all replicas of all partitions; what was deleted below `begin` some have still."""
+        """Waits until the replicas of each partition are equal byte for byte.
+
+        Batches below `begin` are ignored, because some replicas may not have deleted them yet.
+        """
         for partition, replicas in self.replicas(topic).items():
             eventually(
                 lambda partition=partition, replicas=replicas: [  # type: ignore[misc]
@@ -429,7 +433,7 @@ class Cluster:
             )
 
     def log_complaints(self) -> list[str]:
-        """Lines of the logs of kstore's brokers, past ones too, that tell of a mistake in the broker itself."""
+        """Returns the lines that show a bug in the server logs of kstore's brokers, including earlier runs."""
         found = []
         for log in sorted(self.directory.glob("broker-*/*.run/server.log")):
             lines = log.read_text("utf-8", "replace").splitlines()
@@ -438,10 +442,10 @@ class Cluster:
         return found
 
 
-# The fixture `start_cluster`.
+# The type of the fixture `start_cluster`.
 StartCluster = Callable[..., Cluster]
 
-# In kstore's log: what is caught nowhere, and what must not be.
+# Texts in kstore's log that show an uncaught exception or a failed assertion.
 MISTAKES = ("Traceback (most recent call last)", "AssertionError", "a background task failed")
 
 
@@ -453,7 +457,7 @@ def eventually(
     what: str = "",
     shown: Callable[[Value], Any] = lambda found: found,
 ) -> Value:
-    """What `ask` gives as soon as it is `wanted`; fails with the last answer. ZooKeeper may be away for a while."""
+    """Polls `ask` until its result is `wanted`, and returns it. An unreachable ZooKeeper counts as not yet."""
     deadline = time.monotonic() + timeout
     last = "nothing"
     while True:
@@ -469,7 +473,7 @@ def eventually(
 
 
 def session_password(session: int) -> bytes:
-    """Of ZooKeeper's sessions: java.util.Random, sown with the id."""
+    """The password of a ZooKeeper session, which comes from java.util.Random seeded with the session id."""
     mask = (1 << 48) - 1
     seed = (session ^ 0xB3415C00 ^ 0x5DEECE66D) & mask
     password = b""

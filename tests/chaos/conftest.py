@@ -1,4 +1,4 @@
-"""Clusters of a test's own: three kstore brokers, a ZooKeeper, and a network between them."""
+"""Fixtures that give a test its own cluster: three kstore brokers, ZooKeeper, and a network between them."""
 
 import gc
 from collections.abc import Iterator
@@ -12,14 +12,14 @@ from tests.chaos.cluster import Cluster, StartCluster
 
 @pytest.fixture
 def start_cluster(tmp_path: Path) -> Iterator[StartCluster]:
-    """`start_cluster(**options of Cluster)`; what runs at the end is killed."""
+    """`start_cluster(**options)` starts a `Cluster`. Its processes are killed after the test."""
     with ExitStack() as stack:
 
         def start(**options: object) -> Cluster:
             return stack.enter_context(Cluster(tmp_path, **options))  # type: ignore[arg-type]
 
         yield start
-    # Clients that are forgotten and not yet gone go on connecting, and take descriptors that later tests count.
+    # Unreferenced clients keep reconnecting until they are collected, and later tests count descriptors.
     gc.collect()
 
 

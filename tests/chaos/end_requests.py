@@ -1,4 +1,4 @@
-"""Finds the EndTxn requests in the connections between clients and brokers, and when each has its response.
+"""Finds the EndTxn requests in the connections between clients and brokers, and the time of each response.
 
 A request may reach the coordinator long after its client has given it up and repeated it over another connection. That
 does no harm from version 5 on, because each transaction then has an epoch of its own (KIP-890).
@@ -49,7 +49,7 @@ class Frames:
 
 
 class EndRequestWatcher(Watcher):
-    """Adds those of one connection to `found`."""
+    """Adds the EndTxn requests of one connection to `found`."""
 
     def __init__(self, found: list[EndRequest]) -> None:
         self._found = found

@@ -1,11 +1,11 @@
-"""Faults, as small objects that are put together: `begin` does it and says what it has done, `end` mends it.
+"""Faults as small objects that can be combined: `begin` injects the fault and describes it, `end` repairs it.
 
     fault = Kill(leader_of("orders"))
     with happening(fault, cluster):
         ...
 
-Whom a fault strikes is found out when it begins: `Target` gives the broker that controls, leads or coordinates then. If
-ZooKeeper cannot say, it strikes whoever the fault's own random numbers choose.
+A fault picks its broker when it begins: a `Target` returns the current controller, leader or coordinator. If ZooKeeper
+names none, a fallback target is used.
 """
 
 import contextlib
@@ -23,7 +23,7 @@ Target = Callable[[Cluster], int]
 
 
 def any_broker(rng: random.Random) -> Target:
-    """Chosen now, so that the same seed gives the same one whatever happens."""
+    """A random broker. The choice is made at once, so that it depends only on the seed."""
     place = rng.random()
 
     def chosen(cluster: Cluster) -> int:
@@ -38,7 +38,7 @@ def broker(number: int) -> Target:
 
 
 def role(find: Callable[[Cluster], int | None], otherwise: Target) -> Target:
-    """Whoever has the role when it is asked for."""
+    """The broker that has a role when the fault begins, or `otherwise` if the role is vacant or unknown."""
 
     def found(cluster: Cluster) -> int:
         with contextlib.suppress(UnknownError):
@@ -72,10 +72,10 @@ def follower_of(topic: str, partition: int = 0, otherwise: Target | None = None)
 
 class Fault(Protocol):
     def begin(self, cluster: Cluster) -> str:
-        """What was done, in words."""
+        """Injects the fault, and returns its description."""
 
     def end(self, cluster: Cluster) -> None:
-        """As if nothing had been; what has to recover may still do so. Safe to call after a `begin` that failed."""
+        """Repairs the fault, without waiting for full recovery. It is safe to call after a failed `begin`."""
 
 
 @contextmanager
@@ -87,7 +87,7 @@ def happening(fault: Fault, cluster: Cluster) -> Iterator[str]:
 
 
 class OnBroker:
-    """What strikes one broker, `struck` from the beginning on."""
+    """A fault of one broker. `struck` is the id of that broker once the fault has begun."""
 
     def __init__(self, target: Target) -> None:
         self.target = target
@@ -99,7 +99,7 @@ class OnBroker:
 
 
 class Kill(OnBroker):
-    """kill -9; started again at the end."""
+    """Kills the broker with SIGKILL. `end` restarts it."""
 
     def begin(self, cluster: Cluster) -> str:
         cluster.kill(self.choose(cluster))
@@ -111,12 +111,12 @@ class Kill(OnBroker):
 
 
 class Stop(OnBroker):
-    """A controlled shutdown; started again at the end."""
+    """Stops the broker by a controlled shutdown. `end` restarts it."""
 
     def begin(self, cluster: Cluster) -> str:
         number = self.choose(cluster)
         if cluster.brokers[number].server.is_running:
-            cluster.brokers[number].server.signal(signal.SIGCONT)  # who sleeps does not hear
+            cluster.brokers[number].server.signal(signal.SIGCONT)  # a paused process cannot handle SIGTERM
         cluster.stop(number)
         return f"controlled shutdown of broker {self.struck}"
 
@@ -140,7 +140,7 @@ class Pause(OnBroker):
 
 
 class Bounces(OnBroker):
-    """Stopped (or killed) and started, several times, all of it at the beginning."""
+    """Stops or kills a broker and restarts it, `count` times. All of that happens in `begin`."""
 
     def __init__(self, target: Target, *, count: int, hard: bool, between: Callable[[Cluster], object]) -> None:
         super().__init__(target)
@@ -164,7 +164,7 @@ class Bounces(OnBroker):
 
 
 class RollingRestart:
-    """Each broker in turn, when everybody is in sync: all of it at the beginning."""
+    """Restarts each broker in turn, each time after all replicas are in sync. All of that happens in `begin`."""
 
     def __init__(self, *, hard: bool = False, timeout: float = 60) -> None:
         self.hard = hard
@@ -188,7 +188,7 @@ BOTH, ONE_WAY, RESET = "both ways", "one way", "torn"
 
 
 class Cut(OnBroker):
-    """Between a broker and one other, or ZooKeeper, or all clients."""
+    """Cuts the network between a broker and another broker, ZooKeeper, or all clients."""
 
     def __init__(self, target: Target, other: Target | str, how: str = BOTH) -> None:
         super().__init__(target)
@@ -211,7 +211,7 @@ class Cut(OnBroker):
 
 
 class Isolate(OnBroker):
-    """From all other brokers and from ZooKeeper; clients reach it still."""
+    """Cuts a broker off from all other brokers and from ZooKeeper. Clients can still reach it."""
 
     def __init__(self, target: Target, how: str = BOTH) -> None:
         super().__init__(target)
@@ -242,7 +242,7 @@ def cut(cluster: Cluster, one: str, other: str, how: str) -> None:
 
 
 class Slow:
-    """Every way between brokers, and to ZooKeeper, takes so long."""
+    """Adds `delay_s` in each direction between brokers and to ZooKeeper, and optionally to clients."""
 
     def __init__(self, delay_s: float, *, clients: bool = False) -> None:
         self.delay_s = delay_s
@@ -271,7 +271,7 @@ class Slow:
 
 
 class ZooKeeperAway:
-    """All of its servers stopped (killed, paused), and back at the end."""
+    """Stops, kills or pauses all ZooKeeper servers. `end` brings them back."""
 
     def __init__(self, how: str = "stopped") -> None:
         self.how = how
@@ -297,7 +297,7 @@ class ZooKeeperAway:
 
 
 class EndSession(OnBroker):
-    """The broker's session ends behind its back, while it goes on."""
+    """Closes the ZooKeeper session of a running broker from outside."""
 
     def begin(self, cluster: Cluster) -> str:
         number = self.choose(cluster)
@@ -308,14 +308,14 @@ class EndSession(OnBroker):
         return f"session of broker {number} ended" if had_one else f"broker {number} had no session"
 
     def end(self, cluster: Cluster) -> None:
-        """Nothing: it registers anew by itself."""
+        """Does nothing, because the broker registers again by itself."""
 
 
 # --- disks ---
 
 
 class DiskFails(OnBroker):
-    """What would change anything on one disk of a broker fails; mended at the end, with a restart unless not wanted."""
+    """Makes all writes to one disk of a broker fail. `end` repairs the disk, and by default restarts the broker."""
 
     def __init__(self, target: Target, *, error_number: int = errno.EIO, disk: int = 0, restart: bool = True) -> None:
         super().__init__(target)
@@ -325,7 +325,7 @@ class DiskFails(OnBroker):
 
     def begin(self, cluster: Cluster) -> str:
         number = self.choose(cluster)
-        # A broker that finds all of its directories failed ends.
+        # A broker exits when all its log directories have failed.
         if len(cluster.brokers[number].disks) == 1:
             cluster.down.add(number)
         cluster.brokers[number].disks[self.disk].fail(self.error_number)
@@ -340,11 +340,11 @@ class DiskFails(OnBroker):
         cluster.bring_up(self.struck)
 
 
-# --- several ---
+# --- combined faults ---
 
 
 class Together:
-    """One begins after the other. What brokers need to start is mended first."""
+    """Overlapping faults. `end` repairs the network and ZooKeeper first, because brokers need them to start."""
 
     def __init__(self, faults: Sequence[Fault], between_s: float = 0) -> None:
         self.faults = faults
@@ -363,7 +363,7 @@ class Together:
 
 
 def heal_everything(cluster: Cluster, timeout: float = 60) -> None:
-    """Whatever was done, everybody is there again, and in sync in time."""
+    """Repairs all faults, and waits until every broker is registered and every replica is in sync."""
     cluster.network.heal()
     for server in cluster.zookeepers:
         if not server.is_running:

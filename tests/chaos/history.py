@@ -1,7 +1,7 @@
-"""What clients did and were told in one run: the only thing that `checker.py` looks at.
+"""The operations of all clients in one run, with their results. This is the only input of `checker.py`.
 
-Values are unique: each is sent once by a program, whatever its client makes of that. Threads append to the lists, which
-needs no lock; whoever checks has stopped them before.
+Values are unique: the workload sends each once, although its client library may retry. Threads append to the lists
+without a lock, and are stopped before the check.
 """
 
 from dataclasses import dataclass, field
@@ -12,7 +12,7 @@ COMMITTED, ABORTED = "committed", "aborted"
 
 
 class Send(NamedTuple):
-    """`number` counts what one producer sent; `offset` is -1 where the outcome is unknown."""
+    """One produced record. `number` counts the records of its producer; `offset` is -1 if the outcome is unknown."""
 
     producer: str
     number: int
@@ -29,8 +29,10 @@ class Read(NamedTuple):
 
 
 class Poll(NamedTuple):
-    """What one reader got at once. `sought`: partitions whose position was set, by the program or by a rebalance, after
-    the reader's poll before."""
+    """The records of one poll.
+
+    `sought` has the partitions whose position was set since the previous poll, by a seek or by a rebalance.
+    """
 
     reader: str
     records: tuple[Read, ...]
@@ -38,15 +40,17 @@ class Poll(NamedTuple):
 
 
 class EndOffset(NamedTuple):
-    """The end of a partition, as a consumer is told; asked one after the other."""
+    """The latest offset of a partition, as a consumer got it. These requests never overlap."""
 
     partition: int
     offset: int
 
 
 class Commit(NamedTuple):
-    """A group's offset: committed (`outcome` says whether that is certain), or read (`is_read`). One program does both,
-    one after the other, and commits rising offsets only."""
+    """A commit of a group's offset, or a read of it (`is_read`). `outcome` says whether a commit was acknowledged.
+
+    One thread does both in sequence, and commits only increasing offsets.
+    """
 
     group: str
     offset: int
@@ -62,8 +66,9 @@ class Sent(NamedTuple):
 
 
 class Transaction(NamedTuple):
-    """One of a transactional id, whose transactions are numbered from 1 on. `outcome` is COMMITTED, ABORTED or UNKNOWN.
-    If `has_offset` is set, the transaction also commits its number as the offset of the group with the same name."""
+    """One transaction. Each transactional id numbers them from 1. `outcome` is COMMITTED, ABORTED or UNKNOWN.
+    If `has_offset` is set, the transaction also commits its number as the offset of the group with the same name.
+    """
 
     transactional_id: str
     number: int
@@ -104,9 +109,9 @@ class History:
     groups: dict[str, list[str]] = field(default_factory=dict)
     # Readers that read everything from the beginning after the last producer had stopped.
     final_readers: set[str] = field(default_factory=set)
-    # Where every partition begins: what was before is deleted.
+    # The log start offset of every partition.
     begin: int = 0
-    # What a client was told that it must never be told: a reset of its position, a corrupt record.
+    # Errors that a client must never get, such as an offset reset or a corrupt record.
     complaints: list[str] = field(default_factory=list)
     transactions: list[Transaction] = field(default_factory=list)
     group_offsets: list[GroupOffset] = field(default_factory=list)

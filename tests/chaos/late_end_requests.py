@@ -1,5 +1,4 @@
-"""Sends each EndTxn request once more while the producer's next transaction is open, as a network does that held the
-first copy back.
+"""Sends each EndTxn request again while the producer's next transaction is open, like a delayed first copy.
 
 Before transaction version 2 the late request ends that transaction, if it has the same producer epoch (KIP-890).
 """
@@ -22,7 +21,7 @@ TIMEOUT_S = 5.0
 
 
 class LateEndRequests:
-    """For one producer and its broker. `found` has the late requests, `error_codes` counts their responses."""
+    """Repeats the EndTxn requests of one producer. `found` lists them, and `error_codes` counts their responses."""
 
     def __init__(self, port: int) -> None:
         self.found: list[EndRequest] = []
@@ -60,7 +59,7 @@ class LateEndRequests:
 
 
 class LateEndWatcher(Watcher):
-    """Tells `late` of the requests in one connection."""
+    """Reports the EndTxn requests and Produce responses of one connection to `late`."""
 
     def __init__(self, late: LateEndRequests) -> None:
         self._late = late

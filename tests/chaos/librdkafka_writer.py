@@ -19,7 +19,7 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, Topi
 from tests.chaos.history import ABORTED, COMMITTED, UNKNOWN, Sent
 from tests.chaos.load import ANSWER_S, READER, Where
 
-# librdkafka logs each fatal error, also those that are wanted here.
+# librdkafka logs every fatal error, even the ones that this program provokes.
 LOGGER = logging.getLogger("tests.chaos.transactions")
 LOGGER.disabled = True
 
@@ -33,7 +33,7 @@ COMMIT, ABORT, LEAVE, BE_REPLACED = "commit", "abort", "leave", "be replaced"
 
 
 class Plan(NamedTuple):
-    """Of one transaction."""
+    """The plan of one transaction."""
 
     number: int
     records: tuple[Sent, ...]
@@ -42,7 +42,7 @@ class Plan(NamedTuple):
 
 
 def plans(transactional_id: str, partitions: int) -> Iterator[Plan]:
-    """The same for the same id. Most have records in all partitions."""
+    """Yields plans that depend only on the transactional id. Most have records in all partitions."""
     rng = random.Random(transactional_id)
     number = 0
     while True:
@@ -136,7 +136,7 @@ class Writer:
         )
 
     def _transact(self, producer: Producer, plan: Plan, reader: Consumer) -> None:
-        """One transaction. Until the first request to commit it is certain that it is not committed."""
+        """Runs one transaction. Its outcome is ABORTED for certain until the first commit request is sent."""
         report(f"begin {time.monotonic()} {plan.number} {len(plan.records)} {str(plan.has_offset).lower()}")
         outcome = ABORTED
         try:
@@ -154,7 +154,7 @@ class Writer:
             else:
                 until_done(self._new_producer().init_transactions)
                 until_done(producer.commit_transaction)
-                outcome = COMMITTED  # which is wrong, and the checker notices it
+                outcome = COMMITTED  # a fenced producer must not get here; the checker reports it
         except AbortError as error:
             until_done(producer.abort_transaction)
             outcome = ABORTED

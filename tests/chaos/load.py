@@ -1,9 +1,9 @@
-"""Clients that work while the cluster is broken, and write down what they were told: one thread, or process, each.
+"""Clients that run during the faults and record their results in the history. Each has its own thread or process.
 
 load = [LibrdkafkaProducer(history, "p", where, idempotent=True), AssignReader(history, "r", where)]
 for each in load: each.start()
 ...
-for each in load: each.stop()      # what has no answer by then is unknown
+for each in load: each.stop()      # sends without a response get the outcome UNKNOWN
 """
 
 import asyncio
@@ -25,10 +25,10 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Produ
 from tests.chaos.history import ACKED, UNKNOWN, Commit, EndOffset, History, Poll, Read, Send
 from tests.judge.java import java_command
 
-# What clients say of brokers that are away is what is wanted here.
+# aiokafka logs errors about unreachable brokers, which are expected here.
 logging.getLogger("aiokafka").setLevel(logging.CRITICAL)
 
-# An answer that takes longer is unknown; longer than every fault.
+# A request without a response after this time has an unknown outcome. No fault lasts as long.
 ANSWER_S = 60
 NEVER_TOLD = (
     KafkaError._AUTO_OFFSET_RESET,
@@ -39,7 +39,7 @@ NEVER_TOLD = (
 
 
 class Where(NamedTuple):
-    """What is written to, or read from."""
+    """The cluster and the topic that a client writes to or reads from."""
 
     bootstrap: str
     topic: str
@@ -70,7 +70,7 @@ class Worker:
         raise NotImplementedError
 
     def stop(self, timeout: float = ANSWER_S + 30) -> None:
-        """Raises what it failed with."""
+        """Stops the thread, and raises its exception if it has failed."""
         self.stopping.set()
         self._thread.join(timeout)
         assert not self._thread.is_alive(), f"{self.name} does not end"
@@ -79,7 +79,7 @@ class Worker:
 
 
 def value_of(producer: str, number: int, size: int) -> bytes:
-    """Unique, and easily told."""
+    """A unique value that shows its producer and its number."""
     return f"{producer}:{number}:".encode().ljust(size, b".")
 
 
@@ -87,7 +87,7 @@ def value_of(producer: str, number: int, size: int) -> bytes:
 
 
 class SendingWorker(Worker):
-    """`acked` counts, `latest` is when the last one came: by them progress is seen."""
+    """A producer. `acked` counts its acknowledged records, and `latest` is the time of the last acknowledgement."""
 
     def __init__(
         self, history: History, name: str, where: Where, *, per_second: float = 300, size: int = 300, idempotent: bool
@@ -114,7 +114,7 @@ class SendingWorker(Worker):
 
 
 class LibrdkafkaProducer(SendingWorker):
-    """After a fatal error there is a new one, under a new name."""
+    """A librdkafka producer. After a fatal error it is replaced by a new one with a new name."""
 
     def __init__(self, history: History, name: str, where: Where, *, acks: str = "all", **options: Any) -> None:
         self.config: dict[str, Any] = options.pop("config", {})
@@ -165,16 +165,16 @@ class LibrdkafkaProducer(SendingWorker):
                     producer.produce(
                         self.where.topic, value, partition=partition, on_delivery=self._answered(name, number, value)
                     )
-                except BufferError:  # as many as the queue holds have no answer yet
+                except BufferError:  # the queue is full of unacknowledged records
                     began = time.monotonic() - number / self.per_second
                     break
-                except KafkaException:  # fatal: nothing is taken any more
+                except KafkaException:  # after a fatal error the producer accepts no records
                     fatal.set()
                     break
                 number += 1
             producer.poll(0.01)
         producer.flush(0 if fatal.is_set() else ANSWER_S)
-        # What has no answer by now gets one: unknown.
+        # The purge fails the remaining records, so they are recorded with an unknown outcome.
         producer.purge()
         producer.flush(10)
 
@@ -230,7 +230,7 @@ class AiokafkaProducer(SendingWorker):
 
 
 async def started(client: Any, stopping: threading.Event) -> None:
-    """aiokafka's clients do not start while nobody answers."""
+    """Retries the start of an aiokafka client, which fails while no broker responds."""
     while not stopping.is_set():
         try:
             await client.start()
@@ -272,7 +272,7 @@ class JavaProducer(SendingWorker):
             ends.join()
 
     def _end(self, process: "subprocess.Popen[str]") -> None:
-        """SIGTERM: it waits for its answers, and says its last words."""
+        """Stops the process with SIGTERM, so that it waits for its responses and prints them."""
         while process.poll() is None and not self.stopping.wait(0.2):
             pass
         process.terminate()
@@ -309,7 +309,7 @@ READER = {
 
 
 class AssignReader(Worker):
-    """All partitions, from the beginning, without a group."""
+    """Reads all partitions from the beginning, without a group."""
 
     def __init__(self, history: History, name: str, where: Where, **config: Any) -> None:
         super().__init__(history, name, where)
@@ -347,7 +347,7 @@ def reads_in(messages: list[Message], history: History, reader: str) -> tuple[Re
 
 
 class GroupReader(Worker):
-    """A member of a group, which commits what it has written down."""
+    """A group member that commits its offsets after it has recorded the poll in the history."""
 
     def __init__(self, history: History, name: str, where: Where, group: str, **config: Any) -> None:
         super().__init__(history, name, where)
@@ -387,7 +387,7 @@ class GroupReader(Worker):
 
 
 class Sought(ConsumerRebalanceListener):  # type: ignore[misc]
-    """The partitions that were given since somebody looked: they may begin elsewhere."""
+    """Collects the partitions assigned since the last recorded poll, because their position may have jumped."""
 
     def __init__(self) -> None:
         self.partitions: set[int] = set()
@@ -422,7 +422,7 @@ class AiokafkaGroupReader(Worker):
             metadata_max_age_ms=2000,
             retry_backoff_ms=100,
         )
-        # A member that is alone gets what it had, and begins where it has committed all the same.
+        # After a rebalance, even a single member that keeps its partitions resumes at its committed offsets.
         sought = Sought()
         consumer.subscribe([self.where.topic], listener=sought)
         await started(consumer, self.stopping)
@@ -430,7 +430,7 @@ class AiokafkaGroupReader(Worker):
             try:
                 batches = await consumer.getmany(timeout_ms=200, max_records=500)
             except (AioKafkaError, AssertionError):
-                # It asserts that it has a position, also while it looks for one.
+                # aiokafka asserts that it has a position, even while it is still fetching one.
                 await asyncio.sleep(0.1)
                 continue
             records = tuple(
@@ -447,7 +447,7 @@ class AiokafkaGroupReader(Worker):
 
 
 class EndWatcher(Worker):
-    """Asks for the ends of all partitions, one question after the other."""
+    """Requests the latest offset of each partition again and again, one request at a time."""
 
     def work(self) -> None:
         consumer = Consumer({"bootstrap.servers": self.where.bootstrap, "group.id": self.name, **READER})
@@ -490,11 +490,11 @@ class Committer(Worker):
                 self.history.commits.append(Commit(self.name, max(found.offset, -1), is_read=True))
 
 
-# --- the end ---
+# --- the final read ---
 
 
 def read_everything(history: History, name: str, where: Where, timeout: float = 60) -> None:
-    """From the beginning to the ends as they are now. Fails when that takes too long: a transaction may be open."""
+    """Reads all partitions up to their current ends. A timeout can mean that a transaction is still open."""
     consumer = AssignReader(history, name, where, **{"enable.partition.eof": True}).open()
     try:
         ends = ends_of(where, timeout)
@@ -520,7 +520,7 @@ def read_everything(history: History, name: str, where: Where, timeout: float = 
 
 
 def ends_of(where: Where, timeout: float) -> dict[int, int]:
-    """With the records of open transactions."""
+    """Returns the high watermark of each partition, which includes the records of open transactions."""
     config = {"bootstrap.servers": where.bootstrap, "group.id": "ends", **READER, "isolation.level": "read_uncommitted"}
     consumer = Consumer(config)
     deadline = time.monotonic() + timeout

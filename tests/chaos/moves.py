@@ -1,4 +1,4 @@
-"""Replicas and leaders that are moved, with the tools that Kafka's operators use."""
+"""Reassigns replicas and elects leaders with Kafka's own command-line tools."""
 
 import json
 from pathlib import Path
@@ -11,7 +11,7 @@ ELECT = "org.apache.kafka.tools.LeaderElectionCommand"
 
 
 class Move:
-    """Of all partitions of a topic to other brokers: `replicas` of each."""
+    """A reassignment of all partitions of a topic. `replicas` has the new replicas of each partition."""
 
     def __init__(self, cluster: Cluster, tools: KafkaTools, topic: str, replicas: list[list[int]], file: Path) -> None:
         self.cluster = cluster
@@ -29,7 +29,7 @@ class Move:
         self._run("--execute", *words)
 
     def wait_until_complete(self, timeout: float = 90) -> None:
-        """By the tool's own words, which so take away the throttles."""
+        """Polls with the tool's `--verify`, which also removes the throttles."""
         eventually(
             lambda: self._run("--verify"),
             wanted=lambda text: text.count("is completed") == len(self.replicas) and "still in progress" not in text,
@@ -44,5 +44,5 @@ class Move:
 
 
 def elect_preferred(cluster: Cluster, tools: KafkaTools) -> None:
-    """The first replica of every partition leads it."""
+    """Runs a preferred leader election for all partitions."""
     tools.run(ELECT, "--bootstrap-server", cluster.bootstrap, "--election-type", "preferred", "--all-topic-partitions")

@@ -1,16 +1,15 @@
-"""A network between processes of one machine that can be cut: each connection goes through a relay which knows from
-whom it comes and to whom it goes.
+"""A network between local processes that can be cut. Each connection passes a relay that knows both its ends.
 
     with Network(pids=lambda: {"1": 4711, "2": 4712}) as network:
-        port = network.door("2", 9092)            # who connects there comes to 2
+        port = network.door("2", 9092)            # this port relays to port 9092 of 2
         network.cut("1", "2")                     # nothing passes between them, either way; nothing is refused
-        network.cut_one_way("1", "2")             # what 1 says does not reach 2
-        network.reset("1", "2")                   # connections are torn, and new ones refused
-        network.slow("1", "2", 0.1)               # each way takes so long
+        network.cut_one_way("1", "2")             # bytes from 1 do not reach 2
+        network.reset("1", "2")                   # connections are reset, and new ones refused
+        network.slow("1", "2", 0.1)               # a delay of 0.1 s in each direction
         network.heal()
 
-What does not pass waits, and passes when the network is healed: so do requests of long ago, as in a network that loses
-packets. Who comes through a door is found out by whose socket it is (/proc), so that one address serves everybody.
+Blocked bytes wait, and are delivered when the network is healed. So old requests can arrive late, as after packet loss.
+The relay finds the source of a connection from the owner of its socket (/proc), so that one port serves all sources.
 """
 
 import asyncio
@@ -31,7 +30,7 @@ HOST = "127.0.0.1"
 
 
 class Way:
-    """What one says to another. Touched on the loop's thread only."""
+    """The state of one direction between two processes. Only the loop's thread may access it."""
 
     def __init__(self) -> None:
         self.delay_s = 0.0
@@ -41,7 +40,7 @@ class Way:
 
 
 class Watcher:
-    """Sees what passes in one connection."""
+    """Observes the bytes of one connection."""
 
     def on_request(self, data: bytes) -> None:
         pass
@@ -54,7 +53,7 @@ class Watcher:
 
 
 class Carried(NamedTuple):
-    """A connection that is under way."""
+    """An open connection that the network relays."""
 
     source: str
     target: str
@@ -63,7 +62,7 @@ class Carried(NamedTuple):
 
 class Network:
     def __init__(self, pids: Callable[[], Mapping[str, int]]) -> None:
-        """`pids` names the processes whose connections are told apart."""
+        """`pids` returns the name and the pid of each process that can be the source of a connection."""
         self._pids = pids
         self._ways: dict[tuple[str, str], Way] = {}
         self._carried: list[Carried] = []
@@ -73,11 +72,13 @@ class Network:
         self._thread = threading.Thread(target=self._loop.run_forever, name="network", daemon=True)
         self._thread.start()
 
-    # --- what tests ask of it ---
+    # --- interface for tests ---
 
     def door(self, target: str, port: int, *, source: str | None = None, watch: Callable[[], Watcher] = Watcher) -> int:
-        """A port by which `target`, who listens on `port`, is reached. `source`: who comes, where it is not to be
-        found out. `watch` makes a watcher for each connection."""
+        """Opens and returns a port that relays to `port`, on which `target` listens.
+
+        With `source`, all connections count as coming from it. `watch` creates a watcher for each connection.
+        """
 
         async def open_door(entry: int) -> None:
             async def accepted(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -92,7 +93,7 @@ class Network:
 
         for _ in range(20):
             entry = free_port()
-            with contextlib.suppress(OSError):  # somebody was quicker
+            with contextlib.suppress(OSError):  # another process took the port first
                 asyncio.run_coroutine_threadsafe(open_door(entry), self._loop).result(10)
                 return entry
         raise AssertionError("no port for a door")
@@ -121,7 +122,7 @@ class Network:
         self._do(change)
 
     def heal(self, one: str | None = None, other: str | None = None) -> None:
-        """Between two, or everywhere."""
+        """Removes the faults between two processes, or all faults if none is given."""
 
         def mend() -> None:
             for (source, target), way in self._ways.items():
@@ -132,7 +133,7 @@ class Network:
         self._do(mend)
 
     def connections(self, source: str, target: str) -> int:
-        """How many there are now from one to the other."""
+        """The number of open connections from `source` to `target`."""
         found: list[int] = []
         self._do(lambda: found.append(sum((each.source, each.target) == (source, target) for each in self._carried)))
         return found[0]
@@ -163,10 +164,10 @@ class Network:
     ) -> None:
         self.close()
 
-    # --- how it works ---
+    # --- the relay ---
 
     def _do(self, change: Callable[[], object]) -> None:
-        """On the loop's thread; returns when it is done."""
+        """Runs `change` on the loop's thread, and waits for it."""
 
         async def run() -> None:
             change()
@@ -189,7 +190,7 @@ class Network:
         peer = writer.get_extra_info("peername")
         if peer is not None:
             source = source or owner_of(peer[1], entry, self._pids())
-        if peer is None or source is None:  # gone already
+        if peer is None or source is None:  # the client is gone or unknown
             abort([writer])
             return
         there, back = self._way(source, target), self._way(target, source)
@@ -220,14 +221,14 @@ class Network:
 async def pump(
     reader: asyncio.StreamReader, writer: asyncio.StreamWriter, way: Way, on_data: Callable[[bytes], None]
 ) -> None:
-    """Until one side has gone. That a side has gone is news too, and does not pass a way that is closed."""
+    """Copies bytes until one side closes. A cut link also delays the close."""
     try:
         while data := await reader.read(CHUNK):
             on_data(data)
             if way.delay_s:
                 await asyncio.sleep(way.delay_s)
             await way.is_open.wait()
-            if writer.transport.is_closing():  # torn meanwhile
+            if writer.transport.is_closing():  # reset meanwhile
                 return
             writer.write(data)
             await writer.drain()
@@ -245,7 +246,7 @@ async def pump_back(
     way: Way,
     watcher: Watcher,
 ) -> None:
-    """The responses. An end of the connection that comes from this side says nothing about the target."""
+    """Copies the responses. The watcher is told of a close only if the target has closed, not the relay."""
     await pump(far_reader, writer, way, watcher.on_response)
     if far_reader.exception() is not None or (far_reader.at_eof() and not far_writer.is_closing()):
         watcher.on_target_closed()
@@ -256,11 +257,11 @@ def abort(writers: "tuple[asyncio.StreamWriter, ...] | list[asyncio.StreamWriter
         writer.transport.abort()
 
 
-# --- whose a connection is ---
+# --- the owner of a connection ---
 
 
 def owner_of(local_port: int, remote_port: int, pids: Mapping[str, int]) -> str | None:
-    """Which of the processes has the connection from one port of this machine to another."""
+    """The name of the process that owns the local connection from `local_port` to `remote_port`, or None."""
     inode = socket_inode(local_port, remote_port)
     if inode is None:
         return None
@@ -270,7 +271,7 @@ def owner_of(local_port: int, remote_port: int, pids: Mapping[str, int]) -> str 
 
 def socket_inode(local_port: int, remote_port: int) -> str | None:
     local, remote = f":{local_port:04X}", f":{remote_port:04X}"
-    for table in ("/proc/net/tcp", "/proc/net/tcp6"):  # Java's are in the second
+    for table in ("/proc/net/tcp", "/proc/net/tcp6"):  # Java uses IPv6 sockets
         with contextlib.suppress(OSError):
             for line in Path(table).read_text().splitlines()[1:]:
                 fields = line.split()
@@ -280,7 +281,7 @@ def socket_inode(local_port: int, remote_port: int) -> str | None:
 
 
 def open_files(pid: int) -> Iterator[str]:
-    """What the descriptors of a process stand for; nothing of one that has gone."""
+    """Yields the link targets of a process's descriptors, or nothing if it has exited."""
     with contextlib.suppress(OSError):
         for entry in os.scandir(f"/proc/{pid}/fd"):
             with contextlib.suppress(OSError):

@@ -1,4 +1,4 @@
-"""Faults of every kind, one after the other and some together, out of one seed."""
+"""A random sequence of faults of every kind, determined by one seed. Some faults overlap."""
 
 import errno
 import random
@@ -80,7 +80,7 @@ def targets(rng: random.Random, topic: str, partitions: int) -> Target:
 
 
 class Planned(NamedTuple):
-    """What happens next, after a while in which nothing does. `kinds` name the faults."""
+    """The next fault, which begins after a quiet time of `after_s`. `kinds` has the names of its parts."""
 
     after_s: float
     lasts_s: float
@@ -100,7 +100,7 @@ class RandomFaults:
         self._choices = choices(disks_fail=disks_fail)
 
     def plan(self) -> Planned:
-        """The next of a row that the seed alone decides on."""
+        """Returns the next fault of the sequence, which depends only on the seed."""
         rng = self.rng
         after_s, lasts_s = rng.uniform(*QUIET_S), rng.uniform(*LASTS_S)
         kind, fault = self._one()
@@ -115,7 +115,7 @@ class RandomFaults:
         return name, self._choices[name].make(self.rng, targets(self.rng, self.topic, self.partitions))
 
     def run(self, cluster: Cluster, seconds: float) -> None:
-        """Raises what a fault could not do: a broker that does not come up, say."""
+        """Injects faults for `seconds`. Raises if one cannot be injected or repaired, as when a restart fails."""
         deadline = time.monotonic() + seconds
         while time.monotonic() < deadline:
             planned = self.plan()
@@ -133,7 +133,7 @@ class RandomFaults:
             self._end(cluster, planned.fault)
 
     def _end(self, cluster: Cluster, fault: Fault) -> None:
-        """Who starts while ZooKeeper, or his way to it, is gone gives up: then the network is healed first."""
+        """Repairs a fault. A broker cannot start without ZooKeeper, so a failure heals the network and retries."""
         try:
             fault.end(cluster)
         except JudgeError as error:

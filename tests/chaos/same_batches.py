@@ -1,4 +1,4 @@
-"""What lies in the directories of a cluster, batch by batch, as Kafka's DumpLogSegments and `kstore log dump` say."""
+"""Compares the batches in a cluster's log directories, as printed by DumpLogSegments and by `kstore log dump`."""
 
 import json
 import os
@@ -78,7 +78,10 @@ def partitions_of(broker: Broker) -> dict[str, Path]:
 
 
 def assert_same_batches(cluster: Cluster, tools: KafkaTools) -> int:
-    """Of brokers that are stopped: every partition has the same batches everywhere, whoever reads them; how many."""
+    """Asserts that both tools find the same batches in all replicas, and returns their number.
+
+    Stop the brokers first.
+    """
     directories = {broker.id: partitions_of(broker) for broker in cluster.brokers.values()}
     names = set.union(*map(set, directories.values()))
     count = 0

@@ -1,4 +1,4 @@
-"""One topic of a cluster under load, what happens to the cluster meanwhile, and what is asked of it at the end.
+"""A story runs a workload on one topic while a test injects faults, and checks the history at the end.
 
 with Story(cluster, "orders") as story:
     cluster.kill(1)
@@ -46,7 +46,7 @@ def light_load(history: History, where: Where) -> list[Worker]:
 
 
 def full_load(history: History, where: Where) -> list[Worker]:
-    """Of every kind, but for Java."""
+    """All kinds of non-transactional clients, except the Java producer."""
     return [
         LibrdkafkaProducer(history, "idempotent", where, idempotent=True, per_second=200),
         LibrdkafkaProducer(
@@ -62,7 +62,7 @@ def full_load(history: History, where: Where) -> list[Worker]:
 
 
 def transactional_load(history: History, where: Where) -> list[Worker]:
-    """For a topic of its own, because markers and aborted records leave gaps between offsets."""
+    """Transactional clients. They need their own topic, because markers and aborted records leave offset gaps."""
     return [
         LibrdkafkaTransactions(history, "one", where),
         LibrdkafkaTransactions(history, "two", where),
@@ -108,7 +108,7 @@ class Story:
         recovery_s: float = 60,
         same_logs: bool = True,
     ) -> None:
-        """`begin`: so many records of each partition come and are deleted before everything else."""
+        """`begin` is the log start offset: that many records are first written to each partition and deleted."""
         self.cluster = cluster
         self.topic = topic
         self.where = Where(cluster.bootstrap, topic, partitions if assignment is None else len(assignment))
@@ -138,12 +138,12 @@ class Story:
             wait_until(lambda producer=producer: producer.acked > 0, timeout=180, what=f"{producer.name} has begun")  # type: ignore[misc]
 
     def wait_for_progress(self, count: int = 100, timeout: float = 30) -> None:
-        """So many more are acknowledged."""
+        """Waits until `count` more records are acknowledged."""
         wanted = self.acked + count
         wait_until(lambda: self.acked >= wanted, timeout=timeout, what=f"{count} more records are acknowledged")
 
     def finish(self) -> Report:
-        """Heals, ends the load, reads everything, and says what is wrong."""
+        """Repairs all faults, stops the workload, reads everything, and asserts that there is no anomaly."""
         began = time.monotonic()
         heal_everything(self.cluster, self.recovery_s)
         for producer in self.producers:
@@ -166,7 +166,7 @@ class Story:
         return self._judge(recovered)
 
     def _let_readers_come_to_the_end(self) -> None:
-        """Those of groups come back at their own pace."""
+        """Waits until each group has read all acknowledged records, because groups recover at their own pace."""
         wanted = {send.value for send in self.history.acked}
         for group, members in self.history.groups.items():
 

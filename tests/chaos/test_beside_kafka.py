@@ -1,4 +1,4 @@
-"""Kafka in the same cluster: an Apache Kafka 3.9.1 broker beside two of kstore, and a cluster that changes its kind."""
+"""Mixed clusters: an Apache Kafka 3.9.1 broker beside two kstore brokers, and a rolling migration both ways."""
 
 import re
 import subprocess
@@ -22,8 +22,9 @@ pytestmark = [pytest.mark.kafka, pytest.mark.slow, pytest.mark.timeout(900)]
 
 TOPIC = "orders"
 PARTITIONS = 3
-# What a Kafka broker says when others go and come: no fault of anybody. A producer that was refused once, by who does
-# not lead yet, and had sent more by then, is out of order with the rest until it sends all of it again.
+# A Kafka broker logs these errors when other brokers stop and start, and they are harmless. OutOfOrderSequenceException
+# occurs when a broker refuses a batch because it is not the leader yet: the producer's later batches are then out of
+# order until it resends them all.
 EXPECTED_ERRORS = re.compile(
     r"Connection to node|DisconnectException|Error sending fetch request|was disconnected before|Connection refused"
     r"|fails to send a request to broker|NOT_LEADER_OR_FOLLOWER|NotLeaderOrFollowerException|could not be established"
@@ -32,7 +33,7 @@ EXPECTED_ERRORS = re.compile(
 
 
 def errors_of(cluster: Cluster) -> list[str]:
-    """What is of level ERROR in the logs of Kafka brokers that serve or have served, but for those expected."""
+    """Returns the unexpected ERROR and FATAL entries in the logs of all current and former Kafka brokers."""
     found = []
     for log in sorted(cluster.directory.glob("broker-*/*.run/broker.log")):
         wrong = re.findall(r"^\[[^]]*\] (?:ERROR|FATAL) .*\n.*$", log.read_text("utf-8", "replace"), re.MULTILINE)
@@ -48,7 +49,7 @@ def controls(cluster: Cluster) -> str | None:
 
 
 def move_controller(cluster: Cluster, kind: str) -> None:
-    """As operators do it: the znode is deleted, until one of the wanted kind is elected."""
+    """Deletes /controller, as operators do, until a broker of the wanted kind is elected."""
 
     def moved() -> bool:
         found = controls(cluster)
@@ -60,7 +61,7 @@ def move_controller(cluster: Cluster, kind: str) -> None:
 
 
 def make_lead(cluster: Cluster, tools: KafkaTools, number: int, file: Path) -> None:
-    """Has a broker lead everything, as operators do it."""
+    """Makes a broker the leader of all partitions, by a reassignment and a preferred leader election."""
     others = [each for each in cluster.brokers if each != number]
     move = Move(cluster, tools, TOPIC, [[number, *others]] * PARTITIONS, file)
     move.begin()
@@ -87,7 +88,7 @@ def load(directory: Path) -> MakeLoad:
 
 
 def verify_replicas(cluster: Cluster) -> None:
-    """ReplicaVerificationTool goes on until it is ended: it has to say of everything that nobody lags."""
+    """Runs ReplicaVerificationTool until it reports no lag in any partition, then kills it, because it never exits."""
     main = "org.apache.kafka.tools.ReplicaVerificationTool"
     words = [
         "--broker-list",
@@ -119,7 +120,7 @@ def verify_replicas(cluster: Cluster) -> None:
 
 def assert_all_agree(cluster: Cluster, tools: KafkaTools) -> None:
     verify_replicas(cluster)
-    # Before the end: whoever stops last finds nobody to lead what he led.
+    # Check before the shutdown, because the last broker to stop has no successor for its partitions.
     assert errors_of(cluster) == []
     for number in cluster.brokers:
         cluster.stop(number)

@@ -1,4 +1,4 @@
-"""Each anomaly in a history made by hand, and histories without any."""
+"""The checker finds each anomaly in a small constructed history, and accepts correct histories."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from tests.chaos.history import ACKED, UNKNOWN, Commit, EndOffset, History, Poll
 
 
 def sends(*values: str, producer: str = "p", partition: int = 0, outcome: str = ACKED, first: int = 0) -> list[Send]:
-    """Acknowledged one after the other, from offset `first` on."""
+    """Returns one send per value. Acknowledged ones have consecutive offsets from `first` on."""
     return [
         Send(producer, number, partition, value.encode(), outcome, number + first if outcome == ACKED else -1)
         for number, value in enumerate(values)
@@ -30,33 +30,33 @@ def kinds(found: History) -> list[str]:
     return [anomaly.kind for anomaly in anomalies(found)]
 
 
-def test_what_everybody_reads_where_it_was_acknowledged_is_in_order() -> None:
+def test_records_read_at_their_acknowledged_offsets_are_no_anomaly() -> None:
     assert (
         kinds(history([poll((0, "a")), poll((1, "b"), (2, "c")), ALL._replace(reader="s")], final_readers={"s"})) == []
     )
 
 
-def test_what_was_acknowledged_and_is_passed_over_is_lost() -> None:
+def test_an_acknowledged_record_that_readers_skip_is_lost() -> None:
     assert kinds(history([poll((0, "a")), poll((2, "c"))])) == ["lost-write", "poll-skip"]
 
 
-def test_what_was_acknowledged_and_lies_beyond_every_reader_is_unseen() -> None:
+def test_an_acknowledged_record_that_no_reader_reached_is_unseen() -> None:
     assert kinds(history([poll((0, "a"), (1, "b"))])) == ["unseen"]
 
 
-def test_a_record_that_another_took_the_place_of_is_lost_and_its_offset_inconsistent() -> None:
+def test_an_overwritten_record_is_lost_and_its_offset_inconsistent() -> None:
     sent = [*sends("a", "b", "c"), Send("q", 0, 0, b"x", UNKNOWN)]
     found = kinds(history([poll((0, "a"), (1, "x"), (2, "c"))], sent))
     assert sorted(found) == ["inconsistent-offsets", "lost-write"]
 
 
-def test_two_readers_that_see_different_values_at_an_offset_are_told() -> None:
+def test_different_values_at_one_offset_are_reported() -> None:
     sent = [*sends("a"), *sends("b", "x", producer="q", outcome=UNKNOWN)]
     polls = [poll((0, "a"), (1, "b")), poll((0, "a"), (1, "x"), reader="s")]
     assert kinds(history(polls, sent)) == ["inconsistent-offsets"]
 
 
-def test_a_record_that_lies_twice_is_a_duplicate_if_its_producer_is_idempotent() -> None:
+def test_a_record_at_two_offsets_is_a_duplicate_if_its_producer_is_idempotent() -> None:
     polls = [poll((0, "a"), (1, "b"), (2, "c"), (3, "b"))]
     assert kinds(history(polls)) == ["duplicate"]
     relaxed = history(polls)
@@ -74,7 +74,7 @@ def test_what_was_never_acknowledged_may_be_there_or_not() -> None:
     assert kinds(history([poll((0, "a"), (1, "y"))], sent)) == []
 
 
-def test_what_nobody_sent_is_told() -> None:
+def test_a_record_that_was_never_sent_is_reported() -> None:
     assert kinds(history([poll((0, "a"), (1, "b"), (2, "c"), (3, "z"))])) == ["unsent"]
 
 
@@ -86,7 +86,7 @@ def test_an_idempotent_producers_records_lie_in_the_order_of_sending() -> None:
     assert kinds(history(polls, other_partition)) == []
 
 
-def test_a_reader_that_goes_back_is_told() -> None:
+def test_a_reader_that_goes_back_is_reported() -> None:
     assert kinds(history([ALL, poll((1, "b"))])) == ["nonmonotonic-poll"]
     assert kinds(history([poll((0, "a"), (2, "c"), (1, "b"))])) == ["int-poll-skip", "int-nonmonotonic-poll"]
 
@@ -96,16 +96,16 @@ def test_a_reader_may_go_back_or_forward_when_its_position_was_set() -> None:
     assert kinds(history([ALL, poll((0, "a"), reader="s"), poll((2, "c"), reader="s", sought=True)])) == []
 
 
-def test_a_reader_that_leaves_out_what_others_read_is_told() -> None:
+def test_a_reader_that_skips_a_record_is_reported() -> None:
     assert kinds(history([ALL, poll((0, "a"), reader="s"), poll((2, "c"), reader="s")])) == ["poll-skip"]
 
 
-def test_an_offset_without_a_record_is_a_hole_to_who_reads_everything() -> None:
+def test_an_offset_that_the_final_reader_misses_is_a_hole() -> None:
     sent = [*sends("a"), *sends("c", first=2, producer="q")]
     assert kinds(history([poll((0, "a"), (2, "c"))], sent, final_readers={"r"})) == ["hole"]
 
 
-def test_below_where_partitions_begin_there_is_no_hole() -> None:
+def test_offsets_below_the_log_start_offset_are_no_hole() -> None:
     sent = sends("a", "b", first=2)
     found = history([poll((2, "a"), (3, "b"))], sent, final_readers={"r"}, begin=2)
     assert kinds(found) == []
@@ -141,9 +141,9 @@ def test_the_end_of_a_partition_does_not_go_back() -> None:
         ),
     ],
 )
-def test_a_groups_offset_stays_where_it_is_for_certain(commits: list[Commit], wanted: list[str]) -> None:
+def test_a_group_offset_never_falls_below_an_acknowledged_commit(commits: list[Commit], wanted: list[str]) -> None:
     assert kinds(history([ALL], commits=commits)) == wanted
 
 
-def test_what_a_client_must_never_be_told_is_an_anomaly() -> None:
+def test_a_forbidden_client_error_is_an_anomaly() -> None:
     assert kinds(history([ALL], complaints=["r: the position was reset"])) == ["complaint"]

@@ -1,4 +1,4 @@
-"""A disk that fails under a program that writes."""
+"""Tests of the injection of disk failures into a running program."""
 
 import errno
 import os
@@ -12,7 +12,7 @@ from tests.chaos.disk import Disk, environment_of, why_disks_cannot_fail
 
 pytestmark = pytest.mark.skipif(why_disks_cannot_fail() is not None, reason=str(why_disks_cannot_fail()))
 
-# Says for each line what a change below the directory gives: 0, or the number of the error.
+# For each input line, the program tries each file operation in the directory and prints its errno, or 0.
 PROGRAM = """
 import os, sys
 directory = sys.argv[1]
@@ -42,7 +42,7 @@ for line in sys.stdin:
 """
 
 
-def test_what_would_change_it_fails_until_it_is_mended_and_reading_goes_on(tmp_path: Path) -> None:
+def test_writes_fail_until_the_disk_is_repaired_and_reads_still_work(tmp_path: Path) -> None:
     disk, other = Disk(tmp_path / "data"), Disk(tmp_path / "data-1")
     for each in (disk, other):
         each.directory.mkdir()

@@ -1,4 +1,4 @@
-"""EndTxn requests are found in the bytes of a connection, however these are cut."""
+"""EndTxn requests are found in the bytes of a connection, however the bytes are split."""
 
 import struct
 

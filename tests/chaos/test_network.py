@@ -1,4 +1,4 @@
-"""The network itself: what passes, what waits, what is torn, and who it is that comes."""
+"""Tests of the network itself: relaying, cuts, resets, and finding the source of a connection."""
 
 import contextlib
 import os
@@ -14,7 +14,7 @@ import pytest
 from tests.chaos.network import Network
 from tests.judge.java import wait_until
 
-QUIET_S = 0.3  # how long nothing comes where nothing may come
+QUIET_S = 0.3  # how long a test waits to see that nothing arrives
 
 
 class Echo:
@@ -38,7 +38,7 @@ class Echo:
                 connection.sendall(data)
 
     def close(self) -> None:
-        # Who waits in accept() has a descriptor for the next one already, which later tests would miss.
+        # A thread blocked in accept() has reserved a descriptor, which would disturb later tests that count them.
         self._server.shutdown(socket.SHUT_RDWR)
         self._thread.join()
         self._server.close()
@@ -87,14 +87,14 @@ def is_torn(connection: socket.socket) -> bool:
         return True
 
 
-def test_what_is_said_comes_back_and_who_said_it_is_known(network: Network, echo: Echo) -> None:
+def test_bytes_are_relayed_and_their_source_is_identified(network: Network, echo: Echo) -> None:
     with connect(network.door("echo", echo.port)) as connection:
         assert ask(connection) == b"hello\n"
         assert network.connections("me", "echo") == 1
     wait_until(lambda: network.connections("me", "echo") == 0, timeout=5, what="the connection is forgotten")
 
 
-def test_another_process_is_another_one(network: Network, echo: Echo) -> None:
+def test_a_cut_does_not_affect_another_process(network: Network, echo: Echo) -> None:
     network.cut("me", "echo")
     door = network.door("echo", echo.port)
     program = f"import socket; c = socket.create_connection(('127.0.0.1', {door})); c.sendall(b'x'); print(c.recv(9))"
@@ -106,12 +106,12 @@ def test_another_process_is_another_one(network: Network, echo: Echo) -> None:
     assert out == b"b'x'\n"
 
 
-def test_a_stranger_is_let_go(echo: Echo) -> None:
+def test_a_connection_from_an_unknown_process_is_closed(echo: Echo) -> None:
     with Network(pids=dict) as network, connect(network.door("echo", echo.port)) as connection:
         assert is_torn(connection)
 
 
-def test_what_does_not_pass_waits_and_passes_when_the_network_is_healed(network: Network, echo: Echo) -> None:
+def test_blocked_bytes_are_delivered_when_the_network_is_healed(network: Network, echo: Echo) -> None:
     with connect(network.door("echo", echo.port)) as connection:
         assert ask(connection) == b"hello\n"
         network.cut("me", "echo")
@@ -142,7 +142,7 @@ def test_one_way_may_be_cut_alone(network: Network, echo: Echo) -> None:
         assert connection.recv(4096) == b"hello\n"
 
 
-def test_the_end_of_a_side_does_not_pass_a_cut_either(network: Network, echo: Echo) -> None:
+def test_a_cut_also_delays_a_close(network: Network, echo: Echo) -> None:
     connection = connect(network.door("echo", echo.port))
     assert ask(connection) == b"hello\n"
     network.cut("me", "echo")
@@ -153,7 +153,7 @@ def test_the_end_of_a_side_does_not_pass_a_cut_either(network: Network, echo: Ec
     wait_until(lambda: network.connections("me", "echo") == 0, timeout=5, what="the connection is forgotten")
 
 
-def test_a_reset_tears_and_refuses_until_it_is_healed(network: Network, echo: Echo) -> None:
+def test_a_reset_closes_and_refuses_connections_until_it_is_healed(network: Network, echo: Echo) -> None:
     door = network.door("echo", echo.port)
     with connect(door) as connection:
         assert ask(connection) == b"hello\n"
@@ -180,7 +180,7 @@ def test_others_are_not_touched_by_a_cut_between_two(network: Network, echo: Ech
         assert ask(connection) == b"hello\n"
 
 
-def test_the_end_of_a_server_is_the_end_for_who_is_connected(network: Network) -> None:
+def test_a_close_by_the_server_reaches_the_client(network: Network) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         door = network.door("server", server.getsockname()[1])
         with connect(door) as connection:
@@ -189,7 +189,7 @@ def test_the_end_of_a_server_is_the_end_for_who_is_connected(network: Network) -
             assert connection.recv(4096) == b""
 
 
-def test_what_still_waits_when_its_connection_is_torn_is_gone(
+def test_a_reset_drops_blocked_bytes_without_logging_an_error(
     network: Network, echo: Echo, caplog: pytest.LogCaptureFixture
 ) -> None:
     with connect(network.door("echo", echo.port)) as connection:

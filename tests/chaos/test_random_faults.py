@@ -1,4 +1,4 @@
-"""The row of faults that a seed gives."""
+"""The sequence of faults that a seed gives."""
 
 from itertools import pairwise
 

@@ -19,7 +19,7 @@ BEFORE, AFTER = [[1, 2, 3], [2, 3, 1], [3, 1, 2]], [[2, 3, 4], [3, 4, 1], [4, 1,
 
 @pytest.fixture
 def move(start_cluster: StartCluster, tools_39: KafkaTools, tmp_path: Path) -> Move:
-    """Of a cluster of four brokers, from BEFORE to AFTER."""
+    """A reassignment from BEFORE to AFTER in a cluster of four brokers."""
     cluster = start_cluster(kinds=[KSTORE] * 4)
     cluster.create_groups_topic()
     return Move(cluster, tools_39, TOPIC, AFTER, tmp_path / "reassignment.json")
@@ -44,7 +44,7 @@ def test_replicas_move_to_a_new_broker_under_load(move: Move, bounce: str, throt
 
 
 @pytest.mark.parametrize("hard", [False, True], ids=["clean", "hard"])
-def test_replicas_that_begin_above_zero_move_while_three_have_to_be_in_sync(move: Move, hard: bool) -> None:
+def test_replicas_with_a_nonzero_start_offset_move_with_a_min_isr_of_three(move: Move, hard: bool) -> None:
     cluster = move.cluster
     configs = {"min.insync.replicas": "3"}
     with Story(cluster, TOPIC, assignment=BEFORE, load=full_load, configs=configs, begin=700) as story:
@@ -65,8 +65,10 @@ def wait_until_tidy(cluster: Cluster, away: Container[int]) -> None:
 
 
 def left_behind(cluster: Cluster, away: Container[int]) -> list[Path]:
-    """The directories of replicas that have moved away; but for brokers that were away then, who may keep what they
-    have: nobody tells them later, as with Kafka on ZooKeeper."""
+    """Returns the remaining directories of replicas that have moved away.
+
+    Brokers in `away` may keep theirs, because the controller does not tell them later, as in Kafka with ZooKeeper.
+    """
     places = [
         each.partition_directory(TOPIC, index)
         for index, replicas in cluster.replicas(TOPIC).items()

@@ -1,4 +1,4 @@
-"""Three brokers under load, and one fault of each family: what fits into `make test`."""
+"""A short chaos run for `make test`: three brokers under load, and one fault of each family."""
 
 import pytest
 
@@ -42,7 +42,7 @@ def load(history: History, where: Where) -> list[Worker]:
 
 
 def wait_until_whole(cluster: Cluster) -> None:
-    """Whoever is struck next must not be the last one in sync: the partition would rightly wait for it."""
+    """Waits for a full ISR, because a fault of the last ISR member would rightly take the partition offline."""
     eventually(
         lambda: cluster.state("orders"),
         wanted=lambda state: state is not None and state.isr == {1, 2, 3},

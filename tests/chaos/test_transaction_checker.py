@@ -1,4 +1,4 @@
-"""Each anomaly of transactions in a history made by hand, and histories without any."""
+"""The checker finds each transaction anomaly in a small constructed history, and accepts correct histories."""
 
 import pytest
 
@@ -21,13 +21,13 @@ EPOCH, NEXT_EPOCH = (7, 0), (7, 1)
 
 
 def transaction(number: int, outcome: str = COMMITTED, *, has_offset: bool = False) -> Transaction:
-    """With a record in each of two partitions, between the seconds `number` and `number + 0.5`."""
+    """A transaction with one record in each of two partitions, from second `number` to `number + 0.5`."""
     records = (Sent(0, f"{number}:0".encode()), Sent(1, f"{number}:1".encode()))
     return Transaction("t", number, outcome, records, has_offset, number, number + 0.5)
 
 
 def history(*transactions: Transaction, read: str = "", **fields: object) -> History:
-    """`read` are the values in the order of their offsets, which begin with 10 for each partition: "1:0 1:1"."""
+    """`read` lists the values that were read, such as "1:0 1:1". Their offsets count up from 10."""
     sends = [
         Send("t", each.number, sent.partition, sent.value, UNKNOWN) for each in transactions for sent in each.records
     ]

@@ -25,7 +25,7 @@ pytestmark = pytest.mark.kafka
 
 PARTITIONS = 3
 ROUNDS = 2
-# `make chaos-version-2` goes on for so long.
+# The duration of `make chaos-version-2`.
 MINUTES = float(os.environ.get("KSTORE_CHAOS_MINUTES", "0"))
 # A late request comes within this time after the first response of a transaction, before the producer can end it.
 DELAY_S = 0.003
@@ -98,14 +98,14 @@ def check_history_at_version_2(start_kstore: StartKstore, rounds: int) -> None:
     assert exposed_anomalies(history) == []
     outcomes = Counter(transaction.outcome for transaction in history.transactions)
     assert min(outcomes[COMMITTED], outcomes[ABORTED]) > 20, outcomes
-    # These found the next transaction open.
+    # These late requests arrived while the next transaction was open.
     refused = scene.late.error_codes[ProducerFencedError.code] + scene.late.error_codes[InvalidProducerEpochError.code]
     assert refused > 20, scene.late.error_codes
     print(f"{rounds} kills, {dict(outcomes)}, {refused} late requests refused", flush=True)
 
 
 def test_late_requests_end_the_next_transaction_at_version_0(start_kstore: StartKstore) -> None:
-    """So the test above would notice it."""
+    """This shows that the test for version 2 can detect the harm of a late request."""
     with Network(pids=dict) as network:
         scene = Scene(start_kstore, network, transaction_version=0, java="3.9.1")
 

@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 from tests.chaos.history import ABORTED, COMMITTED, UNKNOWN, History, Transaction
 
-# A request without a response is under way for so long at most: no fault lasts longer.
+# A request without a response is in flight for at most this long, because no fault lasts longer.
 LATE_S = 30
 
 Places = dict[bytes, set[tuple[int, int]]]  # value -> partitions and offsets
@@ -31,7 +31,7 @@ class TransactionAnomaly(NamedTuple):
 
 
 def transaction_anomalies(history: History, places: Places) -> Iterator[TransactionAnomaly]:
-    """`places` are those where any reader found a record."""
+    """`places` has the partitions and offsets at which any reader found each value."""
     for transaction in history.transactions:
         kind = wrong_outcome(transaction, places)
         if kind is not None:
@@ -64,7 +64,7 @@ def wrong_outcome(transaction: Transaction, places: Places) -> str | None:
 
 
 def order_anomalies(history: History, places: Places) -> Iterator[TransactionAnomaly]:
-    """By what was read: so the transactions with an unknown outcome count too."""
+    """Uses the offsets that were read, so that transactions with an unknown outcome are checked too."""
     ends: dict[tuple[str, int], tuple[int, Transaction]] = {}  # the last offset so far
     for transaction in sorted(history.transactions, key=lambda each: (each.transactional_id, each.number)):
         for sent in transaction.records:

@@ -41,7 +41,7 @@ class TransactionalWorker(SendingWorker):
         """Raises if the process must not end with this status."""
 
     def on_begin(self, plan: Plan) -> None:
-        """Before any of its records can be read."""
+        """Records the sends of a transaction before any of its records can be read."""
         for index, sent in enumerate(plan.records):
             self.history.sends.append(Send(self.name, index, sent.partition, sent.value, UNKNOWN))
 
@@ -57,7 +57,7 @@ class TransactionalWorker(SendingWorker):
             self.latest = now
 
     def read_last_offset(self) -> None:
-        """To be called when all brokers are there."""
+        """Reads the group's final offset. All brokers must be up, because it retries without a limit."""
         reader = new_reader(self.name, self.where)
         while (offset := read_offset(reader, self.where)) is None:
             pass
