@@ -88,7 +88,8 @@ def logs_under(tmp_path, *overrides):
 
 
 def test_logs_are_flushed_at_the_configured_interval(tmp_path):
-    """log.flush.interval.ms is the age, log.flush.scheduler.interval.ms how often ages are looked at, or both."""
+    """log.flush.interval.ms is the maximum age of unflushed records, and log.flush.scheduler.interval.ms the interval
+    of the check. If only one is set, it is used for both."""
     for number, (overrides, flushed_at) in enumerate(
         [
             ((), None),

@@ -1,4 +1,4 @@
-"""What a broker does on its own, and what it says of it."""
+"""The periodic tasks of a broker, and how their failures are logged."""
 
 import logging
 import threading
@@ -51,7 +51,7 @@ def test_failed_metadata_directory_is_explained_to_clients_and_logged_once(start
     def fail(app):
         log_dir = app.context.metadata._log.log_dir
         log_dir.fail("testing", OSError(5, "Input/output error"))
-        app.context.metadata._snapshot_bytes = 0  # one is due
+        app.context.metadata._snapshot_bytes = 0  # makes a snapshot due
 
     broker.call(fail)
     for _ in range(2):
@@ -64,7 +64,7 @@ def test_failed_metadata_directory_is_explained_to_clients_and_logged_once(start
     Topic = MetadataRequest.MetadataRequestTopic
     asked = MetadataRequest(topics=[Topic(name="auto")], allow_auto_topic_creation=True)
     assert client.ask(asked, 12).topics[0].error_code == UNKNOWN_TOPIC
-    # Partitions are served as they are.
+    # Existing partitions still serve produce and fetch requests.
     assert client.produce("t", batch(b"x")).error_code == NONE
     assert client.values("t") == [b"x"]
     for _ in range(3):
@@ -74,7 +74,7 @@ def test_failed_metadata_directory_is_explained_to_clients_and_logged_once(start
 
 
 def test_repeated_failure_of_a_task_is_logged_once(start_broker, monkeypatch, caplog):
-    """Its traceback came twice a second."""
+    """A task that fails at every run must not fill the log with its traceback."""
     failures = []
 
     async def fail(tasks):
@@ -88,8 +88,8 @@ def test_repeated_failure_of_a_task_is_logged_once(start_broker, monkeypatch, ca
     assert len([record for record in caplog.records if "failed" in record.getMessage()]) == 1
 
 
-def test_flushes_do_not_wait_for_a_disk_to_tell_the_age_of_old_records(broker):
-    """Retention of cold logs went before the flushes, one log after the other."""
+def test_flushes_do_not_wait_for_the_disk_reads_of_retention(broker):
+    """Retention reads the timestamps of cold segments in a thread, and the other log tasks do not wait for it."""
     client = broker.connect()
     client.create_topic("old", retention_ms="1")
     client.produce("old", batch(b"x", timestamp=1))
@@ -107,7 +107,7 @@ def test_flushes_do_not_wait_for_a_disk_to_tell_the_age_of_old_records(broker):
         finally:
             app.context.loop.call_soon(setattr, app.logs, "tick", tick)
 
-    broker.run(tend)  # comes to its end
+    broker.run(tend)  # returns although the lookup is still blocked
     assert asked.wait(30)
     assert client.fetch("old", 0).records != b""
     is_told.set()
@@ -133,7 +133,7 @@ def test_a_broker_stops_while_a_disk_is_asked_for_the_age_of_old_records(start_b
 
 
 def test_failed_directory_ends_the_incarnation_and_is_reported(start_broker, tmp_path):
-    """What its disk had in the page cache may be gone: this broker may not lead again as if it had lost nothing."""
+    """The unflushed writes of that disk may be lost, so the broker must not lead as if its logs were complete."""
     directories = [tmp_path / "a", tmp_path / "b"]
     broker = start_broker(overrides={"log.dirs": ",".join(map(str, directories))})
     told = []

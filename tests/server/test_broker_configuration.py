@@ -12,7 +12,7 @@ from tests.fix_broker import batch
 
 NONE, INVALID_REQUEST = 0, 42
 
-# Broker key that gives a topic key's default and may change -> (topic key, a value, what the log then has).
+# Dynamic broker key with a topic key's default -> (topic key, a value to set, the log's resulting value).
 TOPIC_DEFAULTS = {
     "compression.gzip.level": ("compression.gzip.level", "7", 7),
     "compression.lz4.level": ("compression.lz4.level", "7", 7),
@@ -41,7 +41,7 @@ TOPIC_DEFAULTS = {
     "message.max.bytes": ("max.message.bytes", "700", 700),
     "min.insync.replicas": ("min.insync.replicas", "7", 7),
 }
-# Broker key of the cleaner -> (what it is called there, a value, what the cleaner then has).
+# Broker key of the cleaner -> (field of the cleaner's configuration, a value to set, the resulting value).
 CLEANER = {
     "log.cleaner.backoff.ms": ("backoff_ms", "7", 7),
     "log.cleaner.dedupe.buffer.size": ("dedupe_buffer_size", "7000000", 7000000),
@@ -50,14 +50,14 @@ CLEANER = {
     "log.cleaner.io.max.bytes.per.second": ("io_max_bytes_per_second", "7000", 7000.0),
     "log.cleaner.threads": ("threads", "2", 2),
 }
-# Broker key of replication -> what it is called where it is asked for each time.
+# Broker key of replication -> the attribute of the configuration, which is read at each use.
 REPLICATION = {
     "follower.replication.throttled.rate": "follower_replication_throttled_rate",
     "leader.replication.throttled.rate": "leader_replication_throttled_rate",
     "num.replica.fetchers": "num_replica_fetchers",
     "replica.alter.log.dirs.io.max.bytes.per.second": "replica_alter_log_dirs_io_max_bytes_per_second",
 }
-# Shown one by one, here or in test_alter_configs.py.
+# These keys have their own tests, here or in test_alter_configs.py.
 OTHERS = {
     "max.connections",
     "max.connections.per.ip",
@@ -175,7 +175,7 @@ def test_a_value_that_does_not_fit_the_file_any_more_is_left_out(start_broker, c
     first = start_broker(overrides={"max.connections.per.ip.overrides": "127.0.0.1:9"})
     assert change(first.connect(), "", max_connections_per_ip="0") == NONE
     first.stop()
-    # Without the override nobody could connect.
+    # Without the override, the stored limit of 0 would refuse every connection.
     second = start_broker()
     second.connect().create_topic("served")
     assert "max.connections.per.ip" in caplog.text

@@ -82,7 +82,7 @@ def test_the_last_value_of_each_key_survives_kill_9(start_kstore: StartKstore, s
             found, count = table(client)
         assert {key: found.get(key, -1) for key, last in acknowledged.items() if found.get(key, -1) < last} == {}
         acknowledged = found  # what was written and not acknowledged may be there too
-    # Left alone it is compacted to little more than the segments that cannot be.
+    # Without further writes, compaction must shrink the log to a quarter of the written records or less.
     deadline = time.monotonic() + 60
     while count > number / 4:
         assert time.monotonic() < deadline, f"{count} of {number} records are left"

@@ -24,7 +24,7 @@ LISTENERS = ("[", "PLAINTEXT://", "PLAINTEXT://x", "PLAINTEXT://x:99999", "PLAIN
 MISTAKES = (*NUMBERS, *WORDS, *LISTS, *LISTENERS)
 
 LISTENER_KEYS = ("listener.name.plaintext.max.connections", "listener.name.x.max.connections", "listener.name..x")
-# They lead to ZooKeeper; tests/cluster/zk has those.
+# Keys with this prefix would connect to ZooKeeper. tests/cluster/zk tests them.
 ELSEWHERE = "zookeeper."
 
 
@@ -56,7 +56,7 @@ async def run(config: ServerConfig) -> None:
 
 
 def refusal(error: type[Exception] | tuple[type[Exception], ...], do: Callable[..., object], *arguments: Any) -> str:
-    """Why `do` refuses; empty where it does not. Another exception fails the test."""
+    """Returns the message of the `error` that `do` raises, or "". Any other exception fails the test."""
     try:
         do(*arguments)
     except error as refused:

@@ -18,7 +18,7 @@ NONE, UNKNOWN_TOPIC, POLICY_VIOLATION, STORAGE = 0, 3, 44, 56
 
 @pytest.fixture
 def leave_room(monkeypatch):
-    """Lets partitions find so many descriptors."""
+    """Returns a function that sets how many descriptors are left for new partitions."""
 
     def leave(room):
         monkeypatch.setattr(descriptors, "limits", lambda: (1_000_000 + room, 0))
@@ -28,7 +28,7 @@ def leave_room(monkeypatch):
 
 
 def create(client, *counts):
-    """The error codes of one request for topics with so many partitions."""
+    """Creates one topic for each partition count, in one request. Returns the results by topic name."""
     Topic = CreateTopicsRequest.CreatableTopic
     wanted = [Topic(name=f"t{count}", num_partitions=count, replication_factor=1) for count in counts]
     return {answer.name: answer for answer in client.ask(CreateTopicsRequest(topics=wanted), 7).topics}
@@ -58,7 +58,7 @@ def test_partitions_beyond_the_descriptors_are_refused(start_broker, leave_room)
 
 @pytest.mark.parametrize(("files", "clients"), [(100, 796), (850, 87), (1020, 2), (2000, 0)])
 def test_clients_get_half_of_the_remaining_descriptors(monkeypatch, files, clients):
-    """A broker with nearly as many partitions as descriptors would take no client any more."""
+    """A broker whose partitions use most descriptors must still accept some clients."""
     monkeypatch.setattr(descriptors, "limits", lambda: (1024, 128))
     taken = 0
     while files + taken < 1024:
@@ -79,8 +79,8 @@ def test_open_descriptors_are_counted(monkeypatch):
     assert descriptors.count_open() == before
 
 
-def test_clients_find_no_descriptor_before_files_do(start_kstore):
-    """A crowd of clients took the last descriptors, and the next flush took the directory offline."""
+def test_clients_are_refused_before_files_run_out_of_descriptors(start_kstore):
+    """Many connections must not take the descriptors that a flush needs, or take a directory offline."""
     server = start_kstore(overrides={"log.segment.bytes": "1048576"})
     with Client(server.port) as client:
         client.create_topic("t", 4)
@@ -89,7 +89,7 @@ def test_clients_find_no_descriptor_before_files_do(start_kstore):
         resource.prlimit(server.pid, resource.RLIMIT_NOFILE, (limit, limit))
         crowd = [socket.create_connection(("127.0.0.1", server.port)) for _ in range(limit)]
         assert is_closed(crowd[-1])
-        # New segments, leader epochs and snapshots find what they need, or at worst a moment later.
+        # New segments, leader epoch files and snapshots get their descriptors, at worst after a retry.
         deadline = time.monotonic() + 30  # for all of them together
         for number in range(12):
             for partition in range(4):

@@ -1,4 +1,4 @@
-"""Every request that can be read has an answer: a closed connection tells a client nothing, and it asks again."""
+"""Every valid request gets a response, because after a closed connection the client would only retry it."""
 
 import random
 

@@ -70,7 +70,7 @@ def test_a_topic_is_deleted_although_a_directory_refuses(start, tmp_path, monkey
     for partition in (0, 1):
         assert client.produce("t", batch(b"x"), partition=partition).error_code == UNKNOWN_TOPIC
 
-    # A new topic of the name begins empty, where it can.
+    # A new topic with the same name starts empty.
     client.create_topic("t", 2)
     for partition in (0, 1):
         assert client.produce("t", batch(b"new"), partition=partition).base_offset == 0
@@ -92,7 +92,7 @@ def test_one_partition_that_cannot_be_led_leaves_the_others_alone(start, tmp_pat
 
 
 def told_directories(broker, topic, partitions):
-    """Where the metadata log says that partitions lie, by path."""
+    """Returns the path of each partition's log directory, according to the metadata log."""
 
     def ask(app):
         paths = {directory_id: path for path, directory_id in app.logs.directory_ids.items()}
@@ -103,7 +103,7 @@ def told_directories(broker, topic, partitions):
 
 
 def test_metadata_log_has_the_fallback_directory_of_a_partition(start, tmp_path, monkeypatch):
-    """It went on naming the directory that had refused, and a start with that one missing looked for it there."""
+    """Otherwise a later start would look for the partition in the directory that had refused it."""
     broker = start()
     create = DiskDirectory.create
 
@@ -136,5 +136,5 @@ def test_metadata_log_has_the_new_directory_of_a_moved_partition(start, tmp_path
     offset = broker.call(lambda app: app.context.metadata.image.offset)
     assert broker.connect().values("t", partition=moved) == [b"x"]
     broker.stop()
-    # It is told once: a start that finds everything in its place writes nothing.
+    # The directory is recorded only once: a start that finds no change writes nothing.
     assert start().call(lambda app: app.context.metadata.image.offset) == offset

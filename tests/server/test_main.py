@@ -84,7 +84,7 @@ def test_broker_that_nohup_started_outlives_its_terminal(tmp_path: Path) -> None
     server = KstoreServer(tmp_path / "data", wrapper=("nohup",))
     with server:
         server.signal(signal.SIGHUP)
-        server.signal(signal.SIGQUIT)  # handled after the one before, and shows that the process lives
+        server.signal(signal.SIGQUIT)  # handled after SIGHUP, so its output shows that the process lives
         wait_until(lambda: "Current thread" in server.log_file.read_text(), timeout=30, what="the threads' stacks")
         with socket.create_connection(("127.0.0.1", server.port), timeout=30):
             pass

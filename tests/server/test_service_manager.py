@@ -1,4 +1,4 @@
-"""systemd hears when the broker answers and when it stops."""
+"""The broker notifies systemd when it is ready and when it stops."""
 
 import signal
 import socket

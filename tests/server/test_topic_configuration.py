@@ -1,4 +1,4 @@
-"""Every configuration key of a topic that has an effect, changed by request on a running broker: what changes."""
+"""Changes each supported topic key on a running broker, and checks its effect."""
 
 import errno
 from pathlib import Path
@@ -20,7 +20,7 @@ STORAGE_ERROR = 56
 DAY_MS = 86_400_000
 NOW = 1_700_000_000_000
 
-# Which test shows the effect of which key; a key that is honoured and not here fails the last test.
+# The keys whose effect a test shows. The last test fails if a supported key is missing here.
 SHOWN: set[str] = set()
 
 
@@ -53,14 +53,14 @@ class Topic:
         return self.client.produce("t", batch(*values, timestamp=timestamp, **options), acks=acks)
 
     def log(self, look):
-        """What `look` sees in the partition's log."""
+        """Calls `look` with the partition's log on the broker's loop, and returns its result."""
         return self.broker.call(lambda app: look(app.context.replicas.get("t", 0).log))
 
     def segments(self):
         return self.log(lambda log: [segment.base_offset for segment in log.segments])
 
     def later(self, milliseconds):
-        """Lets time pass, and the broker do what is due, in one turn: its own tasks do not take some of it."""
+        """Advances the clock and runs the due log tasks in one turn, so that no background task takes them first."""
 
         def pass_time(app):
             self.clock.advance(milliseconds)
@@ -99,7 +99,7 @@ def test_segments_are_rolled_by_time(topic):
 
 
 @shows("segment.jitter.ms")
-def test_segments_are_rolled_before_their_time_by_chance(topic):
+def test_segment_jitter_ms_gives_segments_a_random_jitter(topic):
     topic.set("segment.jitter.ms", "999")
     topic.set("segment.ms", "1000")
     topic.set("segment.bytes", "100")
@@ -147,7 +147,7 @@ def test_a_segment_is_allocated_before_it_is_filled(topic):
     topic.produce(b"y")
     newest = topic.directory / topic.files(".log")[-1]
     assert newest.stat().st_size == 1048576 or newest.stat().st_blocks * 512 >= 1048576
-    # What is only allocated is neither read nor counted.
+    # Preallocated space is neither read nor counted in the log's size.
     assert topic.client.values("t", 1) == [b"y"]
     assert topic.log(lambda log: log.size_in_bytes) < 1000
     topic.broker.stop()
@@ -238,7 +238,7 @@ def test_directory_of_a_deleted_topic_is_removed_after_the_delay_of_the_broker(t
 
 
 @shows("max.message.bytes")
-def test_a_batch_has_a_most_of_bytes(topic):
+def test_max_message_bytes_limits_a_batch(topic):
     topic.set("max.message.bytes", "200")
     assert topic.produce(b"x" * 300).error_code == TOO_LARGE
     topic.set("max.message.bytes", "2000")
@@ -250,7 +250,7 @@ def test_a_batch_has_a_most_of_bytes(topic):
     ("codec", "number", "levels"), [("gzip", 1, (1, 9)), ("lz4", 3, (1, 17)), ("zstd", 4, (-50, 19))]
 )
 def test_batches_are_compressed_with_compression_type_and_level(topic, codec, number, levels):
-    # Text that a codec can do more or less with.
+    # The compressed size of this text depends on the level.
     text = b" ".join(b"%d" % (index * index % 977) for index in range(8000))
     topic.set("compression.type", codec)
     sizes = []
@@ -293,7 +293,7 @@ def test_timestamps_have_bounds(topic, key, bad, good):
 @shows("min.insync.replicas")
 def test_min_insync_replicas_applies_to_acks_all(topic):
     topic.set("min.insync.replicas", "2")
-    # With one replica no more than one can be asked for.
+    # min.insync.replicas is capped at the number of replicas, which is 1.
     assert topic.produce(b"x", acks=-1).error_code == NONE
 
     def pretend_a_second_replica(app):
@@ -319,7 +319,7 @@ def test_so_many_records_are_on_the_disk_before_they_are_acknowledged(topic):
 
 
 def refuse(job):
-    """Instead of FlushJob.run: a failure that leaves the disk as good as it was."""
+    """Replaces FlushJob.run with a failure that does not take the directory offline."""
     job.error = OSError(errno.EMFILE, "no descriptor is left")
 
 
@@ -357,7 +357,9 @@ def test_records_are_on_the_disk_after_a_time(topic):
 
 
 def compacted(topic, *values, later=15_000):
-    """Writes each value to one key, seals the segment, lets `later` pass and gives what is left."""
+    """Writes the values to one key, seals the segment, advances the clock by `later`, and returns the remaining
+    values.
+    """
     topic.set("cleanup.policy", "compact")
     for value in values:
         topic.produce(value, timestamp=topic.clock.now_ms())
@@ -409,12 +411,12 @@ def test_delete_retention_ms_removes_tombstones(topic):
     assert compacted(topic, b"1", None) == [None]
     topic.set("delete.retention.ms", "0")
     assert topic.client.produce("t", batch(b"x", key=b"other")).error_code == NONE
-    assert compacted(topic) == [None, b"x"]  # it has its time already
+    assert compacted(topic) == [None, b"x"]  # the tombstone keeps the delete horizon that it already has
     assert topic.client.produce("t", batch(b"y", key=b"other")).error_code == NONE
     assert compacted(topic, later=100_000) == [b"y"]
 
 
-def test_a_key_that_is_deleted_is_the_brokers_again(topic):
+def test_a_deleted_topic_key_falls_back_to_the_broker_default(topic):
     topic.set("max.message.bytes", "200")
     Config = IncrementalAlterConfigsRequest.AlterableConfig
     resource = IncrementalAlterConfigsRequest.AlterConfigsResource(
@@ -425,7 +427,7 @@ def test_a_key_that_is_deleted_is_the_brokers_again(topic):
 
 
 @shows("leader.replication.throttled.replicas")
-def test_a_follower_that_is_not_in_sync_may_be_held_back(topic):
+def test_leader_throttled_replicas_selects_the_throttled_partitions(topic):
     def held_back(app):
         partition = app.context.replicas.get("t", 0)
         app.context.replicas.quotas.leader.record(10_000, app.clock.monotonic_ms())
@@ -441,7 +443,7 @@ def test_a_follower_that_is_not_in_sync_may_be_held_back(topic):
 
 
 @shows("follower.replication.throttled.replicas")
-def test_a_replica_that_lags_may_be_left_out_of_fetches(topic):
+def test_follower_throttled_replicas_leaves_a_partition_out_of_fetches(topic):
     topic.set("follower.replication.throttled.replicas", "*")
 
     def asked(app, rate):

@@ -170,7 +170,7 @@ IGNORED = (
 
 
 def verdict(value, *, is_denied=False):
-    """Every field of the parts of a response that are denied; names and authorized operations of the other parts."""
+    """Returns all fields of the denied parts of a response, and the names and authorized operations of the rest."""
     if isinstance(value, list):
         return sorted((verdict(each, is_denied=is_denied) for each in value), key=repr)
     if not isinstance(value, Struct):

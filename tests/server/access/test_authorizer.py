@@ -13,7 +13,7 @@ from tests.server.access.requests import API_KEYS, DENIED, TOPICS, ask, error_co
 from tests.server.access.scene import acl, create_acls, delete_acls, fill, log_in, settings, stored_acls, until_success
 from tests.server.transactions.test_transactions import TransactionalProducer
 
-# They come before the login, or every client is refused.
+# These APIs are used before the login, or are refused for every client.
 WITHOUT_AUTHORIZATION = {
     *("ApiVersions", "SaslHandshake", "SaslAuthenticate", "ConsumerGroupHeartbeat", "ConsumerGroupDescribe"),
     *(f"{verb}DelegationToken" for verb in ("Create", "Renew", "Expire", "Describe")),

@@ -1,4 +1,4 @@
-"""Proposals on their way to the controller: how often it is asked, and with what."""
+"""ISR proposals to the controller: their contents, and when they are retried."""
 
 import asyncio
 from collections.abc import Callable
@@ -103,7 +103,7 @@ def unreachable() -> Any:
 def test_undecided_isr_proposal_is_retried_with_growing_pauses(
     refusal: Callable[[], Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A partition refused with STALE_BROKER_EPOCH was proposed again at once, as often as the controller answered."""
+    """Without a back-off, a proposal refused with STALE_BROKER_EPOCH would be retried in a tight loop."""
     scene = Scene([refusal] * 6 + [AGREED], monkeypatch)
     scene.run()
     assert scene.pauses == [0.05, 0.1, 0.2, 0.4, 0.5, 0.5]
@@ -111,7 +111,7 @@ def test_undecided_isr_proposal_is_retried_with_growing_pauses(
     assert (scene.replicas.isr_expands, scene.replicas.isr_shrinks) == (1, 0)
 
 
-def test_after_a_new_registration_the_controller_hears_its_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_isr_proposal_has_the_broker_epoch_of_a_new_registration(monkeypatch: pytest.MonkeyPatch) -> None:
     def registered_anew() -> Any:
         scene.member.broker_epoch = 11
         return part(STALE_BROKER_EPOCH)
@@ -121,7 +121,7 @@ def test_after_a_new_registration_the_controller_hears_its_epoch(monkeypatch: py
     assert [request.broker_epoch for request in scene.asked] == [10, 11]
 
 
-def test_a_refusal_for_good_is_no_reason_to_ask_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_isr_proposal_is_not_retried_after_a_final_refusal(monkeypatch: pytest.MonkeyPatch) -> None:
     scene = Scene([part(INELIGIBLE)], monkeypatch)
     scene.run()
     assert len(scene.asked) == 1

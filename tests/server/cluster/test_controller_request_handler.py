@@ -66,7 +66,7 @@ def test_only_a_request_for_the_current_registration_confirms_it() -> None:
 
 
 def test_requests_of_an_earlier_controller_or_for_an_earlier_registration_are_refused() -> None:
-    """(rule stale-requests)"""
+    """The controller epoch and the broker epoch of each request are checked (rule stale-requests)."""
     commands = Scene().commands
     commands.check_sender(request(5, 10))
     with pytest.raises(StaleControllerEpochError):
@@ -139,7 +139,7 @@ def test_update_metadata_tells_which_brokers_have_failed() -> None:
 
 
 def test_restarted_broker_counts_as_failed_when_it_loses_its_last_leadership() -> None:
-    """Markers waited 30 s on the connection to its earlier process."""
+    """Otherwise transaction markers would wait for a timeout on the connection to its earlier process."""
     scene = Scene()
     failed: list[int] = []
     scene.commands.on_brokers_failed = failed.extend

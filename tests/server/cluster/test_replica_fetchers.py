@@ -1,4 +1,4 @@
-"""The table of who is fetched from whom."""
+"""Tests of the table that assigns followed partitions to fetchers, by leader."""
 
 import asyncio
 from collections.abc import Iterator
@@ -25,9 +25,8 @@ class Replica:
         self.log = SimpleNamespace(log_end_offset=0)
 
 
-def test_partitions_that_were_given_up_are_taken_out_like_others() -> None:
-    """Two that their leader had fenced: the second one was looked for in a table without that leader, and whatever else
-    came with that news was lost."""
+def test_partitions_that_a_fetcher_gave_up_can_be_removed() -> None:
+    """A fetcher drops fenced partitions itself. Their removal must work even after that fetcher has stopped."""
     keys = [TopicPartition("orders", number) for number in range(3)]
     limits = ("max_bytes", "response_max_bytes", "min_bytes", "wait_max_ms", "backoff_ms")
     stopped: list[bool] = []
@@ -93,13 +92,13 @@ def test_other_fetchers_take_over_when_their_number_changes() -> None:
     assert {fetcher.limits.max_bytes for fetcher in fetchers} == {77}
 
 
-# Times that last, when the clock is set
+# Durations do not depend on changes of the wall clock
 
 BACKOFF_MS = 1000
 
 
 class Fetching(FetchTask):
-    """A task that is taken turn by turn, and whose leader cannot be reached."""
+    """A fetch task that the test runs one turn at a time. Its leader is unreachable."""
 
     def __init__(self, partition: Partition) -> None:
         self.clock = ManualClock()
@@ -128,7 +127,7 @@ class Fetching(FetchTask):
     async def _pause(self, delay_ms: int) -> None: ...
 
     def turn(self) -> bool:
-        """Whether the leader was asked."""
+        """Runs one turn. Returns True if it sent a request to the leader."""
         before = self.asked
         asyncio.run(self._fetch_once())
         return self.asked > before
@@ -146,7 +145,7 @@ def fetching(tmp_path: Path) -> Iterator[Fetching]:
 
 
 @pytest.mark.parametrize("step_ms", [-3_600_000, 3_600_000])
-def test_a_clock_that_is_set_makes_a_back_off_no_longer_and_no_shorter(fetching: Fetching, step_ms: int) -> None:
+def test_setting_the_wall_clock_does_not_change_a_back_off(fetching: Fetching, step_ms: int) -> None:
     assert fetching.turn()
     fetching.clock.step_wall(step_ms)
     fetching.clock.advance(BACKOFF_MS - 1)
@@ -156,7 +155,7 @@ def test_a_clock_that_is_set_makes_a_back_off_no_longer_and_no_shorter(fetching:
 
 
 @pytest.mark.parametrize("step_ms", [-3_600_000, 3_600_000])
-def test_a_clock_that_is_set_makes_a_throttle_no_tighter_and_no_looser(fetching: Fetching, step_ms: int) -> None:
+def test_setting_the_wall_clock_does_not_change_the_follower_throttle(fetching: Fetching, step_ms: int) -> None:
     (partition,) = fetching._context.replicas.partitions.values()
     partition.log.update_config(LogConfig(follower_replication_throttled_replicas=("*",)))
     fetching.quota.record(10_000, fetching.clock.monotonic_ms())

@@ -21,7 +21,7 @@ DYNAMIC_ONLY = {
     "leader.replication.throttled.rate",
     "replica.alter.log.dirs.io.max.bytes.per.second",
 }
-# 4.3's own way to segments below its minimum of 1 MiB.
+# Kafka 4.3 uses this key internally to allow segments below its minimum of 1 MiB.
 NOT_FOR_USERS = {"internal.segment.bytes"}
 
 
@@ -84,7 +84,7 @@ def test_a_bound_of_kafka_is_a_bound_here(version: str) -> None:
         other = next(all_ for all_ in map(real_keys, home.VERSIONS) if all_ is not real_keys(version))
         twin = other.get((kind, name))
         if key is None or not real.validator.startswith("[") or (twin and twin.validator != real.validator):
-            continue  # where the two versions differ, what either takes is taken
+            continue  # if the two versions differ, kstore accepts the values of both
         bounded += 1
         assert key.valid, name
         if key.valid == "@throttled":

@@ -1,4 +1,4 @@
-"""References in a configuration stand for what Kafka's own providers give."""
+"""References in a configuration resolve to the same values as with Kafka's own config providers."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Values, sources and synonyms are those that Kafka's own tool shows for the same configuration."""
+"""Values, sources and synonyms equal the output of Kafka's own tool for the same configuration."""
 
 from pathlib import Path
 
@@ -67,7 +67,7 @@ def test_topic_value_comes_from_its_first_synonym() -> None:
     assert topic("retention.bytes", "5", static, broker=broker, cluster=cluster).synonyms == tuple(places)
 
 
-def test_a_value_from_a_key_in_hours_has_no_place_to_show() -> None:
+def test_retention_ms_from_the_key_in_hours_is_shown_as_default_without_synonyms() -> None:
     entry = topic("retention.ms", None, "log.retention.hours=1")
     assert (entry.value, entry.source, entry.synonyms) == ("3600000", DEFAULT_CONFIG, ())
 
@@ -153,7 +153,7 @@ def test_kafkas_tool_shows_the_same_of_a_broker_and_a_topic(start_kafka: StartKa
     alter(this, "--entity-name", "1")
     config = ServerConfig.from_file(str(broker.properties_file)).with_dynamic(cluster, this)
     everything = ("--all", "--entity-name", "1")
-    wait_until(  # a broker takes a change up when it reads its own metadata log
+    wait_until(  # a broker applies a change when it reads it from the metadata log
         lambda: "=200 " in described("brokers", *everything)["max.connections"],
         timeout=30,
         what="the broker's configuration changes",

@@ -1,4 +1,4 @@
-"""What may be changed at run time, to what, and what is left of stored changes."""
+"""Dynamic configuration: the keys and values that may be set at run time, and how stored changes are applied."""
 
 from collections.abc import Mapping
 
@@ -48,7 +48,7 @@ def test_set_and_delete_change_one_key_each() -> None:
 @pytest.mark.parametrize(
     ("current", "operation", "value", "expected"),
     [
-        ({}, APPEND, "compact", "delete,compact"),  # to the default
+        ({}, APPEND, "compact", "delete,compact"),  # appends to the default
         ({"cleanup.policy": "compact"}, APPEND, "delete,compact", "compact,delete"),
         ({"cleanup.policy": "compact,delete"}, SUBTRACT, "delete", "compact"),
         ({"cleanup.policy": "compact,delete"}, SUBTRACT, "delete,compact", ""),
@@ -79,7 +79,7 @@ def test_append_and_subtract_need_a_list_key(name: str, operation: int) -> None:
     ],
     ids=["twice", "null", "null append", "no operation"],
 )
-def test_a_wish_of_the_wrong_form_is_refused(operations: list[tuple[str, int, str | None]]) -> None:
+def test_malformed_operations_are_refused(operations: list[tuple[str, int, str | None]]) -> None:
     with pytest.raises(InvalidRequestError):
         after({}, *operations)
 
@@ -162,7 +162,7 @@ def test_per_broker_keys_are_refused_as_cluster_default() -> None:
     check_broker({"principal.builder.class": "x.Y"}, config(), per_broker=True)
 
 
-def test_unknown_key_is_taken_but_for_a_listeners_set_for_all() -> None:
+def test_unknown_key_is_accepted_except_a_listener_key_as_cluster_default() -> None:
     for per_broker in (True, False):
         check_broker({"confluent.balancer.enable": "true"}, config(), per_broker=per_broker)
     check_broker({"listener.name.plaintext.x": "1"}, config(), per_broker=True)

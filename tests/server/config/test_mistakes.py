@@ -1,4 +1,4 @@
-"""Settings that cannot do what was meant keep their reading, and get a warning."""
+"""A setting that is probably a mistake is read as written, and causes a warning."""
 
 from pathlib import Path
 

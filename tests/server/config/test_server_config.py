@@ -13,7 +13,7 @@ from kstore.server.config import server_config as config_module
 from kstore.server.config.endpoints import Endpoint
 from kstore.server.config.server_config import ServerConfig
 
-# What the two Kafkas ship as config/kraft/server.properties and config/server.properties.
+# The stock files of Kafka 3.9 (config/kraft/server.properties) and 4.3 (config/server.properties).
 STOCK_39 = """
 process.roles=broker,controller
 node.id=1
@@ -235,7 +235,7 @@ def test_topic_defaults_come_from_the_brokers_keys() -> None:
     assert defaults["max.message.bytes"] == 1_048_588
 
 
-def test_dynamic_values_win_the_brokers_own_before_the_clusters() -> None:
+def test_dynamic_broker_values_override_cluster_defaults_and_the_file() -> None:
     config = ServerConfig.from_arguments("/d", 1, ["max.connections=10"])
     changed = config.with_dynamic({"max.connections": "20", "log.retention.ms": "7"}, {"max.connections": "30"})
     assert (config.max_connections, changed.max_connections) == (10, 30)

@@ -1,4 +1,4 @@
-"""How a broker is told to show ZooKeeper who it is: `zookeeper.*` keys, and the JAAS file that Kafka's brokers have."""
+"""A broker's authentication to ZooKeeper: the `zookeeper.*` keys, and the JAAS file of Kafka's brokers."""
 
 from pathlib import Path
 
@@ -53,7 +53,7 @@ def test_a_member_needs_no_id_of_its_own(tmp_path: Path) -> None:
     assert member(tmp_path, "broker.id=-1").with_node_id(1001).node_id == 1001
 
 
-def test_ids_that_are_made_up_are_not_given(tmp_path: Path) -> None:
+def test_broker_id_in_the_range_of_generated_ids_is_refused(tmp_path: Path) -> None:
     said = "1001 is above reserved.broker.max.id, 1000: such ids are made up"
     assert faults(tmp_path, "broker.id=1001") == [f"server.properties:2: broker.id: {said}"]
     assert member(tmp_path, "broker.id=1001", "broker.id.generation.enable=false").node_id == 1001
@@ -196,7 +196,7 @@ def test_a_login_is_enough_for_acls(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 # --- znodes and members ---
 
 
-def test_secrets_are_for_their_maker_alone() -> None:
+def test_znodes_of_user_and_broker_configurations_are_sensitive() -> None:
     assert is_sensitive("/config/users/alice")
     assert is_sensitive("/config/brokers")
     assert not is_sensitive("/config/topics/users")

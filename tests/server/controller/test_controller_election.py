@@ -38,7 +38,7 @@ KEY = TopicPartition("orders", 0)
 
 
 class FakeStore:
-    """What stands in ZooKeeper; `failures` are raised by the next calls that read the topics."""
+    """The contents of ZooKeeper. The next calls that read the topics raise `failures`."""
 
     def __init__(self) -> None:
         self.held_by: int | None = None
@@ -49,7 +49,7 @@ class FakeStore:
         self.failures: list[Exception] = []
         self.alive: dict[int, BrokerImage] = {}
         self.assigned: list[TopicAssignment] = []
-        # Of /controller: what fires when it changes.
+        # Callbacks that fire when /controller changes.
         self.watchers: list[Callable[[], None]] = []
 
     async def controller_id(self, *, watcher: Any = None) -> int | None:
@@ -155,7 +155,7 @@ class Scene:
         return task
 
     async def at_rest(self) -> None:
-        """Returns when every task has come to its end. Raises what one of them raises."""
+        """Waits for all tasks, and raises the exception of a failed one."""
         await asyncio.gather(*self._tasks)
 
     def end(self) -> None:
@@ -183,7 +183,7 @@ def topic(*replicas: int) -> TopicImage:
 
 @pytest.mark.parametrize("error", [KeyError("odd"), UnknownTopicOrPartitionError("a topic went while it was read")])
 def test_failed_start_of_term_is_retried(tmp_path: Path, error: Exception, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It was held by a broker that decided nothing, and nobody else was elected."""
+    """The broker must release /controller, because otherwise no working controller could be elected."""
     monkeypatch.setattr("kstore.server.controller.term.PAUSE_S", 0)
     monkeypatch.setattr("kstore.server.controller.controller_election.CHECK_AGAIN_S", 0)
 
@@ -218,7 +218,7 @@ def test_failed_event_ends_term_but_refusal_does_not(tmp_path: Path) -> None:
 
 
 def test_new_controller_respects_delete_topic_enable(tmp_path: Path) -> None:
-    """Only wishes that came later were refused."""
+    """The setting also applies to deletion requests from before the election."""
 
     async def story(scene: Scene) -> None:
         scene.store.there = {"orders": topic(1)}
@@ -242,7 +242,7 @@ def test_new_controller_continues_deletions(tmp_path: Path) -> None:
 
 
 def test_topic_being_deleted_gets_no_partitions(tmp_path: Path) -> None:
-    """Its deletion waited for replicas of the new partition, which nobody had been told to make."""
+    """The deletion would wait forever for the new partition's replicas, because no broker creates them."""
 
     async def story(scene: Scene) -> None:
         scene.store.there = {"orders": topic(1)}
@@ -259,7 +259,7 @@ def test_topic_being_deleted_gets_no_partitions(tmp_path: Path) -> None:
 
 
 def test_damaged_configuration_forbids_unclean_election_of_its_topic_only(tmp_path: Path) -> None:
-    """Each controller gave its office up when it was to know whether records may be lost."""
+    """An unreadable topic configuration must not end the controller's term."""
 
     async def story(scene: Scene) -> None:
         key = "unclean.leader.election.enable"
@@ -290,7 +290,7 @@ def test_changed_broker_defaults_count_at_the_next_election(tmp_path: Path) -> N
 def test_removed_replicas_are_stopped_before_the_assignment_is_written(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A controller that died between the two left a replica that nobody was to delete any more."""
+    """In the other order, a controller that dies between the two steps would leave a replica undeleted."""
 
     async def story(scene: Scene) -> None:
         store = scene.store
@@ -313,7 +313,7 @@ def test_removed_replicas_are_stopped_before_the_assignment_is_written(
 
 
 def test_several_fired_watches_cause_one_check(tmp_path: Path) -> None:
-    """Each look leaves a watch, and each watch that fired brought a look: they were more with every lost connection."""
+    """Each check sets a new watch, so one check per fired watch would make the watches accumulate."""
 
     async def story(scene: Scene) -> None:
         for _ in range(3):
@@ -326,7 +326,7 @@ def test_several_fired_watches_cause_one_check(tmp_path: Path) -> None:
             await asyncio.sleep(0)
         await scene.controller.check()
         assert len(scene.store.watchers) == 2
-        # And what fires later is heard again.
+        # A watch that fires later causes a check again.
         scene.store.watchers[0]()
         while len(scene.store.watchers) < 3:
             await asyncio.sleep(0)
@@ -334,11 +334,11 @@ def test_several_fired_watches_cause_one_check(tmp_path: Path) -> None:
     played(tmp_path, story)
 
 
-# --- who holds most (rule last-replica-standing) ---
+# --- election of the most complete log (rule last-replica-standing) ---
 
 
 class Replicas:
-    """Says where logs end, as `answers` has it, one answer after the other: the last one for ever."""
+    """Responds to log end queries with `answers`, in order. The last answer is repeated."""
 
     def __init__(self, scene: Scene, monkeypatch: pytest.MonkeyPatch, *answers: Any) -> None:
         self._answers = list(answers)
@@ -359,8 +359,10 @@ class Replicas:
 def compared(
     directory: Path, monkeypatch: pytest.MonkeyPatch, *answers: Any, copies: int = 2
 ) -> tuple[list[frozenset[int]], int]:
-    """Who was asked each time until the comparison ended, and who leads. Broker 2 was alone in sync and comes back from
-    a crash of its machine, broker 1 is there, and 3 is not."""
+    """Returns the brokers queried in each round of the comparison, and the elected leader.
+
+    Broker 2 was the only ISR member and is back after a machine crash. Broker 1 is alive, and broker 3 is down.
+    """
     found: list[tuple[list[frozenset[int]], int]] = []
 
     async def story(scene: Scene) -> None:
@@ -388,7 +390,7 @@ def test_silent_live_replica_is_asked_again(tmp_path: Path, monkeypatch: pytest.
 
 
 def test_comparison_ends_when_all_live_replicas_have_replied(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Though nobody can be elected: who is away is asked when it comes."""
+    """It ends even though no leader can be elected. An absent replica is queried when it returns."""
     assert compared(tmp_path, monkeypatch, {2: 5, 1: 4}) == ([BOTH], -1)
 
 

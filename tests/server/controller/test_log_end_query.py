@@ -1,4 +1,4 @@
-"""Where a log ends is found by few questions, however many epochs it lags behind."""
+"""The end of a log is found with few requests, however many leader epochs it lags behind."""
 
 import asyncio
 from typing import Any
@@ -17,7 +17,7 @@ ID = bytes(15) + b"\x07"
 
 
 class Replica:
-    """A broker with one log: `epochs` are those in it, and the offsets at which they end."""
+    """A broker with one log. `epochs` maps each leader epoch of the log to its end offset."""
 
     def __init__(self, epochs: dict[int, int], *, start: int = 0, end: int = 0) -> None:
         self.epochs = epochs

@@ -1,4 +1,4 @@
-"""A shard on its log: answers wait for their records and for flushes, failures are told, logs are loaded."""
+"""A coordinator shard on its log: responses wait for appends and flushes, errors are returned, logs are loaded."""
 
 import shutil
 from types import SimpleNamespace
@@ -46,7 +46,7 @@ def offsets_log(app):
 
 
 def append(app, batch):
-    """Appends a batch to the topic of offsets behind the coordinator's back."""
+    """Appends a batch directly to the offsets topic, bypassing the coordinator."""
     partition = app.context.replicas.get(*KEY)
     _, effects = partition.append_as_leader(batch, 0, len(batch), required_acks=-1, now_ms=app.clock.now_ms())
     app.context.deliver(effects)
@@ -77,7 +77,7 @@ def test_groups_survive_a_restart(start):
         NONE,
         {("orders", 0): (4, "at 4", NONE), ("orders", 2): (14, "at 14", NONE)},
     )
-    # The member lives on where it was: it was silent for less than its session.
+    # The member stays in its group, because it was silent for less than its session timeout.
     member.client = client
     assert member.heartbeat() == NONE
     assert member.fetch(("orders", 1))[1] == {("orders", 1): (8, "at 8", NONE)}
@@ -140,7 +140,7 @@ def test_deleting_the_offsets_topic_completes_waiting_joins(start):
 
 
 def test_groups_stay_loaded_in_a_new_epoch_of_the_same_leader(start):
-    """They were read anew, and whoever waited was sent away, each time that an in-sync replica came or went."""
+    """An ISR change can raise the leader epoch. It must not reload the groups or fail their waiting requests."""
     broker, client = start()
     member = Member(client, "g")
     member.settle()
@@ -163,8 +163,7 @@ def state_of(app, group_id):
 
 
 def test_offset_committed_after_a_suspend_does_not_expire(start_broker):
-    """The time of a commit was that of the last deadline: a machine that had slept for a week wrote commits of a week
-    ago, and the next round of expiry took them."""
+    """A commit gets the current wall time. With a time from before the suspend, it would expire at once."""
     clock = ManualClock()
     broker = start_broker(overrides=ONE | {"offsets.retention.minutes": "10"}, clock=clock)
     client = broker.connect()
@@ -193,7 +192,7 @@ def do_what_is_due(app):
 
 
 def test_failed_loading_of_groups_is_reported_and_retried(start, start_broker, monkeypatch):
-    """Its groups were said to be loading until the next start, and its members' heartbeats were taken."""
+    """Until the retry succeeds, requests get COORDINATOR_NOT_AVAILABLE."""
     broker, client = start()
     member = Member(client, "g")
     member.settle()
@@ -227,7 +226,7 @@ def first_shard(app):
     return app.context.groups._runners[0].shard
 
 
-def test_a_broker_with_members_that_wait_stops_in_order(start):
+def test_broker_stops_cleanly_while_a_join_is_waiting(start):
     broker, client = start()
     leader, waiting = Member(client, "g"), Member(broker.connect(), "g", version=3)
     leader.settle()
@@ -236,7 +235,7 @@ def test_a_broker_with_members_that_wait_stops_in_order(start):
     broker.stop()
 
 
-# What is in the log
+# Loading from the log
 
 
 def test_loading_applies_the_last_record_of_each_key(start):
@@ -329,7 +328,7 @@ def test_a_topic_of_offsets_that_a_client_made_is_used(start_broker):
 
 
 def test_groups_are_loaded_whole_while_their_partition_moves_to_another_directory(start, tmp_path):
-    """The files that were read had been removed meanwhile: the groups were not loaded, and their disk was blamed."""
+    """A move deletes the old files during the load. That must not fail the load or the log directory."""
     broker, client = start(log__dirs=f"{tmp_path / 'a'},{tmp_path / 'b'}")
     for offset in range(5):
         Member(client, f"g{offset}").commit({("orders", 0): offset})

@@ -17,7 +17,7 @@ NEWEST = 9
 
 
 def capped(api_key: int, version: int) -> int:
-    """The version, or the API's newest if it has not come that far."""
+    """The given version, capped at the API's newest version."""
     newest: int = schema(api_key)[0].max_version
     return min(version, newest)
 
@@ -53,7 +53,7 @@ class Member:
         )
 
     def join(self, *protocols: tuple[str, bytes], **options: Any) -> Any:
-        """Joins, and once more where the first time only gives an id."""
+        """Joins the group, with a second request if the first gets MEMBER_ID_REQUIRED."""
         answer = self.ask(self.join_request(*protocols, **options))
         if answer.error_code == MEMBER_ID_REQUIRED:
             self.member_id = answer.member_id

@@ -46,7 +46,7 @@ def replace(client, kind, name, configs, *, version=2, **options):
 
 
 def own_values(client, kind, name):
-    """What was set on the resource itself."""
+    """Returns the dynamic configuration values of a resource, without static values and defaults."""
     wanted = DescribeConfigsRequest.DescribeConfigsResource(
         resource_type=kind, resource_name=name, configuration_keys=None
     )
@@ -76,7 +76,7 @@ def test_alter_configs_removes_unnamed_values(client, version):
 def test_lists_are_added_to_and_taken_from(client):
     client.create_topic("lists")
     assert change_one(client, TOPIC, "lists", (APPEND, "cleanup.policy", "compact")) == NONE
-    # The default counts as what was there.
+    # APPEND adds to the default value.
     assert own_values(client, TOPIC, "lists") == {"cleanup.policy": "delete,compact"}
     assert change_one(client, TOPIC, "lists", (SUBTRACT, "cleanup.policy", "delete")) == NONE
     assert own_values(client, TOPIC, "lists") == {"cleanup.policy": "compact"}
@@ -168,7 +168,7 @@ def test_a_topic_follows_the_brokers_unless_it_has_its_own_value(start_broker):
     assert client.produce("follows", batch(b"x" * 500)).error_code == NONE
 
 
-def test_a_brokers_own_value_wins_over_that_of_all(start_broker):
+def test_per_broker_value_overrides_the_cluster_default(start_broker):
     broker = start_broker()
     client = broker.connect()
     own = str(broker.app.context.node_id)
@@ -180,7 +180,7 @@ def test_a_brokers_own_value_wins_over_that_of_all(start_broker):
     assert client.produce("t", batch(b"x" * 500)).error_code == TOO_LARGE
 
 
-def test_brokers_are_still_changed_after_a_restart(start_broker):
+def test_dynamic_broker_configuration_survives_a_restart(start_broker):
     first = start_broker()
     client = first.connect()
     client.create_topic("t")
@@ -242,7 +242,7 @@ def test_unknown_key_of_a_broker_is_kept_as_a_secret(start_broker, of_all):
 
 
 @pytest.mark.parametrize("name", ["4711", "one", "-1", "\u0661"])
-def test_another_brokers_configuration_is_not_ours_to_change(client, name):
+def test_configuration_of_another_broker_cannot_be_altered(client, name):
     assert change_one(client, BROKER, name, (SET, "log.retention.ms", "1")) == INVALID_REQUEST
 
 

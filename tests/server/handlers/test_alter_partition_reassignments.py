@@ -1,4 +1,4 @@
-"""Reassignments on a broker that is alone: with them Kafka's tool begins to move replicas between directories."""
+"""Reassignments on a single broker. Kafka's tool sends them before it moves replicas between log directories."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -14,7 +14,7 @@ NONE, UNKNOWN_TOPIC_OR_PARTITION, INVALID_REPLICA_ASSIGNMENT, NO_REASSIGNMENT_IN
 
 
 def test_single_broker_refuses_reassignments_to_other_brokers(broker: Broker) -> None:
-    """The APIs were spoken in a cluster only, and kafka-reassign-partitions.sh gave up."""
+    """A single broker must accept a reassignment to itself, because kafka-reassign-partitions.sh sends one."""
     broker.connect().create_topic("orders", partitions=4)
     here = broker.app.context.node_id
     wishes = {0: [here], 1: [here + 1], 2: [], 3: None, 9: [here]}
@@ -44,7 +44,7 @@ def test_another_number_of_replicas_can_be_refused() -> None:
     assert [refused(index, 2, 3) for index in (0, 1)] == [False, False]
     assert [refused(index, 1, 2, 3) for index in (0, 1)] == [True, True]
     assert refused(0, 3)
-    # An assignment that is wrong in itself has a refusal of its own.
+    # An invalid assignment is refused by another check, not by this one.
     assert not any((refused(0), refused(0, 1, 1, 2), refused(0, 7), refused(9, 1)))
 
 

@@ -96,7 +96,7 @@ def test_new_partitions_may_be_assigned(client, assignments, code):
     assert partitions_of(client, name) == (3 if code == NONE else 1)
 
 
-def test_validating_makes_nothing(client):
+def test_validate_only_creates_no_partitions(client):
     client.create_topic("asks", 1)
     results = grow(client, wish("asks", 4), wish("nobody", 2), validate_only=True)
     assert (results["asks"].error_code, results["nobody"].error_code) == (NONE, UNKNOWN_TOPIC)

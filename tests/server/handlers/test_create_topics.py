@@ -100,7 +100,7 @@ def test_each_topic_of_a_request_has_its_own_outcome(client):
     assert partitions_of(client, "fine") == 1
 
 
-def test_a_name_that_is_given_twice_is_made_not_once(client):
+def test_a_topic_that_is_named_twice_is_not_created(client):
     results = create(client, topic("twice"), topic("once"), topic("twice", 2))
     assert (results["twice"].error_code, results["once"].error_code) == (INVALID_REQUEST, NONE)
     assert partitions_of(client, "twice") == 0
@@ -149,12 +149,12 @@ def test_counts_beside_assignments_are_refused(client):
     assert create(client, wish)["both"].error_code == INVALID_REQUEST
 
 
-def test_null_is_no_value(client):
+def test_null_configuration_value_is_refused(client):
     assert create(client, topic("null", retention_ms=None))["null"].error_code == INVALID_CONFIG
 
 
 @pytest.mark.parametrize("version", range(1, 8))
-def test_validating_makes_nothing(broker, client, version):
+def test_validate_only_creates_no_topic(broker, client, version):
     name = f"only.asked.{version}"
     results = create(client, topic(name, 3), topic("a/b"), validate_only=True, version=version)
     assert (results[name].error_code, results["a/b"].error_code) == (NONE, INVALID_TOPIC)
@@ -169,7 +169,7 @@ def test_too_much_for_one_request_is_refused_whole(client):
     assert partitions_of(client, "large.0") == 0
 
 
-def test_no_topics_is_no_fault(client):
+def test_request_without_topics_succeeds(client):
     assert create(client) == {}
 
 
@@ -188,7 +188,7 @@ def test_partitions_spread_over_the_log_directories(start_broker, tmp_path):
     broker.connect().create_topic("spread", 9)
     held = [[each for each in os.listdir(where) if each.startswith("spread-")] for where in directories]
     assert [len(names) for names in held] == [3, 3, 3]
-    # What the metadata says is where the partition lies.
+    # The metadata names the directory that really holds each partition.
     ids = broker.call(lambda app: app.logs.directory_ids)
     image = broker.call(lambda app: app.context.topics.image)
     for where, names in zip(directories, held, strict=True):

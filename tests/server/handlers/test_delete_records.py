@@ -100,7 +100,7 @@ def test_deleted_records_stay_deleted_after_a_restart(start_broker):
     assert client.values("kept.cut", 4) == [b"4"]
 
 
-# Followers have to let go too
+# Followers must delete the records too
 
 
 def with_follower(broker, topic):
@@ -135,7 +135,7 @@ def received(client):
 
 
 def test_delete_records_waits_for_the_followers(broker, client):
-    """It was told when the leader had, and a follower that became leader showed the records again."""
+    """Otherwise a follower that becomes the leader could serve the deleted records again."""
     filled(client, "followed")
     with_follower(broker, "followed")
     send_delete(client, "followed", 3, 20_000)

@@ -111,7 +111,7 @@ def test_files_of_a_deleted_topic_are_removed_after_the_delay(start_broker):
     assert not [name for name in os.listdir(directory) if name.startswith("files")]
 
 
-def test_a_fetch_that_waits_hears_of_the_deletion(broker, client):
+def test_a_waiting_fetch_completes_when_its_topic_is_deleted(broker, client):
     topic_id = client.create_topic("waited.for")
     with broker.connect() as waiting:
         waiting.send(fetch_request({(topic_id, 0): 0}, max_wait_ms=20_000, min_bytes=1), 13)
@@ -131,6 +131,6 @@ def test_deleted_topics_stay_deleted_after_a_restart(start_broker):
     assert names_of(start_broker().connect()) == {"stays"}
 
 
-def test_no_id_is_the_zero_id(client):
+def test_deletion_by_the_zero_id_is_refused(client):
     results = client.ask(DeleteTopicsRequest(topics=[State(topic_id=ZERO_UUID)]), 6).responses
     assert [result.error_code for result in results] == [INVALID_REQUEST]

@@ -59,7 +59,7 @@ def test_keys_may_be_chosen(client, keys):
     assert list(entries(client, TOPIC, f"chosen.{len(keys)}", keys=keys)) == ["retention.ms"]
 
 
-def test_no_keys_are_all_keys(client):
+def test_request_without_keys_returns_all_keys(client):
     client.create_topic("all.keys")
     assert len(entries(client, TOPIC, "all.keys", keys=[])) == len(TOPIC_KEYS)
 

@@ -41,7 +41,7 @@ def test_no_other_partition_has_a_quorum(client, topic, index):
     assert (answer.error_code, partition.error_code, answer.nodes) == (NONE, UNKNOWN_PARTITION, [])
 
 
-def test_a_running_broker_is_not_forgotten(broker, client):
+def test_a_running_broker_cannot_be_unregistered(broker, client):
     own = broker.app.context.node_id
     assert client.ask(UnregisterBrokerRequest(broker_id=own), 0).error_code == INVALID_REQUEST
     assert client.ask(UnregisterBrokerRequest(broker_id=own + 1), 0).error_code == NOT_REGISTERED

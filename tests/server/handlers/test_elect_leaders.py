@@ -48,7 +48,7 @@ def test_an_unknown_kind_of_election_is_refused(client):
 
 @pytest.mark.parametrize(("kind", "code"), [(PREFERRED, NO_PREFERRED_LEADER), (UNCLEAN, NO_ELIGIBLE_LEADER)])
 def test_an_offline_partition_has_no_leader_to_elect(start_broker, kind, code):
-    """An election of all partitions tells of those alone that have none."""
+    """An election for all partitions reports only the partitions without a leader."""
     broker = start_broker()
     client = broker.connect()
     client.create_topic("t", 2)

@@ -84,7 +84,7 @@ def test_an_offset_outside_the_log_is_refused(client, offset):
     assert (part.error_code, part.high_watermark, part.records) == (OUT_OF_RANGE, -1, b"")
 
 
-def test_unknown_partitions_are_told_beside_known_ones(client):
+def test_unknown_partitions_return_an_error_beside_known_ones(client):
     filled(client, "known", b"a")
     parts = ask(client, {("known", 0): 0, ("known", 1): 0, ("nobody", 0): 0, ("known", -1): 0})
     codes = {key: part.error_code for key, part in parts.items()}
@@ -97,12 +97,12 @@ def test_unknown_partitions_are_told_beside_known_ones(client):
     assert values_in(parts["known", 0]) == [b"a"]
 
 
-def test_an_unknown_id_is_told(client):
+def test_an_unknown_topic_id_returns_an_error(client):
     unknown = bytes(range(16))
     assert ask(client, {(unknown, 0): 0}, version=13)[unknown, 0].error_code == UNKNOWN_TOPIC_ID
 
 
-def test_the_zero_id_is_no_topics(client):
+def test_the_zero_topic_id_is_unknown(client):
     zero = bytes(16)
     answer = client.ask(fetch_request({(zero, 0): 0}), 13)
     assert answer.responses[0].partitions[0].error_code == UNKNOWN_TOPIC_ID
@@ -139,7 +139,7 @@ def test_too_few_bytes_are_given_after_max_wait(client):
     assert values_in(part) == [b"a"]
 
 
-def test_no_more_is_waited_for_than_the_answer_may_hold(client):
+def test_min_bytes_is_capped_at_max_bytes(client):
     client.create_topic("min.above.max")
     client.produce("min.above.max", batch(bytes(5000)))
     began = time.monotonic()
@@ -148,7 +148,7 @@ def test_no_more_is_waited_for_than_the_answer_may_hold(client):
 
 
 def test_a_reader_of_an_old_segment_does_not_wait(client):
-    """The end of its segment is all that it can get now, though there is more behind it."""
+    """A fetch reads one segment only, so waiting would not add the bytes of later segments."""
     client.create_topic("old.segment", segment_bytes=str(1 << 20))
     for _ in range(3):
         client.produce("old.segment", batch(bytes(700_000)))
@@ -179,7 +179,7 @@ def test_enough_bytes_are_given_at_once(client):
 
 
 @pytest.mark.parametrize("offsets", [{("nobody", 0): 0}, {("errors.now", 0): 99}])
-def test_an_error_is_told_at_once(client, offsets):
+def test_an_error_is_returned_without_waiting(client, offsets):
     if offsets == {("errors.now", 0): 99}:
         filled(client, "errors.now", b"a")
     began = time.monotonic()
@@ -269,7 +269,7 @@ def test_a_large_answer_comes_whole(client):
 # Epochs
 
 
-def test_another_belief_in_the_leader_is_told(client):
+def test_a_newer_current_leader_epoch_is_refused(client):
     filled(client, "epochs", b"a")
     assert client.fetch("epochs", 0, current_leader_epoch=0).error_code == NONE
     assert client.fetch("epochs", 0, current_leader_epoch=1).error_code == UNKNOWN_EPOCH
@@ -279,7 +279,7 @@ def test_an_older_epoch_is_fenced_after_an_unclean_stop(start_broker, tmp_path):
     first = start_broker(tmp_path / "first")
     client = first.connect()
     filled(client, "fenced", b"a")
-    # What a killed broker leaves: everything but the mark of a clean stop.
+    # A copy of a running broker's directory equals that of a killed broker: it has no clean shutdown marker.
     shutil.copytree(tmp_path / "first", tmp_path / "copy")
     client = start_broker(tmp_path / "copy").connect()
     assert client.fetch("fenced", 0, current_leader_epoch=0).error_code == FENCED_EPOCH
@@ -292,7 +292,7 @@ def test_diverged_reader_gets_end_of_last_common_epoch(start_broker, tmp_path):
     shutil.copytree(tmp_path / "first", tmp_path / "copy")
     client = start_broker(tmp_path / "copy").connect()
     client.produce("diverging", batch(b"c"))
-    # Epoch 0 ended at 2, where epoch 1 begins; the reader holds a record more of it.
+    # Epoch 0 ended at 2, where epoch 1 begins; the reader has one more record of epoch 0.
     part = client.fetch("diverging", 3, last_fetched_epoch=0)
     assert (part.error_code, part.diverging_epoch.epoch, part.diverging_epoch.end_offset) == (NONE, 0, 2)
     assert (part.records, part.high_watermark) == (b"", 3)
@@ -310,7 +310,7 @@ def open_session(client, offsets, *, version=12, **options):
     return answer
 
 
-def test_a_session_tells_only_news(client):
+def test_a_session_returns_only_changed_partitions(client):
     client.create_topic("session", 3)
     opened = open_session(client, {("session", index): 0 for index in range(3)})
     assert len(partitions_of(opened)) == 3
@@ -335,7 +335,7 @@ def test_a_session_takes_new_partitions_new_offsets_and_forgets(client):
     assert {key: values_in(part) for key, part in news.items()} == {("changing", 1): [b"c"]}
 
 
-def test_an_error_is_news_each_time(client):
+def test_a_session_repeats_a_partition_error_in_each_response(client):
     opened = open_session(client, {("nobody", 0): 0})
     for epoch in (1, 2):
         again = fetch_request({}, session_id=opened.session_id, session_epoch=epoch)
@@ -343,7 +343,7 @@ def test_an_error_is_news_each_time(client):
 
 
 @pytest.mark.parametrize(("epoch", "code"), [(2, SESSION_EPOCH), (5, SESSION_EPOCH)])
-def test_a_session_counts_its_requests(client, epoch, code):
+def test_a_wrong_session_epoch_is_refused(client, epoch, code):
     filled(client, f"counted.{epoch}", b"a")
     opened = open_session(client, {(f"counted.{epoch}", 0): 0})
     wrong = fetch_request({}, session_id=opened.session_id, session_epoch=epoch)
@@ -351,7 +351,7 @@ def test_a_session_counts_its_requests(client, epoch, code):
     assert (answer.error_code, answer.responses) == (code, [])
 
 
-def test_a_session_that_is_not_there_is_told(client):
+def test_an_unknown_session_returns_an_error(client):
     answer = client.ask(fetch_request({}, session_id=12345, session_epoch=1), 12)
     assert answer.error_code == SESSION_NOT_FOUND
 
@@ -366,14 +366,14 @@ def test_a_session_is_closed_by_its_last_epoch(broker, client):
     assert again.error_code == SESSION_NOT_FOUND
 
 
-def test_a_session_keeps_to_ids_or_to_names(client):
+def test_a_session_cannot_switch_from_topic_names_to_ids(client):
     filled(client, "names.first", b"a")
     opened = open_session(client, {("names.first", 0): 0})
     answer = client.ask(fetch_request({}, session_id=opened.session_id, session_epoch=1), 13)
     assert answer.error_code == SESSION_TOPIC_ID
 
 
-def test_a_session_hears_of_a_topic_that_was_made_anew(client):
+def test_a_session_notices_a_recreated_topic(client):
     topic_id = filled(client, "made.anew", b"old")
     opened = open_session(client, {(topic_id, 0): 0}, version=13)
     State = DeleteTopicsRequest.DeleteTopicState
@@ -384,7 +384,7 @@ def test_a_session_hears_of_a_topic_that_was_made_anew(client):
     assert (part.error_code, part.records) == (INCONSISTENT_ID, b"")
 
 
-def test_there_are_so_many_sessions_and_no_more(start_broker):
+def test_the_number_of_sessions_is_limited(start_broker):
     broker = start_broker(overrides={"max.incremental.fetch.session.cache.slots": "2"})
     client = broker.connect()
     client.create_topic("slots")
@@ -396,7 +396,7 @@ def test_there_are_so_many_sessions_and_no_more(start_broker):
 
 
 @pytest.mark.parametrize(("version", "code"), [(9, UNSUPPORTED_CODEC), (10, NONE)])
-def test_zstd_is_not_given_to_who_cannot_read_it(client, version, code):
+def test_zstd_batches_are_refused_to_old_fetch_versions(client, version, code):
     topic = f"zstd.{version}"
     client.create_topic(topic, compression_type="zstd")
     client.produce(topic, batch(b"x"))
@@ -531,8 +531,7 @@ def test_fetch_of_a_diverged_follower_does_not_count(broker, client, monkeypatch
 
 
 def test_a_follower_has_fetched_once_however_long_its_fetch_has_waited(broker, client, monkeypatch):
-    """What came while it waited was not there when it asked: it has not caught up with that (rule
-    fetch-counts-once)."""
+    """The follower has not caught up with records that arrived while its fetch waited (rule fetch-counts-once)."""
     filled(client, "once")
     with_follower(broker, monkeypatch, "once")
     topic_id = broker.call(lambda app: app.context.replicas.get("once", 0).log.topic_id)

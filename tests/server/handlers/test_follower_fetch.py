@@ -1,4 +1,4 @@
-"""Fetches of followers: what a leader looks at, and what still reaches them of partitions that rest."""
+"""Fetches of followers: which partitions the leader reads, and how changes of idle partitions reach a follower."""
 
 import asyncio
 from collections import defaultdict
@@ -36,7 +36,7 @@ ID = bytes(15) + b"\x07"
 EPOCH = 4
 OFFSET_OUT_OF_RANGE, NOT_LEADER_OR_FOLLOWER, FENCED_LEADER_EPOCH = 1, 6, 74
 MANY = 12
-# With followers that wait for half a second.
+# After this time without a fetch a leader doubts its role, if replica.fetch.wait.max.ms is 500.
 NOT_FOLLOWED_MS = 3_000
 LAG_MS = 30_000
 
@@ -50,7 +50,7 @@ class Timers:
             on_timeout(argument)
 
         def cancel() -> None:
-            if callback in self.callbacks:  # else it is just called
+            if callback in self.callbacks:  # a timer that is firing has been removed already
                 self.callbacks.remove(callback)
 
         self.callbacks.append(callback)
@@ -118,7 +118,7 @@ class Leader:
         self.deliver.end_turn()
 
     def lagging(self) -> set[int]:
-        """Who is now to leave a partition's in-sync replicas."""
+        """Runs the ISR check, and returns the replicas that it proposes to remove from any ISR."""
         self.fetchers = SimpleNamespace(match_config=lambda: None)
         asyncio.run(Tasks(self.context, None, None).shrink_isrs())  # type: ignore[arg-type]
         states = [partition.leader.isr_state for partition in self.replicas if partition.leader is not None]
@@ -164,7 +164,7 @@ class Follower:
         self.moved: list[int] = list(range(MANY))
 
     def ask(self, *, forget: tuple[int, ...] = (), final: bool = False, max_wait_ms: int = 500) -> Asking:
-        """Names what it has more of than the last time."""
+        """Sends an incremental fetch that names only the partitions whose fetch offset has changed."""
         parts = [
             FetchRequest.FetchPartition(
                 partition=number,
@@ -199,7 +199,7 @@ class Follower:
         return asking
 
     def told(self, asking: Asking) -> dict[int, Any]:
-        """What the answer says of each partition; records are taken over."""
+        """Returns the partitions of the response by index, and advances the follower's log ends by their records."""
         assert asking.answer is not None, "the request waits"
         assert asking.answer.error_code == 0
         self.session_id = asking.answer.session_id
@@ -211,7 +211,7 @@ class Follower:
         return found
 
     def fetch(self) -> dict[int, Any]:
-        """One that does not wait."""
+        """Fetches without waiting."""
         return self.told(self.ask(max_wait_ms=0))
 
 
@@ -228,7 +228,7 @@ def leader(tmp_path: Path) -> Any:
 
 @pytest.fixture
 def looks(monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    """The partitions that were looked at."""
+    """Records the partitions that the fetch handler examines."""
     found: list[int] = []
     has_nothing_new = fetch.has_nothing_new
 
@@ -241,14 +241,14 @@ def looks(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
 
 def settled(leader: Leader, number: int) -> Follower:
-    """A follower that knows all there is."""
+    """A follower that has caught up, so that all partitions of its session are idle."""
     follower = Follower(leader, number)
     assert len(follower.fetch()) == MANY
     assert follower.fetch() == {}
     return follower
 
 
-def test_who_has_all_there_is_of_a_partition_costs_nothing_there(leader: Leader, looks: list[int]) -> None:
+def test_idle_partitions_are_not_examined(leader: Leader, looks: list[int]) -> None:
     follower = settled(leader, 2)
     looks.clear()
     leader.append(7)
@@ -259,7 +259,7 @@ def test_who_has_all_there_is_of_a_partition_costs_nothing_there(leader: Leader,
     assert set(looks) == {7}
 
 
-def test_records_wake_a_fetch_whose_partitions_rest(leader: Leader) -> None:
+def test_records_wake_a_fetch_whose_partitions_are_idle(leader: Leader) -> None:
     follower = settled(leader, 2)
     asking = follower.ask()
     assert asking.answer is None
@@ -270,7 +270,7 @@ def test_records_wake_a_fetch_whose_partitions_rest(leader: Leader) -> None:
     assert leader.timers.callbacks == []
 
 
-def test_a_fetch_is_woken_once_where_it_waited_before(leader: Leader) -> None:
+def test_each_waiting_fetch_of_a_session_is_woken_by_records(leader: Leader) -> None:
     follower = settled(leader, 2)
     for number in (7, 8, 7):
         asking = follower.ask()
@@ -279,8 +279,8 @@ def test_a_fetch_is_woken_once_where_it_waited_before(leader: Leader) -> None:
         assert list(follower.told(asking)) == [number]
 
 
-def test_a_fetch_that_has_waited_says_what_it_said_when_it_came(leader: Leader) -> None:
-    """Not that its follower has asked again (rule fetch-counts-once)."""
+def test_a_fetch_that_has_waited_counts_at_its_arrival_time(leader: Leader) -> None:
+    """The end of the wait is not a new fetch by the follower (rule fetch-counts-once)."""
     follower = settled(leader, 2)
     follower.moved = [7]
     asking, asked_ms = follower.ask(), leader.clock.monotonic_ms()
@@ -292,7 +292,7 @@ def test_a_fetch_that_has_waited_says_what_it_said_when_it_came(leader: Leader) 
     assert partition.leader.followers[2].last_fetch_ms == asked_ms
 
 
-def test_a_fetch_that_nothing_came_for_is_answered_at_its_time(leader: Leader) -> None:
+def test_a_fetch_without_new_records_completes_at_its_timeout(leader: Leader) -> None:
     follower = settled(leader, 2)
     asking = follower.ask()
     leader.timers.callbacks.pop()()
@@ -300,18 +300,18 @@ def test_a_fetch_that_nothing_came_for_is_answered_at_its_time(leader: Leader) -
     assert len(leader.fetches) == 0
 
 
-def test_a_high_watermark_reaches_who_has_the_records_already(leader: Leader) -> None:
+def test_a_new_high_watermark_reaches_a_follower_that_has_all_records(leader: Leader) -> None:
     first, second = settled(leader, 2), settled(leader, 3)
     leader.append(7)
     assert list(first.fetch()) == list(second.fetch()) == [7]
     assert first.fetch() == {}
-    # With this one all have it.
+    # This fetch shows that all replicas have the record.
     assert {number: each.high_watermark for number, each in second.fetch().items()} == {7: 1}
     assert {number: each.high_watermark for number, each in first.fetch().items()} == {7: 1}
     assert (first.fetch(), second.fetch()) == ({}, {})
 
 
-def test_a_log_start_that_a_client_moved_is_told_by_the_next_answer(leader: Leader) -> None:
+def test_a_log_start_that_a_client_moved_is_in_the_next_response(leader: Leader) -> None:
     first, second = settled(leader, 2), settled(leader, 3)
     leader.append(7)
     for _ in range(3):
@@ -320,7 +320,7 @@ def test_a_log_start_that_a_client_moved_is_told_by_the_next_answer(leader: Lead
     assert {number: each.log_start_offset for number, each in first.fetch().items()} == {7: 1}
 
 
-def test_a_log_start_that_retention_moved_is_told_soon(leader: Leader) -> None:
+def test_a_log_start_that_retention_moved_reaches_the_follower_soon(leader: Leader) -> None:
     first, second = settled(leader, 2), settled(leader, 3)
     leader.append(7)
     for _ in range(3):
@@ -330,16 +330,16 @@ def test_a_log_start_that_retention_moved_is_told_soon(leader: Leader) -> None:
     assert {number: each.log_start_offset for number, each in first.fetch().items()} == {7: 1}
 
 
-# Times that last, when the clock is set
+# Durations do not depend on changes of the wall clock
 
 
 @pytest.fixture(params=[-3_600_000, 3_600_000], ids=["back", "forward"])
 def step_ms(request: pytest.FixtureRequest) -> int:
-    """By how much the clock is set."""
+    """The step by which the wall clock is changed."""
     return int(request.param)
 
 
-def test_a_clock_that_is_set_throws_nobody_out_and_keeps_nobody_in(leader: Leader, step_ms: int) -> None:
+def test_setting_the_wall_clock_does_not_change_the_isr(leader: Leader, step_ms: int) -> None:
     first, _ = settled(leader, 2), settled(leader, 3)
     leader.append(7)
     leader.clock.step_wall(step_ms)
@@ -352,9 +352,7 @@ def test_a_clock_that_is_set_throws_nobody_out_and_keeps_nobody_in(leader: Leade
     assert leader.lagging() == {3}
 
 
-def test_a_clock_that_is_set_neither_puts_a_look_at_all_off_nor_brings_it_on(
-    leader: Leader, looks: list[int], step_ms: int
-) -> None:
+def test_setting_the_wall_clock_does_not_move_the_full_check(leader: Leader, looks: list[int], step_ms: int) -> None:
     follower = settled(leader, 2)
     looks.clear()
     leader.clock.step_wall(step_ms)
@@ -366,7 +364,7 @@ def test_a_clock_that_is_set_neither_puts_a_look_at_all_off_nor_brings_it_on(
     assert len(looks) == MANY
 
 
-def test_a_clock_that_is_set_makes_no_session_older_or_younger(leader: Leader, step_ms: int) -> None:
+def test_setting_the_wall_clock_does_not_change_the_age_of_a_session(leader: Leader, step_ms: int) -> None:
     leader.sessions.max_sessions = 1
     kept = settled(leader, 2).session_id
     leader.clock.step_wall(step_ms)
@@ -380,7 +378,7 @@ def test_a_clock_that_is_set_makes_no_session_older_or_younger(leader: Leader, s
     assert list(leader.sessions.sessions) == [other.session_id]
 
 
-def test_a_clock_that_is_set_makes_a_throttle_no_tighter_and_no_looser(leader: Leader, step_ms: int) -> None:
+def test_setting_the_wall_clock_does_not_change_the_leader_throttle(leader: Leader, step_ms: int) -> None:
     follower = settled(leader, 2)
     partition = leader.partitions[place(7)]
     assert partition.leader is not None
@@ -396,16 +394,16 @@ def test_a_clock_that_is_set_makes_a_throttle_no_tighter_and_no_looser(leader: L
     assert follower.fetch()[7].records
 
 
-def test_a_follower_whose_partitions_rest_stays_in_sync(leader: Leader) -> None:
+def test_a_follower_whose_partitions_are_idle_stays_in_sync(leader: Leader) -> None:
     follower = settled(leader, 2)
     for _ in range(20 * LAG_MS // 10_000):
         leader.clock.advance(500)
         follower.fetch()
-    for _ in range(2):  # others' news in between
+    for _ in range(2):  # another partition gets records in between
         leader.clock.advance(FULL_CHECK_MS - 1)
         leader.append(7)
         follower.fetch()
-    # From here on it asks for nothing.
+    # From here on the follower sends no fetch.
     leader.append(8)
     partition = leader.partitions[place(8)]
     assert partition.leader is not None
@@ -418,7 +416,7 @@ def test_a_follower_whose_partitions_rest_stays_in_sync(leader: Leader) -> None:
     assert partition.leader.isr_state.proposed == frozenset({1})
 
 
-def test_a_new_epoch_is_told_to_a_fetch_whose_partitions_rest(leader: Leader) -> None:
+def test_a_new_epoch_reaches_a_fetch_whose_partitions_are_idle(leader: Leader) -> None:
     follower = settled(leader, 2)
     asking = follower.ask()
     leader.lead(7, EPOCH + 1)
@@ -426,7 +424,7 @@ def test_a_new_epoch_is_told_to_a_fetch_whose_partitions_rest(leader: Leader) ->
     assert {number: each.error_code for number, each in told.items()} == {7: FENCED_LEADER_EPOCH}
 
 
-def test_a_partition_that_is_gone_is_told_to_a_fetch_whose_partitions_rest(leader: Leader) -> None:
+def test_a_removed_partition_is_reported_to_a_fetch_whose_partitions_are_idle(leader: Leader) -> None:
     follower = settled(leader, 2)
     asking = follower.ask()
     effects = leader.partitions[place(7)].resign()
@@ -435,7 +433,7 @@ def test_a_partition_that_is_gone_is_told_to_a_fetch_whose_partitions_rest(leade
     assert {number: each.error_code for number, each in follower.told(asking).items()} == {7: 3}
 
 
-def test_a_broker_epoch_that_has_changed_is_known_of_all_partitions_at_once(leader: Leader) -> None:
+def test_a_new_broker_epoch_is_recorded_for_all_partitions_at_once(leader: Leader) -> None:
     follower = settled(leader, 2)
     follower.epoch += 1
     follower.fetch()
@@ -444,12 +442,12 @@ def test_a_broker_epoch_that_has_changed_is_known_of_all_partitions_at_once(lead
         assert partition.leader.followers[2].broker_epoch == follower.epoch
 
 
-def test_who_has_not_all_is_looked_at_again(leader: Leader, looks: list[int]) -> None:
+def test_records_of_a_lost_response_are_sent_again(leader: Leader, looks: list[int]) -> None:
     follower = settled(leader, 2)
     leader.append(7)
     looks.clear()
     asking = follower.ask(max_wait_ms=0)
-    assert asking.answer is not None  # and is lost
+    assert asking.answer is not None  # the follower never gets this response
     follower.session_epoch, follower.moved = 0, list(range(MANY))
     assert list(follower.fetch()) == list(range(MANY))
     assert follower.ends[7] == 1
@@ -459,7 +457,7 @@ def heard_of(leader: Leader) -> set[int]:
     return {key.partition for key in leader.sessions.subscriptions}
 
 
-def test_a_session_hears_of_its_own_partitions_as_long_as_it_lives(leader: Leader) -> None:
+def test_a_session_subscribes_to_its_partitions_until_it_ends(leader: Leader) -> None:
     follower = settled(leader, 2)
     assert heard_of(leader) == set(range(MANY))
     follower.told(follower.ask(forget=(3, 4), max_wait_ms=0))
@@ -469,7 +467,7 @@ def test_a_session_hears_of_its_own_partitions_as_long_as_it_lives(leader: Leade
     assert leader.sessions.sessions == {}
 
 
-def test_a_session_that_a_new_one_takes_the_place_of_hears_nothing(leader: Leader) -> None:
+def test_a_replaced_session_loses_its_subscriptions(leader: Leader) -> None:
     follower = settled(leader, 2)
     follower.session_epoch, follower.moved = 0, [5]
     follower.fetch()
@@ -505,9 +503,8 @@ def test_a_fetch_whose_follower_has_gone_waits_no_longer(leader: Leader) -> None
     assert asking.answer is None
 
 
-def test_a_partition_rests_whichever_epoch_its_last_record_is_of(leader: Leader, looks: list[int]) -> None:
-    """An empty log has none, and after an election it is an earlier one: such partitions were read in full by each
-    fetch."""
+def test_a_partition_can_be_idle_whatever_the_epoch_of_its_last_record(leader: Leader, looks: list[int]) -> None:
+    """An empty log has no such epoch, and after an election it is older than the leader's epoch."""
     follower = settled(leader, 2)
     leader.append(7)
     follower.fetch(), follower.fetch()
@@ -521,7 +518,7 @@ def test_a_partition_rests_whichever_epoch_its_last_record_is_of(leader: Leader,
 
 
 def test_a_follower_that_asks_with_another_epoch_is_compared_again(leader: Leader) -> None:
-    """At the end of our log, as before, but with a record of an epoch that we have none of (rule divergence-check)."""
+    """The fetch offset is still the log end, but the leader has no record of that epoch (rule divergence-check)."""
     first, second = settled(leader, 2), settled(leader, 3)
     leader.append(7)
     for _ in range(3):
@@ -530,7 +527,7 @@ def test_a_follower_that_asks_with_another_epoch_is_compared_again(leader: Leade
     assert {number: each.diverging_epoch.end_offset for number, each in first.fetch().items()} == {7: 0}
 
 
-# What lets a partition rest, each untrue once.
+# Each entry breaks one of the conditions for an idle partition.
 NEWS: dict[str, Callable[[Leader, Partition, Any, Any], object]] = {
     "it is led no more": lambda leader, partition, want, asked: partition.resign(),
     "there are records": lambda leader, partition, want, asked: leader.append(7),
@@ -548,7 +545,7 @@ NEWS: dict[str, Callable[[Leader, Partition, Any, Any], object]] = {
 
 
 @pytest.mark.parametrize("news", NEWS)
-def test_a_partition_rests_only_where_nothing_is_to_be_told(leader: Leader, news: str) -> None:
+def test_a_partition_is_idle_only_if_nothing_has_changed(leader: Leader, news: str) -> None:
     settled(leader, 2)
     ((_, session),) = leader.sessions.sessions.items()
     partition, want = leader.partitions[place(7)], session.partitions[ID, 7]
@@ -558,7 +555,7 @@ def test_a_partition_rests_only_where_nothing_is_to_be_told(leader: Leader, news
     assert not fetch.has_nothing_new(partition, want, asked)
 
 
-def test_who_is_out_of_sync_gets_nothing_while_too_much_was_sent_and_holds_up_no_other_partition(
+def test_throttle_holds_back_only_the_partition_that_is_out_of_sync(
     leader: Leader,
 ) -> None:
     follower = settled(leader, 2)
@@ -573,7 +570,7 @@ def test_who_is_out_of_sync_gets_nothing_while_too_much_was_sent_and_holds_up_no
     leader.append(7)
     leader.append(8)
     assert [number for number, each in follower.fetch().items() if each.records] == [8]
-    # What it may not have wakes no fetch that waits either.
+    # Throttled records do not wake a waiting fetch either.
     asking = follower.ask()
     assert asking.answer is None
     leader.append(7)
@@ -587,7 +584,7 @@ def test_who_is_out_of_sync_gets_nothing_while_too_much_was_sent_and_holds_up_no
 
 
 class Reader:
-    """A consumer in rack b, in a session, which is told of replicas near to it."""
+    """A consumer in rack b with a fetch session. Its responses name a preferred read replica."""
 
     def __init__(self, leader: Leader) -> None:
         self.leader = leader
@@ -596,7 +593,7 @@ class Reader:
         leader.context.traffic = defaultdict(lambda: SimpleNamespace(fetches=0, failed_fetches=0, bytes_out=0))
 
     def fetch(self) -> dict[int, int]:
-        """Which replica each partition that is told of is to be read from."""
+        """Returns the preferred read replica of each partition in the response."""
         parts = [FetchRequest.FetchPartition(partition=7, fetch_offset=0, partition_max_bytes=1 << 20)]
         topics = [FetchRequest.FetchTopic(topic_id=ID, partitions=parts)] if self.session_id == 0 else []
         asking = Asking(
@@ -627,9 +624,8 @@ def in_racks(**racks: str) -> ClusterImage:
     )
 
 
-def test_a_reader_in_a_session_hears_each_time_which_replica_is_near(leader: Leader) -> None:
-    """Nothing else of the partition has changed: it was left out of the answer, and the reader had nothing of it from
-    anybody."""
+def test_each_response_of_a_session_names_the_preferred_read_replica(leader: Leader) -> None:
+    """The partition must be in the response even if nothing else has changed, or the consumer would stall."""
     settled(leader, 2), settled(leader, 3)
     reader = Reader(leader)
     leader.context.topics.image = in_racks(b1="a", b2="b", b3="a")
@@ -654,7 +650,7 @@ def consumer_is_told(leader: Leader, number: int, offset: int) -> int:
 
 
 def test_a_paused_leader_does_not_send_a_consumer_back_that_the_next_one_has_served(leader: Leader) -> None:
-    """It asked for an offset that the paused one did not have, was told that it is out of range, and began anew."""
+    """The new leader may have served that offset, and the error would make the consumer reset its position."""
     follower = settled(leader, 2)
     leader.append(7)
     follower.fetch()
@@ -663,11 +659,11 @@ def test_a_paused_leader_does_not_send_a_consumer_back_that_the_next_one_has_ser
     before = follower.ask(max_wait_ms=0)
     leader.clock.advance(NOT_FOLLOWED_MS + 1)
     assert consumer_is_told(leader, 7, 9) == NOT_LEADER_OR_FOLLOWER
-    # One that came before the pause, and is read after it, says nothing of now.
+    # A fetch that was sent before the pause does not prove that this broker is still the leader.
     follower.told(before)
     follower.fetch()
     assert consumer_is_told(leader, 7, 9) == NOT_LEADER_OR_FOLLOWER
-    # What it has can be read all the same, and what was deleted is out of range.
+    # Offsets within the log can still be read.
     assert consumer_is_told(leader, 7, 1) == 0
     follower.fetch()
     leader.clock.advance(FULL_CHECK_MS)
@@ -675,8 +671,8 @@ def test_a_paused_leader_does_not_send_a_consumer_back_that_the_next_one_has_ser
     assert consumer_is_told(leader, 7, 9) == OFFSET_OUT_OF_RANGE
 
 
-def test_followers_that_wait_long_are_followers_all_the_same(leader: Leader) -> None:
-    """Nobody would ever have heard that an offset is out of range."""
+def test_followers_with_a_long_fetch_wait_still_confirm_the_leader(leader: Leader) -> None:
+    """Otherwise the leader would always doubt its role, and never return OFFSET_OUT_OF_RANGE."""
     leader.context.config.replica_fetch_wait_max_ms = 5000
     follower = settled(leader, 2)
     for _ in range(3):
@@ -685,7 +681,7 @@ def test_followers_that_wait_long_are_followers_all_the_same(leader: Leader) -> 
     assert consumer_is_told(leader, 7, 9) == OFFSET_OUT_OF_RANGE
 
 
-def test_a_leader_alone_in_sync_knows_its_end(leader: Leader) -> None:
+def test_a_leader_alone_in_the_isr_returns_offset_out_of_range(leader: Leader) -> None:
     partition = leader.partitions[place(7)]
     assert partition.leader is not None
     assert consumer_is_told(leader, 7, 9) == NOT_LEADER_OR_FOLLOWER

@@ -1,4 +1,4 @@
-"""The APIs of groups against a live broker, in every version, and what they tell of refusals."""
+"""The APIs of groups against a live broker, in every version, and the errors that they return."""
 
 import pytest
 
@@ -27,7 +27,7 @@ NOT_ASKED = -(2**31)
 
 @pytest.fixture(scope="module")
 def broker(tmp_path_factory):
-    """Here a group is settled as soon as its first member is there."""
+    """A broker without an initial rebalance delay."""
     overrides = ["group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1"]
     shared = Broker(ServerConfig.from_arguments(str(tmp_path_factory.mktemp("broker")), 0, overrides))
     shared.start()
@@ -119,7 +119,7 @@ def state_of(app, group_id):
     return app.context.groups.ask(group_id, lambda shard, _: shard.describe_group(group_id)).state
 
 
-def test_a_member_that_is_silent_is_put_out(broker, client):
+def test_a_silent_member_is_removed(broker, client):
     member = Member(client, "silent")
     member.join(session_timeout_ms=200)
     member.sync({member.member_id: b"all"})
@@ -127,7 +127,7 @@ def test_a_member_that_is_silent_is_put_out(broker, client):
     assert member.heartbeat() == UNKNOWN_MEMBER
 
 
-# Refusals, as each API tells them
+# Errors of each API
 
 
 @pytest.mark.parametrize("version", range(10))
@@ -206,7 +206,7 @@ def test_a_replaced_static_member_is_fenced(client):
 
 
 def test_old_offset_fetch_versions_return_group_errors_per_partition(start_broker):
-    client = start_broker().connect()  # without a topic of offsets nobody coordinates
+    client = start_broker().connect()  # without the offsets topic there is no coordinator
     for version in range(10):
         error_code, partitions = Member(client, "g", version=version).fetch(("orders", 0))
         if version >= 2:
@@ -237,7 +237,7 @@ def test_many_groups_are_asked_for_their_offsets_at_once(client):
 
 
 def test_a_partition_named_a_thousand_times_is_answered_once(client):
-    """Two megabytes of the same number were answered with gigabytes of its metadata."""
+    """Otherwise a small request could cause a response with gigabytes of repeated offset metadata."""
     Member(client, "often").commit({("orders", 0): 1})
     kind = OffsetFetchRequest.OffsetFetchRequestTopics
     topics = [kind(name="orders", partition_indexes=[0] * 1000), kind(name="orders", partition_indexes=[0, 1])]

@@ -79,7 +79,7 @@ def test_without_tiers_the_local_start_is_the_start_and_nothing_is_tiered(client
 @pytest.mark.parametrize(
     ("timestamp", "first"), [(MAX, 7), (EARLIEST_LOCAL, 8), (LATEST_TIERED, 9), (EARLIEST_PENDING, 11), (-7, 99)]
 )
-def test_a_negative_timestamp_has_a_meaning_from_its_version_on(client, times, timestamp, first):
+def test_a_special_timestamp_is_supported_from_its_version_on(client, times, timestamp, first):
     for version in VERSIONS:
         code = lookup(client, times, timestamp, version=version).error_code
         assert code == (NONE if version >= first else UNSUPPORTED_VERSION), version
@@ -104,7 +104,7 @@ def test_a_partition_that_is_named_twice_is_refused_twice(client, times):
     assert codes == [(0, INVALID_REQUEST), (1, NONE), (0, INVALID_REQUEST)]
 
 
-def test_another_belief_in_the_leader_is_told(client, times):
+def test_another_current_leader_epoch_is_refused(client, times):
     assert lookup(client, times, LATEST, epoch=0).error_code == NONE
     assert lookup(client, times, LATEST, epoch=7).error_code == UNKNOWN_EPOCH
     assert lookup(client, times, LATEST_TIERED, epoch=7).error_code == UNKNOWN_EPOCH
@@ -164,7 +164,7 @@ def test_timestamps_are_found_in_every_golden_partition(start_broker, tmp_path):
     for (topic, index), partition in made.partitions.items():
         if topic.startswith("__"):
             continue
-        # Two records of each partition, by their own timestamps: the first that is not older.
+        # Look up the first and the last record by timestamp. The result is the first record that is not older.
         for record in (partition.records[:1] + partition.records[-1:]) if partition.records else []:
             first = next(each for each in partition.records if each.timestamp >= record.timestamp)
             part = lookup(client, topic, record.timestamp, partition=index)

@@ -26,5 +26,5 @@ def test_there_are_no_transactions(client, version):
         ("(a{1000}){1000}", BAD_PATTERN),
     ],
 )
-def test_a_pattern_has_to_be_one(client, pattern, code):
+def test_an_invalid_pattern_is_refused(client, pattern, code):
     assert client.ask(ListTransactionsRequest(transactional_id_pattern=pattern), 2).error_code == code

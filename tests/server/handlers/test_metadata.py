@@ -45,7 +45,7 @@ def test_a_topic_is_described_in_every_version(broker, client, version):
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_all_topics_are_told_to_who_asks_for_all(start_broker, version):
+def test_request_for_all_topics_returns_all_topics(start_broker, version):
     client = start_broker().connect()
     for name in ("b", "a"):
         client.create_topic(name)
@@ -89,13 +89,13 @@ def test_versions_10_and_11_cannot_ask_by_id(client, version):
     ]
 
 
-def test_internal_topics_say_so(client):
+def test_internal_topics_are_marked_internal(client):
     client.create_topic("__consumer_offsets")
     assert ask(client, "__consumer_offsets").topics[0].is_internal
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_unknown_and_impossible_names_are_told(start_broker, version):
+def test_unknown_and_invalid_names_return_errors(start_broker, version):
     client = start_broker(overrides={"auto.create.topics.enable": "false"}).connect()
     answer = ask(client, "nobody", "not/legal", "..", version=version, create=True)
     codes = {topic.name: topic.error_code for topic in answer.topics}
@@ -103,16 +103,16 @@ def test_unknown_and_impossible_names_are_told(start_broker, version):
     assert all(topic.partitions == [] and topic.topic_id == ZERO_UUID for topic in answer.topics)
 
 
-def test_an_internal_topic_says_so_before_it_is_there(start_broker):
+def test_an_internal_topic_is_marked_internal_before_it_exists(start_broker):
     (topic,) = ask(start_broker().connect(), "__transaction_state").topics
     assert (topic.error_code, topic.is_internal) == (UNKNOWN_TOPIC, True)
 
 
-# Creation by asking
+# Automatic creation of topics
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_topic_is_made_for_who_asks_for_it(start_broker, version):
+def test_a_requested_topic_is_created_automatically(start_broker, version):
     broker = start_broker(overrides={"num.partitions": "3"})
     client = broker.connect()
     (topic,) = ask(client, "wanted", version=version, create=True).topics
@@ -160,12 +160,12 @@ def test_a_topic_is_made_once_however_often_it_is_asked_for(start_broker, monkey
     assert begun == [["once"]]
 
 
-def test_a_topic_is_not_made_without_the_askers_leave(broker, client):
+def test_a_topic_is_not_created_unless_the_request_allows_it(broker, client):
     assert ask(client, "not.wanted").topics[0].error_code == UNKNOWN_TOPIC
     assert not [name for name in os.listdir(broker.config.log_dirs[0]) if name.startswith("not.wanted")]
 
 
-def test_a_topic_is_not_made_without_the_brokers_leave(start_broker):
+def test_a_topic_is_not_created_unless_the_broker_allows_it(start_broker):
     client = start_broker(overrides={"auto.create.topics.enable": "false"}).connect()
     assert ask(client, "nobody", create=True).topics[0].error_code == UNKNOWN_TOPIC
 
@@ -199,7 +199,7 @@ def test_an_unknown_id_makes_no_topic(client):
 # The rest
 
 
-def test_operations_are_told_to_who_asks(client):
+def test_authorized_operations_are_returned_on_request(client):
     client.create_topic("operations")
     asked = ask(client, "operations", version=8, include_topic_authorized_operations=True)
     assert asked.topics[0].topic_authorized_operations == 0b110111111000
@@ -255,7 +255,7 @@ def test_a_topic_that_is_asked_for_often_is_described_once(client):
     assert len(client.ask(MetadataRequest(topics=by_id), 12).topics) == 1
 
 
-def test_of_very_many_topics_only_as_many_are_made_as_one_change_may_hold(start_broker, monkeypatch):
+def test_automatic_creation_is_limited_to_the_size_of_one_metadata_change(start_broker, monkeypatch):
     broker = start_broker(overrides={"num.partitions": "4000"})
     client = broker.connect()
     decided = []

@@ -28,7 +28,7 @@ OUT_OF_ORDER, INVALID_EPOCH, NO_TRANSACTION, INVALID_RECORD = 45, 47, 53, 87
 VERSIONS = range(3, 13)
 CODECS = {"none": 0, "gzip": 1, "snappy": 2, "lz4": 3, "zstd": 4}
 
-# Fields of a batch's header, for those that lie (DefaultRecordBatch.java).
+# Positions of the fields in a batch header, for tests that falsify them (DefaultRecordBatch.java).
 BASE_OFFSET, LENGTH, MAGIC, CRC, ATTRIBUTES = 0, 8, 16, 17, 21
 LAST_OFFSET_DELTA, MAX_TIMESTAMP, COUNT, RECORDS = 23, 35, 57, 61
 
@@ -64,7 +64,7 @@ def test_an_acknowledged_record_is_there(client, acks):
     assert client.values(topic) == [b"x"]
 
 
-def test_who_wants_no_acknowledgement_gets_none(client):
+def test_acks_0_gets_no_response(client):
     client.create_topic("acks.0")
     client.send(produce_request({("acks.0", 0): batch(b"x")}, acks=0), 9, answered=False)
     # The next answer is that of the next request.
@@ -120,7 +120,7 @@ def test_each_partition_has_its_own_outcome(client):
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_refusal_is_told_in_every_version(client, version):
+def test_an_error_is_returned_in_every_version(client, version):
     result = client.produce("nobody", batch(b"x"), version=version)
     assert (result.error_code, result.base_offset) == (UNKNOWN_TOPIC, -1)
     if version >= 8:
@@ -132,7 +132,7 @@ def test_a_produce_makes_no_topic(broker, client):
     assert "nobody" not in broker.call(lambda app: app.context.topics.image.topics)
 
 
-# What a batch must be
+# Validation of batches
 
 
 GOOD = batch(b"one", b"two")
@@ -200,7 +200,7 @@ def test_a_compacted_topic_needs_keys_and_names_the_records_that_have_none(clien
     assert client.produce("compacted", batch(b"a", key=b"k")).error_code == NONE
 
 
-def test_a_batch_has_a_most_of_bytes(client):
+def test_max_message_bytes_limits_a_batch(client):
     client.create_topic("small.batches", max_message_bytes="200")
     assert client.produce("small.batches", batch(b"x" * 300)).error_code == TOO_LARGE
     assert client.produce("small.batches", batch(b"x" * 50)).error_code == NONE
@@ -252,7 +252,7 @@ def test_an_unknown_codec_is_refused(client):
 # Timestamps
 
 
-def test_log_append_time_is_the_brokers_and_is_told(start_broker):
+def test_log_append_time_is_set_by_the_broker_and_returned(start_broker):
     client = start_broker(clock=ManualClock(5_000_000)).connect()
     client.create_topic("append.time", message_timestamp_type="LogAppendTime")
     result = client.produce("append.time", batch(b"a", b"b", timestamp=1))
@@ -272,7 +272,7 @@ def test_timestamps_lie_within_the_topics_bounds(start_broker, timestamp, code):
     assert [error.batch_index for error in result.record_errors] == ([0] if code else [])
 
 
-def test_the_flag_of_append_time_is_not_the_producers_to_set(client):
+def test_a_producer_may_not_set_the_log_append_time_flag(client):
     client.create_topic("create.time")
     data = batch(b"x", timestamp=5, timestamp_type=1, log_append_time=7)
     assert client.produce("create.time", lying(data, MAX_TIMESTAMP, ">q", -1)).error_code == INVALID_TIMESTAMP
@@ -321,7 +321,7 @@ def test_an_old_epoch_is_refused(client):
 
 
 def with_follower(broker, topic, *, isr=(1, 2)):
-    """Has the partition believe in a second replica, as replication will."""
+    """Adds broker 2 to the leader's replicas and, by default, to its ISR. No real follower exists."""
 
     def change(app):
         leader = app.context.replicas.get(topic, 0).leader
@@ -373,7 +373,7 @@ def test_acks_all_waits_on_in_a_new_epoch_of_the_same_leader(broker, client):
         app.context.deliver(partition.become_leader(epoch=1, isr=frozenset({1, 2}), **leading))
         app.context.deliver.end_turn()
         waiting = len(app.context.deliver.produces)
-        # Alone in sync it has all that the producer waits for.
+        # The leader is now the only ISR member, so the record is committed.
         app.context.deliver(partition.become_leader(epoch=2, isr=frozenset({1}), **leading))
         app.context.deliver.end_turn()
         return waiting
@@ -391,7 +391,7 @@ def test_acks_all_hears_of_another_leader(broker, client):
     def follow(app):
         partition = app.context.replicas.get("new.leader", 0)
         ended = partition.become_follower(leader_id=2, epoch=1)
-        # Back before the answer is made: what was waited for may be gone all the same (rule acks-all).
+        # The broker leads again before it responds, but the record may have been truncated meanwhile (rule acks-all).
         began = partition.become_leader(broker_id=1, epoch=2, replicas=(1,), isr=frozenset({1}))
         app.context.deliver(ended + began)
         app.context.deliver.end_turn()
@@ -400,7 +400,7 @@ def test_acks_all_hears_of_another_leader(broker, client):
     assert client.receive().responses[0].partition_responses[0].error_code == NOT_LEADER
 
 
-def test_who_does_not_lead_says_who_does(broker, client):
+def test_a_follower_returns_not_leader_with_the_current_leader(broker, client):
     client.create_topic("led.elsewhere")
 
     def follow(app):
@@ -426,7 +426,7 @@ def test_too_few_replicas_in_sync_are_told_before_anything_is_stored(broker, cli
 
 
 def test_replicas_that_leave_before_the_answer_are_told_and_the_record_stays(broker, client):
-    """Nobody has promised to keep it: it may be lost, or be read."""
+    """The record is not acknowledged, so it may be read or be lost."""
     client.create_topic("too.few.by.now", min_insync_replicas="2")
     with_follower(broker, "too.few.by.now")
     client.send(produce_request({("too.few.by.now", 0): GOOD}, acks=-1, timeout_ms=20_000), 9)
@@ -445,7 +445,7 @@ def test_replicas_that_leave_before_the_answer_are_told_and_the_record_stays(bro
     assert len(client.values("too.few.by.now")) > 0
 
 
-def test_more_replicas_than_there_are_cannot_be_asked_for(client):
+def test_min_insync_replicas_is_capped_at_the_number_of_replicas(client):
     client.create_topic("one.is.enough", min_insync_replicas="3")
     assert client.produce("one.is.enough", GOOD, acks=-1).error_code == NONE
 
@@ -455,7 +455,7 @@ def test_more_replicas_than_there_are_cannot_be_asked_for(client):
 
 @pytest.fixture
 def held_flush(monkeypatch):
-    """Holds up the flushes of partitions called `held...` from the time that `begun` says to `release`."""
+    """Blocks the flushes of topics named `held...` until `release` is set. `begun` is set when one starts."""
     begun, release = threading.Event(), threading.Event()
     run = FlushJob.run
 
@@ -470,7 +470,7 @@ def held_flush(monkeypatch):
     release.set()
 
 
-def test_a_partition_that_is_deleted_while_it_is_flushed_is_told(broker, client, held_flush):
+def test_a_partition_that_is_deleted_during_its_flush_returns_an_error(broker, client, held_flush):
     client.create_topic("held.deleted", flush_messages="1")
     client.send(produce_request({("held.deleted", 0): batch(b"x")}, acks=1), 9)
     assert held_flush.begun.wait(30)
@@ -486,7 +486,7 @@ def test_a_partition_that_is_deleted_while_it_is_flushed_is_told(broker, client,
     assert client.values("held.deleted") == []
 
 
-def test_what_is_committed_while_it_is_flushed_is_answered_at_once(broker, client, held_flush):
+def test_a_batch_committed_during_its_flush_is_acknowledged_after_the_flush(broker, client, held_flush):
     client.create_topic("held.committed", flush_messages="1")
     with_follower(broker, "held.committed")
     client.send(produce_request({("held.committed", 0): batch(b"x")}, acks=-1, timeout_ms=600_000), 9)
@@ -508,7 +508,7 @@ def test_nothing_is_seen_before_it_is_flushed_where_a_flush_is_asked_for(broker,
         assert consumer.values("held.seen") == [b"first", b"second"]
 
 
-def test_a_consumer_that_waits_hears_of_the_flush(broker, client, held_flush):
+def test_a_flush_wakes_a_waiting_consumer(broker, client, held_flush):
     client.create_topic("held.waited", flush_messages="1")
     client.send(produce_request({("held.waited", 0): batch(b"x")}, acks=0), 9, answered=False)
     assert held_flush.begun.wait(30)
@@ -646,14 +646,14 @@ class HeldThreads(Executor):
         self.held.set()
 
     def close(self):
-        """What runs goes on, as with the broker's own threads."""
+        """Like the broker's own executor, this does not wait for running work."""
         self.release()
         self.threads.shutdown(wait=False, cancel_futures=True)
 
 
 @pytest.fixture
 def held(start_broker):
-    """A broker whose slow batches wait, a client that has sent one to the topic `slow`, and what holds it."""
+    """Gives a broker with blocked batch checks, a client that has sent a slow batch to `slow`, and the executor."""
     broker = start_broker()
     threads = HeldThreads()
     broker.call(lambda app: setattr(app.context, "batch_checks", threads))

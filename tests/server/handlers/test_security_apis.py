@@ -1,5 +1,6 @@
-"""The APIs of logins, access control lists, delegation tokens, quotas and the consumer protocol of groups: none of
-these is there, and each says so."""
+"""The APIs of logins, access control lists, delegation tokens, quotas and the consumer protocol of groups: each returns
+an error if its feature is disabled or unsupported.
+"""
 
 import pytest
 

@@ -48,14 +48,14 @@ class RecordingClient(Client):
 
 
 class Story:
-    """One telling of a story. Topics have three partitions."""
+    """One run of a story. Topics have three partitions."""
 
     def __init__(self, broker, topic, configs):
         self.broker = broker
         self.topic = topic
         self.frames = []
         self.clients = []
-        # Bytes that differ from one telling to the next.
+        # Bytes that differ between the two runs.
         self.random = {topic.encode(): b"topic"}
         self.client = self.connect()
         self.topic_id = self.client.create_topic(topic, 3, **configs)
@@ -389,7 +389,7 @@ def test_fetch_that_may_return_nothing_does_not_wait(tell_twice, max_bytes):
 
 
 def test_groups_with_other_limits_read_the_same_offset(tell_twice):
-    """The last records are kept for the next consumer, who may take more or fewer."""
+    """The last records are cached for the next consumer, whose size limit may be larger or smaller."""
     records = batch(b"x" * 100)
 
     def tale(story):

@@ -27,7 +27,7 @@ def names(**fields):
 
 
 @pytest.mark.parametrize("version", range(5))
-def test_the_apis_are_told_in_every_version(client, version):
+def test_api_versions_lists_the_apis_in_every_version(client, version):
     answer = client.ask(names() if version >= 3 else ApiVersionsRequest(), version)
     told = {each.api_key: (each.min_version, each.max_version) for each in answer.api_keys}
     ranges = {key: (lowest, highest) for key, (_, lowest, highest) in APIS.items()}
@@ -52,7 +52,7 @@ def test_an_unknown_version_is_answered_in_version_0(client, version):
 @pytest.mark.parametrize(
     ("name", "version"), [("", "1"), ("x", ""), ("-x", "1"), ("a b", "1"), ("x", "1\n"), ("\u00e9", "1")]
 )
-def test_clients_have_a_proper_name(client, name, version):
+def test_invalid_client_software_name_or_version_is_refused(client, name, version):
     request = ApiVersionsRequest(client_software_name=name, client_software_version=version)
     assert client.ask(request, 3).error_code == INVALID_REQUEST
 
@@ -70,7 +70,7 @@ def test_the_cluster_is_this_broker(broker, client, version):
 
 
 @pytest.mark.parametrize(("endpoint_type", "code"), [(1, NONE), (2, 114), (3, 115), (0, 115), (-1, 115)])
-def test_a_broker_knows_brokers(client, endpoint_type, code):
+def test_describe_cluster_accepts_only_the_broker_endpoint_type(client, endpoint_type, code):
     assert client.ask(DescribeClusterRequest(endpoint_type=endpoint_type), 1).error_code == code
 
 
@@ -97,7 +97,7 @@ def test_init_producer_id_ignores_the_previous_id(client):
 
 
 @pytest.mark.parametrize(("producer_id", "epoch"), [(5, -1), (-1, 5)])
-def test_half_an_identity_is_refused(client, producer_id, epoch):
+def test_producer_id_and_epoch_must_be_given_together(client, producer_id, epoch):
     answer = init(client, producer_id=producer_id, producer_epoch=epoch)
     assert (answer.error_code, answer.producer_id) == (INVALID_REQUEST, -1)
 

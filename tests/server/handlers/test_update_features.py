@@ -1,4 +1,4 @@
-"""UpdateFeatures, and how ApiVersions tells the levels of features."""
+"""UpdateFeatures, and the feature levels that ApiVersions returns."""
 
 import pytest
 

@@ -121,8 +121,7 @@ def test_new_partition_is_created_in_the_requested_directory(start: Any, tmp_pat
 
 @pytest.mark.parametrize("kept", [0, 1])
 def test_moved_replica_keeps_its_end_offset_after_compaction(start: Any, tmp_path: Path, kept: int) -> None:
-    """Nothing could be read at the copy's end: the loop did nothing else any more, and later on the replica was not
-    moved before its next record, which to a topic that nobody writes to never came."""
+    """The log ends in a gap without records. The move must complete without waiting for another record."""
     client = (broker := start()).connect()
     client.create_topic("t")
     for _ in range(kept):
@@ -151,9 +150,7 @@ def test_moved_replica_keeps_its_end_offset_after_compaction(start: Any, tmp_pat
 
 
 @pytest.mark.parametrize("step_ms", [-3_600_000, 3_600_000])
-def test_a_clock_that_is_set_makes_copying_no_slower_and_no_faster(
-    monkeypatch: pytest.MonkeyPatch, step_ms: int
-) -> None:
+def test_setting_the_wall_clock_does_not_change_the_copy_rate(monkeypatch: pytest.MonkeyPatch, step_ms: int) -> None:
     monkeypatch.setattr(copy_pace, "RETRY_S", 0)
     clock = ManualClock()
     config = SimpleNamespace(
@@ -191,7 +188,7 @@ class Load:
         self.ends: list[int] = []
 
     async def run(self, *, most_turns: int) -> bool:
-        """Until the replica lies elsewhere, which is so when it gives True."""
+        """Appends until the replica has moved, for at most `most_turns`. Returns True if it has moved."""
         before = self._partition.log.log_dir
         while self._partition.log.log_dir is before and self.turns < most_turns:
             self.turns += 1
@@ -212,7 +209,7 @@ class Load:
 def test_a_copy_catches_up_with_a_replica_that_is_written_to_in_every_turn(
     start: Any, tmp_path: Path, size: int, per_turn: int
 ) -> None:
-    """A replica that had grown by as much as a piece, or at all, whenever its copy was looked at, was never moved."""
+    """The move must complete although the replica has grown each time its copy is checked."""
     client = (broker := start()).connect()
     client.create_topic("t")
     for _ in range(10):
@@ -237,7 +234,7 @@ def test_a_copy_catches_up_with_a_replica_that_is_written_to_in_every_turn(
 
 
 def test_replica_moves_during_constant_flushes(start: Any, tmp_path: Path) -> None:
-    """It was waited for until none of its flushes was at work, which under flush.messages was never."""
+    """With flush.messages a flush may always be running, so the move must not wait for a moment without one."""
     client = (broker := start()).connect()
     client.create_topic("t", flush_messages="1")
     there = other_than(broker, "t", tmp_path)
@@ -255,7 +252,7 @@ def test_replica_moves_during_constant_flushes(start: Any, tmp_path: Path) -> No
                 await flusher.flush(partition, partition.log.log_end_offset)
             return 500
 
-        # In the midst of the flush of one the next is asked for.
+        # Each flush is requested while the previous one is running.
         producers = [asyncio.ensure_future(produce()) for _ in range(4)]
         await asyncio.sleep(0)
         assert app.context.log_dir_moves.ask({TopicPartition("t", 0): str(there)}) == {TopicPartition("t", 0): None}
@@ -269,7 +266,7 @@ def test_replica_moves_during_constant_flushes(start: Any, tmp_path: Path) -> No
 
 
 def test_the_last_piece_is_copied_at_the_rate_too(start_broker: StartBroker, tmp_path: Path) -> None:
-    """Many small replicas, each of which is but a last piece, would go all at once."""
+    """Otherwise many small replicas, each copied in one piece, would bypass the throttle."""
     clock = ManualClock()
     overrides = {
         "log.dirs": f"{tmp_path / 'a'},{tmp_path / 'b'}",
@@ -290,7 +287,7 @@ def test_the_last_piece_is_copied_at_the_rate_too(start_broker: StartBroker, tmp
         return bool(app.context.log_dir_moves.pace.quota.measured(clock.monotonic_ms()) > 25_000)
 
     ask(broker, to_move, there)
-    # Two are copied at a time, and what one of them copies tells the other only when it is done.
+    # Two replicas are copied at a time, and a copy counts against the quota only when it is done.
     for most in (4, 8):
         broker.wait_for(is_counted)
         assert broker.call(moved) <= most
@@ -312,7 +309,7 @@ def ask(broker: Broker, partitions: list[int], directory: str) -> None:
 def test_one_replica_per_directory_is_copied_at_a_time(
     start: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """All that were asked for were copied in turns: none was there before almost all were."""
+    """Copying all in turns would complete none of them until almost all are done."""
     for name, value in (("PIECE", 1000), ("TAIL", 0), ("TURN_S", 0.0)):
         monkeypatch.setattr(replica_move, name, value)
     copied: list[int] = []
@@ -336,10 +333,10 @@ def test_one_replica_per_directory_is_copied_at_a_time(
     assert max(map(len, at_work)) == 2
 
 
-def test_of_a_replica_that_has_to_wait_to_be_moved_each_byte_is_counted_once(
+def test_each_byte_of_a_postponed_move_counts_once_against_the_quota(
     start: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What was left was counted at each attempt to take it over, and the rate was less than it might be."""
+    """Counting the remaining bytes at each attempt to complete the move would lower the copy rate."""
     client = (broker := start(replica_alter_log_dirs_io_max_bytes_per_second=str(1 << 50))).connect()
     client.create_topic("t")
     client.produce("t", batch(bytes(1000), key=None))
@@ -366,7 +363,7 @@ def test_of_a_replica_that_has_to_wait_to_be_moved_each_byte_is_counted_once(
 def test_replica_moves_while_its_records_are_deleted(
     start: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Nothing was left to be brought in, and this was looked for over and over."""
+    """The move must not keep retrying a cold read of records that were deleted meanwhile."""
     client = (broker := start()).connect()
     client.create_topic("t")
     client.produce("t", batch(b"a"))
@@ -439,7 +436,7 @@ def test_replica_may_change_during_the_last_flush_of_its_copy(
 def test_topic_id_of_an_empty_replica_is_durable_before_the_move(
     start: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, end_offset: int
 ) -> None:
-    """It was on the disk of the directory that is left, and a power loss might tear it in the other."""
+    """The id is durable in the old directory, so a power loss after the move must not lose it either."""
     (broker := start()).connect().create_topic("t")
     there = other_than(broker, "t", tmp_path)
     broker.call(

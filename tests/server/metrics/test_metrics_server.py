@@ -1,4 +1,4 @@
-"""`--metrics-port`: pages for Prometheus and for whoever asks whether the broker is well."""
+"""`--metrics-port`: the Prometheus page, and the pages for liveness and readiness checks."""
 
 import asyncio
 import logging

@@ -31,7 +31,7 @@ def bind() -> Iterator[Bind]:
 
 
 def resolve_to(monkeypatch: pytest.MonkeyPatch, *addresses: str) -> None:
-    """Has the system's resolver give these addresses for every name; none: the name is unknown."""
+    """Makes the resolver return these addresses for every name. Without addresses, every name is unknown."""
 
     def found(host: str, port: object, **options: object) -> list[Any]:
         if not addresses:

@@ -1,4 +1,4 @@
-"""How many connections may be open: of all, of a listener, of an address."""
+"""Limits on open connections: in total, per listener and per address."""
 
 import socket
 
@@ -13,7 +13,7 @@ def config(*overrides):
 
 
 def let_in(limits, settings, *clients):
-    """Opens what is let in; True or False for each (ip, listener)."""
+    """Tries to open a connection for each (ip, listener), and returns whether each was accepted."""
     outcomes = []
     for ip, listener in clients:
         refusal = limits.refusal(ip, listener, settings)
@@ -74,11 +74,11 @@ def test_an_ipv4_client_of_an_ipv6_socket_is_the_same_client():
 
 
 @pytest.mark.parametrize("key", ["max.connections", "max.connections.per.ip"])
-def test_the_limit_is_finite_unless_somebody_says_so(key):
+def test_the_default_limit_is_finite(key):
     assert 0 < config().value(key) <= 10_000
 
 
-def test_nothing_is_kept_of_who_has_gone():
+def test_closed_connections_leave_no_state():
     limits, settings = ConnectionLimits(), config()
     for number in range(1000):
         let_in(limits, settings, (str(number), "A"))

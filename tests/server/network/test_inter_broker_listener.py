@@ -1,4 +1,4 @@
-"""Requests between brokers that come from elsewhere, on a broker with a listener for clients and one for brokers."""
+"""Inter-broker requests on the wrong listener, on a broker with one listener for clients and one for brokers."""
 
 from collections.abc import Iterator
 from types import SimpleNamespace
@@ -46,7 +46,7 @@ def test_requests_between_brokers_are_refused_on_the_listener_for_clients(client
 
 
 def test_a_client_that_names_a_replica_is_no_follower(broker: Broker, client: Client) -> None:
-    """The leader would else count records as replicated that the client only says to hold."""
+    """Otherwise the leader would count records as replicated because a client claims to have them."""
 
     def follow(app: object) -> None:
         partition = app.context.replicas.get("t", 0)  # type: ignore[attr-defined]

@@ -1,4 +1,4 @@
-"""Listeners of a live broker: where they are bound, and who is not kept waiting for or by whom."""
+"""Listeners of a live broker: their addresses, and the handling of idle, slow and vanished clients."""
 
 import errno
 import socket
@@ -26,7 +26,7 @@ LISTENERS = ("PLAINTEXT://:0", "PLAINTEXT://0.0.0.0:0", "PLAINTEXT://[::]:0", "P
 @pytest.mark.parametrize("listeners", LISTENERS)
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
 def test_clients_of_both_families_are_served(start_broker, host, listeners):
-    """None: by --port alone."""
+    """With `listeners` set to None, the broker is configured by --port alone."""
     overrides = {"max.connections.per.ip.overrides": "127.0.0.1:1"}
     if listeners is not None:
         overrides |= {"listeners": listeners, "advertised.listeners": "PLAINTEXT://localhost:0"}
@@ -104,7 +104,7 @@ def test_an_address_that_is_taken_is_named(start_broker, tmp_path):
     assert refused.value.errno == errno.EADDRINUSE
 
 
-def test_half_a_frame_is_not_waited_for_longer_than_silence(start_broker):
+def test_incomplete_frame_is_closed_after_the_idle_timeout(start_broker):
     broker = start_broker(overrides={"connections.max.idle.ms": "5000"})
     with broker.connect() as half, broker.connect() as patient:
         patient.create_topic("t")
@@ -119,7 +119,7 @@ def test_half_a_frame_is_not_waited_for_longer_than_silence(start_broker):
         assert len(patient.receive().responses[0].partitions[0].records) > 0
 
 
-def test_no_limit_of_idleness(start_broker):
+def test_idle_timeout_can_be_disabled(start_broker):
     broker = start_broker(overrides={"connections.max.idle.ms": "-1"})
     with broker.connect() as client:
         client.create_topic("t")

@@ -1,4 +1,4 @@
-"""A client that is set to an old protocol is told of once, with what to change."""
+"""A client that uses an unsupported old protocol version is logged once, with advice on what to change."""
 
 import logging
 import struct
@@ -20,7 +20,7 @@ def ask_and_be_cut_off(broker, api_key, version, client_id):
     broker.call(lambda app: None)  # the turn of the loop that closed the connection has ended, and has logged it
 
 
-def test_each_client_is_told_of_in_one_line(start_broker, caplog):
+def test_each_client_is_logged_once(start_broker, caplog):
     broker = start_broker()
     with caplog.at_level(logging.WARNING, "kstore.server.network.listener"):
         for client_id in ("burrow", "burrow", "other", "burrow"):
@@ -30,7 +30,7 @@ def test_each_client_is_told_of_in_one_line(start_broker, caplog):
     assert all("Fetch version 3 is not in [4, " in line and line.endswith(ADVICE) for line in lines)
 
 
-def test_other_versions_are_told_of_without_the_advice(start_broker, caplog):
+def test_other_versions_are_logged_without_the_advice(start_broker, caplog):
     broker = start_broker()
     for _ in range(2):
         ask_and_be_cut_off(broker, LEAVE_GROUP, 99, "new")
@@ -38,7 +38,7 @@ def test_other_versions_are_told_of_without_the_advice(start_broker, caplog):
     assert ADVICE not in caplog.text
 
 
-def test_clients_are_forgotten_before_they_are_too_many(start_broker, caplog, monkeypatch: pytest.MonkeyPatch):
+def test_the_number_of_remembered_clients_is_limited(start_broker, caplog, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(old_clients, "MOST_CLIENTS", 2)
     broker = start_broker()
     for client_id in ("a", "b", "c", "a"):

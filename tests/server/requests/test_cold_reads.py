@@ -1,4 +1,4 @@
-"""Consumers of records that are on the disk only: a thread waits for the disk, and nobody else waits for them."""
+"""Fetches of records outside the page cache: a thread waits for the disk, so other clients are not delayed."""
 
 import os
 import threading
@@ -21,7 +21,7 @@ WAIT_S = 30
 
 
 class Gate:
-    """Stands before the threads that wait for the disk; `passed` counts what went through it."""
+    """Blocks the threads that read from the disk until it is opened. `passed` counts their calls."""
 
     def __init__(self) -> None:
         self.is_open = threading.Event()
@@ -113,7 +113,7 @@ def test_producers_go_on_while_a_consumer_waits_for_the_disk(broker: Broker, gat
     assert offsets_in(part)[0] == 10
 
 
-def test_one_thread_does_for_a_look_up(broker: Broker, gate: Gate) -> None:
+def test_a_cold_lookup_needs_one_thread_call(broker: Broker, gate: Gate) -> None:
     consumer = filled(broker)
     gate.is_open.set()
     assert offsets_in(consumer.fetch("old", 10))[0] == 10
@@ -211,7 +211,7 @@ def test_old_records_that_are_too_few_wait_for_more(broker: Broker, gate: Gate) 
 def test_records_that_got_cold_while_others_were_waited_for_are_read_again(broker: Broker, gate: Gate) -> None:
     gate.is_open.set()
     client = filled(broker, partitions=2)
-    # In the last segment: records of an old one would not wait.
+    # The offset is in the last segment, because a fetch from an older segment does not wait.
     offsets = {("old", 0): BATCHES - 1, ("old", 1): BATCHES}
     client.ask(fetch_request(offsets), 12)
     client.send(fetch_request(offsets, min_bytes=len(VALUE) + 1_000, max_wait_ms=20_000), 12)
@@ -227,7 +227,7 @@ def test_records_that_got_cold_while_others_were_waited_for_are_read_again(broke
 @pytest.mark.parametrize(
     "ask", [lambda client: client.fetch("old", 10), lambda client: client.ask(by_time("old", 1_050), 7)]
 )
-def test_pages_that_are_dropped_as_they_come_are_waited_for_in_the_end(
+def test_the_loop_reads_from_the_disk_after_two_failed_warmups(
     broker: Broker, ask: Callable[[Client], object], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client = filled(broker)

@@ -37,7 +37,7 @@ def found(cache, *topics, monotonic_ms=0):
     return cache.create(opened.partitions, uses_topic_ids=False, monotonic_ms=monotonic_ms)
 
 
-def test_a_full_fetch_founds_a_session_and_the_next_one_names_nothing():
+def test_a_full_fetch_creates_a_session_and_the_next_one_names_nothing():
     cache = FetchSessionCache(10)
     session_id = found(cache, asked(0, 1))
     assert session_id > 0
@@ -46,7 +46,7 @@ def test_a_full_fetch_founds_a_session_and_the_next_one_names_nothing():
     assert opened.session.epoch == 2
 
 
-def test_a_final_fetch_ends_its_session_and_founds_none():
+def test_a_final_fetch_ends_its_session_and_creates_none():
     cache = FetchSessionCache(10)
     session_id = found(cache, asked(0))
     opened = open_fetch(cache, session_id=session_id, epoch=FINAL_EPOCH, topics=[asked(0)])
@@ -111,7 +111,7 @@ def test_a_session_without_partitions_ends():
     assert cache.sessions == {}
 
 
-def test_a_fetch_without_partitions_founds_no_session():
+def test_a_fetch_without_partitions_creates_no_session():
     cache = FetchSessionCache(10)
     assert cache.create({}, uses_topic_ids=False, monotonic_ms=0) == NO_SESSION
 
@@ -164,7 +164,7 @@ def news(want, *, error_code=0, diverges=False, high_watermark=10, log_start_off
     )
 
 
-def test_a_partition_without_news_is_left_out():
+def test_an_unchanged_partition_is_left_out():
     want = want_in(FetchSessionCache(1))
     assert news(want)
     assert not news(want)
@@ -174,16 +174,15 @@ def test_a_partition_without_news_is_left_out():
     assert not news(want, high_watermark=11, log_start_offset=3)
 
 
-def test_a_partition_is_told_of_again_when_its_error_is_gone():
+def test_a_partition_is_returned_again_when_its_error_is_gone():
     want = want_in(FetchSessionCache(1))
     news(want)
     assert news(want, error_code=3, high_watermark=-1, log_start_offset=-1)
     assert news(want)
 
 
-def test_a_follower_that_diverged_is_told_the_watermark_once_it_takes_it():
-    """It takes nothing from the answer that tells it where its log parts, and so never heard of the watermark in it
-    (found by the simulator)."""
+def test_the_high_watermark_is_sent_again_after_a_divergence():
+    """A follower ignores the high watermark in a response that reports a diverging epoch."""
     want = want_in(FetchSessionCache(1))
     assert news(want, diverges=True)
     assert news(want)
@@ -208,14 +207,14 @@ def founded(cache, *topics, is_followers, replica=(2, 50), monotonic_ms=0):
     )
 
 
-def test_sessions_of_a_followers_earlier_life_and_those_it_has_let_go_of_are_closed():
-    """Each of them heard of every append for ever."""
+def test_follower_sessions_of_an_old_broker_epoch_or_without_use_are_closed():
+    """An abandoned session must be closed, because every append notifies each subscribed session."""
     cache = FetchSessionCache(10)
     for broker_epoch in (50, 50, 60):
         founded(cache, asked(0), is_followers=True, replica=(2, broker_epoch))
     other = founded(cache, asked(0), is_followers=True, replica=(3, 40))
     assert sorted(session.replica for session in cache.sessions.values()) == [(2, 60), (3, 40)]
-    # Several fetchers are at work at once; of them this one is not any more.
+    # A follower may have several fetchers. Only the session that has not been used lately is closed.
     cache.sessions[other].used_ms = FOLLOWER_SESSION_TIMEOUT_MS
     used = founded(cache, asked(1), is_followers=True, replica=(2, 60), monotonic_ms=FOLLOWER_SESSION_TIMEOUT_MS)
     last = founded(cache, asked(1), is_followers=True, replica=(2, 60), monotonic_ms=FOLLOWER_SESSION_TIMEOUT_MS + 1)
@@ -231,7 +230,7 @@ def test_a_follower_takes_the_place_of_a_consumer_and_keeps_it():
     assert small not in cache.sessions
     second = founded(cache, asked(0), is_followers=True)
     assert set(cache.sessions) == {follower, second}
-    # However old and small it is, as long as it is used.
+    # A follower's session is not evicted while it is in use, however old and small it is.
     monotonic_ms = EVICTION_MS + 1
     for session in cache.sessions.values():
         session.used_ms = monotonic_ms
@@ -239,7 +238,7 @@ def test_a_follower_takes_the_place_of_a_consumer_and_keeps_it():
     assert founded(cache, asked(0, 1), is_followers=True, monotonic_ms=monotonic_ms) != NO_SESSION
 
 
-def test_a_follower_whose_session_was_evicted_is_told_no_news():
+def test_an_evicted_session_loses_its_subscriptions():
     cache = FetchSessionCache(1)
     session = cache.sessions[founded(cache, asked(0, 1), is_followers=True)]
     for key, want in session.partitions.items():
@@ -249,7 +248,7 @@ def test_a_follower_whose_session_was_evicted_is_told_no_news():
     assert cache.subscriptions == {}
 
 
-def test_a_topic_that_was_made_anew_is_heard_of_when_the_one_before_it_is_forgotten():
+def test_forgetting_the_old_id_of_a_recreated_topic_keeps_the_new_subscription():
     cache = FetchSessionCache(1)
     old, new = (b"1" * 16, 0), (b"2" * 16, 0)
     opened = open_fetch(cache, topics=[(None, old[0], [(0, -1, 0, -1, -1, 1000)])], ids=True)

@@ -1,4 +1,4 @@
-"""Flushes that answers wait for: each is told when it is over, whoever comes meanwhile."""
+"""Flushes that responses wait for: each waiter is woken when its own records are flushed."""
 
 import asyncio
 from pathlib import Path
@@ -12,11 +12,10 @@ from kstore.server.app import App
 from tests.fix_broker import StartBroker, batch, produce_request
 
 
-def test_who_comes_when_a_flush_has_just_ended_has_one_of_its_own(
+def test_a_request_that_arrives_as_a_flush_ends_gets_a_new_flush(
     start_broker: StartBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It waited for the one that was over, which is no wait, and the loop never came to anything else: a few producers
-    under flush.messages stopped the whole broker."""
+    """Waiting for the finished flush would return at once, again and again, and block the event loop."""
     broker = start_broker()
     broker.connect().create_topic("t")
     complete = PartitionLog.complete_flush
@@ -76,7 +75,7 @@ def test_what_a_follower_holds_is_durable_when_its_flush_is_over(start_broker: S
 
 
 @pytest.mark.parametrize("role", ["leader", "follower"])
-def test_a_flush_that_is_held_back_begins_afterwards_and_where_the_replica_moved_to(
+def test_a_held_flush_starts_after_the_move_and_flushes_the_new_log(
     start_broker: StartBroker, tmp_path: Path, role: str
 ) -> None:
     broker = start_broker(overrides={"log.dirs": f"{tmp_path / 'a'},{tmp_path / 'b'}"})

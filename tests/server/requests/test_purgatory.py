@@ -128,7 +128,7 @@ def test_new_data_of_another_partition_completes_no_fetch():
 
 
 def test_fetch_whose_session_was_closed_meanwhile_waits_for_its_timeout():
-    """Reading the closed session raised an error, and later partitions of the turn were not processed."""
+    """An error from reading the closed session would skip the later partitions of the turn."""
     timers, cache = Timers(), FetchSessionCache(1)
     purgatory = FetchPurgatory(timers, cache.subscriptions)
     opened = cache.open(

@@ -62,7 +62,7 @@ def test_thousand_topics_need_one_write_of_the_metadata_log(start_broker):
         answer = client.ask(DeleteTopicsRequest(topic_names=names), 5)
         assert {result.error_code for result in answer.responses} == {NONE}
 
-    # Not one a topic; what the background tasks sync meanwhile counts too, and on a busy machine that is some.
+    # There must be far fewer fsyncs than topics. The bound is loose, because background tasks sync too.
     assert count_fsyncs(broker, create) < len(names) / 2
     # A topic and its partition are a record each, and nothing else was written.
     assert broker.call(lambda app: app.context.topics.image.offset) == offset + 2000
@@ -169,7 +169,7 @@ def test_unknown_partition_directories_are_renamed_to_stray(start_broker, tmp_pa
     directory = Path(first.config.log_dirs[0])
     kept = tmp_path / "kept"
     first.stop()
-    # A rename that a power failure took back looks like this.
+    # This is the state after a power loss has undone the rename.
     os.rename(directory / "forgotten-0", kept)
     second = start_broker()
     client = second.connect()

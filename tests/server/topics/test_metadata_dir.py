@@ -22,7 +22,7 @@ NOW = 1_700_000_000_000
 
 
 def start(config: ServerConfig) -> tuple[LogManager, ClusterImage]:
-    """What a broker does first with its directories; both are closed again."""
+    """Opens the log directories and the metadata log as a starting broker does, and closes both again."""
     logs = LogManager(config.log_dirs, node_id=config.node_id)
     try:
         metadata = open_metadata(config, logs, now_ms=NOW)
@@ -90,7 +90,7 @@ def test_the_metadata_log_may_have_a_directory_of_its_own(tmp_path: Path) -> Non
 
 
 def test_a_metadata_directory_that_cannot_be_opened_is_free_again(tmp_path: Path) -> None:
-    """The lock was kept, and the directory could not be used again before the process ended."""
+    """A failed start must release the lock, so that the same process can use the directory again."""
     data, metadata = tmp_path / "data", tmp_path / "metadata"
     start(config(data, metadata_log_dir=metadata))
     (log,) = (metadata / "__cluster_metadata-0").glob("*.log")
@@ -166,7 +166,7 @@ def test_the_voter_stands_where_the_file_has_its_controller(tmp_path: Path) -> N
 
 
 def test_unwritable_meta_properties_stops_the_start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The start went on, and ended with a KeyError."""
+    """The start must fail with a clear error instead of continuing without the directory."""
 
     def broken(*_: object) -> None:
         raise OSError(errno.EIO, "broken")

@@ -94,7 +94,7 @@ class TransactionalProducer:
 
 
 def committed_values(client):
-    """What a consumer with `read_committed` keeps of the first partition."""
+    """Returns the values of partition 0 that a consumer with `read_committed` delivers."""
     answer = client.fetch("orders", 0, isolation_level=1)
     opened = sorted((each.first_offset, each.producer_id) for each in answer.aborted_transactions or ())
     values, aborted = [], set()
@@ -214,7 +214,7 @@ def test_offsets_of_a_group_that_was_not_added_are_refused(client):
 
 
 def test_member_of_an_old_generation_is_fenced(client):
-    """KIP-447"""
+    """Offsets in a transaction are fenced by the group's generation (KIP-447)."""
     member = Member(client, "g")
     member.find()
     member.settle()
