@@ -116,7 +116,7 @@ def epoch_at(epochs: LeaderEpochCache, offset: int) -> int:
 
 
 def crash(log: PartitionLog) -> None:
-    """Lets go of the files as a killed process does: what is in memory only is lost."""
+    """Closes the files as a killed process does: state that is only in memory is lost."""
     for segment in log.segments:
         segment.drop_handles()
 
@@ -136,5 +136,5 @@ def loaded(managers: Callable[..., LogManager], path: Path) -> PartitionLog:
 
 
 def checkpoint(root: Path, name: str) -> dict[int, int]:
-    """What a checkpoint file says of each partition."""
+    """Returns the offset of each partition in a checkpoint file."""
     return {tp.partition: offset for tp, offset in read_offsets(str(root / name)).items()}

@@ -1,4 +1,4 @@
-"""A log directory to be damaged: files of every kind, what its log holds, and what a reader makes of it afterwards."""
+"""A log directory for damage tests: files of every kind, the original batches, and the result of reading them."""
 
 import os
 import random
@@ -38,7 +38,7 @@ class Batch(NamedTuple):
 
 
 def read_files(root: Path) -> dict[str, bytes]:
-    """What lies under `root`, by its path from there."""
+    """Returns the contents of all files under `root`, by relative path."""
     found = {}
     for directory, _, names in os.walk(root):
         for name in names:
@@ -49,7 +49,7 @@ def read_files(root: Path) -> dict[str, bytes]:
 
 
 class Original:
-    """A directory as a stop left it: `files` after an orderly one, or in the middle of its work after a crash."""
+    """The undamaged directory. `files` has its contents after a clean shutdown or after a crash."""
 
     def __init__(self, root: Path, seed: int, *, clean: bool) -> None:
         root.mkdir(parents=True)
@@ -80,12 +80,14 @@ class Original:
 
 
 def fill(log: PartitionLog, manager: LogManager, rng: random.Random) -> None:
-    """Batches of all codecs, of several epochs, some of idempotent and transactional producers; a flush amid."""
+    """Batches of all codecs, of several epochs, some of idempotent and transactional producers; with one flush in
+    between.
+    """
     sequences = {7: 0, 8: 0}
     for number in range(BATCHES):
         timestamp = NOW + 2 * number
         if number % 10 in (3, 6):
-            # A transaction, the first of two aborted.
+            # A transaction. Every other one is aborted.
             records = batch(2, value=rng.randbytes(30), producer_id=9, producer_epoch=0, timestamp=timestamp,
                             base_sequence=sequences.setdefault(9, 0), transactional=True)  # fmt: skip
             sequences[9] += 2
@@ -119,7 +121,7 @@ def batches_in(files: Files) -> Iterator[Batch]:
 
 
 def producers_of(log: PartitionLog) -> dict[int, tuple[int, int, int, int, int]]:
-    """What duplicates and gaps are found by."""
+    """Returns the producer state that detects duplicates and sequence gaps."""
     return {
         entry.producer_id: (
             entry.epoch,
@@ -167,7 +169,7 @@ class Scratch:
         write(os.path.join(self.root, name), data)
 
     def open(self) -> LogManager:
-        """Raises what the start of a broker raises."""
+        """Loads the directory, and raises the same errors as the start of a broker."""
         manager = LogManager([self.root], CONFIG, recovery_threads=1)
         try:
             manager.load_all(NOW)
@@ -193,13 +195,15 @@ def write(path: str, data: bytes) -> None:
         os.close(descriptor)
 
 
-# --- what is read ---
+# --- reading ---
 
 
 class Seen:
-    """What a reader got: `good` are the base offsets whose batch came whole and as it was, `refused` those of which it
-    was told that they are damaged, `gone` those that are no more. `forged` are good by their CRC, but not what was
-    written."""
+    """The result of reading a damaged log, as base offsets of batches.
+
+    `good` batches were read unchanged, `refused` ones raised an error, and `gone` ones are missing. `forged` describes
+    batches that have a valid CRC but differ from the original.
+    """
 
     def __init__(self) -> None:
         self.good: set[int] = set()
@@ -208,7 +212,7 @@ class Seen:
         self.forged: list[str] = []
 
     def take(self, original: Original, offset: int, data: bytes) -> None:
-        """The answer of a read that asked for `offset`, where a batch began."""
+        """Classifies the result of a read at `offset`, the base offset of an original batch."""
         wanted = original.by_offset[offset]
         try:
             first = next(iter_batches(data))
@@ -223,7 +227,7 @@ class Seen:
 
 
 def is_as_written(found: RecordBatch, data: bytes) -> bool:
-    """Whether the records and their offsets are the same; the leader epoch is the file's."""
+    """True if the records and their offsets are unchanged. The leader epoch is not compared."""
     start = found.position
     raw = bytes(found.buffer[start : start + found.size_in_bytes])
     return raw[:12] == data[:12] and raw[16:] == data[16:]

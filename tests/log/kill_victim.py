@@ -1,5 +1,5 @@
-"""The process that `test_kill` kills: it appends, rolls and flushes at random, and tells on its standard output what it
-has acknowledged: `partition first_offset count crc sequence`, one line an append.
+"""The process that `test_kill` kills: it appends, rolls and flushes at random, and prints each acknowledged append:
+`partition first_offset count crc sequence`, one per line.
 
     python -m tests.log.kill_victim DIRECTORY SEED
 """

@@ -25,7 +25,7 @@ class MemoryFile:
         self.modified_ms = 0
 
     def sync(self) -> None:
-        # Appending is what files mostly see: copy what is new.
+        # Most changes are appends, so only the new bytes are copied.
         if len(self.data) >= len(self.durable) and self.data.startswith(self.durable):
             self.durable += self.data[len(self.durable) :]
         else:
@@ -35,7 +35,8 @@ class MemoryFile:
 class MemoryDirectory:
     """`room` is how many bytes all files may hold; None is no limit. `fault` is asked before every operation, with its
     kind ("read", "write", "sync", "rename", "delete") and the file's name; an errno that it returns is raised. `syncs`
-    lists what was synced: names, "." for the directory and ".." for its own name. All is at hand: no read waits."""
+    lists what was synced: names, "." for the directory and ".." for its own name. No read waits for a disk.
+    """
 
     def __init__(self, path: str = "/memory/topic-0") -> None:
         self.path = path
@@ -46,20 +47,20 @@ class MemoryDirectory:
         self.syncs: list[str] = []
 
     def crash(self) -> None:
-        """Forgets what was not synced; the disk that comes back is whole."""
+        """Simulates a power loss: unsynced bytes and names are lost, and injected faults end."""
         self.files = dict(self._durable_names)
         for file in self.files.values():
             file.data = bytearray(file.durable)
         self.room = self.fault = None
 
     def sync_all(self) -> None:
-        """Makes everything durable that is there, as time does."""
+        """Makes all files and names durable, as the kernel's writeback does in time."""
         for file in self.files.values():
             file.sync()
         self._durable_names = dict(self.files)
 
     def ask(self, kind: str, name: str) -> None:
-        """Raises what the fault wants to be raised."""
+        """Raises the error that `fault` returns for this operation, if any."""
         code = None if self.fault is None else self.fault(kind, name)
         if code is not None:
             raise OSError(code, f"{kind} failed", f"{self.path}/{name}")
@@ -70,7 +71,7 @@ class MemoryDirectory:
         file.sync()
 
     def write_at(self, file: MemoryFile, name: str, position: int, content: bytes) -> None:
-        """All of it or nothing."""
+        """Writes all of `content`, or nothing if there is an error."""
         self.ask("write", name)
         more = position + len(content) - len(file.data)
         if self.room is not None and more > 0 and sum(len(f.data) for f in self.files.values()) + more > self.room:

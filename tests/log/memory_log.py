@@ -1,6 +1,6 @@
-"""A partition's log in memory, with the same surface, that forgets what was not flushed when it crashes.
+"""A partition's log in memory, with the interface of PartitionLog, that forgets what was not flushed when it crashes.
 
-It is the same code over a `MemoryDirectory`; simulations and embedded use without a disk stand on it.
+It is the same code over a `MemoryDirectory`; simulations and embedded use without a disk are built on it.
 """
 
 from kstore.log.config import LogConfig
@@ -35,7 +35,7 @@ class MemoryLog(PartitionLog):
         return directory
 
     def crash(self, *, now_ms: int) -> "MemoryLog":
-        """What is there after a power loss: a log that was recovered from what had been flushed. This one is dead."""
+        """Simulates a power loss, and returns the log recovered from the flushed data. Do not use this log again."""
         self.memory.crash()
         log = type(self).open(
             self.memory,

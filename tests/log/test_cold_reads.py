@@ -1,6 +1,6 @@
-"""Reads that must not wait for the disk: they say so, another thread brings the pages in, and the answer is the same.
+"""Reads that must not wait for the disk: they raise NotCachedError, a thread loads the pages, and a retry succeeds.
 
-What a thread has had read from the disk is counted by the kernel, so that none of these tests believes our own word.
+The tests use the kernel's count of each thread's disk reads, so they do not rely on kstore's own reports.
 """
 
 import gc
@@ -30,13 +30,13 @@ from tests.log.memory_log import MemoryLog
 Answer = TypeVar("Answer")
 
 BATCHES = 400
-# Sixteen segments of some twenty-five batches, an index entry for every second one.
+# Sixteen segments of about 25 batches, with an index entry for every second batch.
 CONFIG = LogConfig(segment_bytes=256 * 1024, index_interval_bytes=12 * 1024)
 VALUE = os.urandom(9_000)
 
 
 def filled(directory: Path) -> PartitionLog:
-    """A log that was closed in order and is opened again; its files are cold."""
+    """A log that was closed cleanly and reopened. Its files are not in the page cache."""
     log = open_log(directory, CONFIG)
     for number in range(BATCHES):
         append(log, batch(value=VALUE, timestamp=NOW + number))
@@ -56,7 +56,7 @@ def reopened(log: PartitionLog) -> PartitionLog:
 
 
 def warmup_of(question: Callable[..., object]) -> Callable[[], object]:
-    """What a question that would wait for the disk gives to another thread."""
+    """Asserts that `question` would have to wait for the disk, and returns the warmup for another thread."""
     with nothing_read_by_this_thread(), pytest.raises(NotCachedError) as raised:
         question(wait=False)
     assert raised.value.warmup is not None
@@ -64,14 +64,14 @@ def warmup_of(question: Callable[..., object]) -> Callable[[], object]:
 
 
 def answered_by(question: Callable[..., object]) -> object:
-    """The answer to a question whose pages are on the disk, brought in by one look-up of another thread."""
+    """Returns the result of a cold lookup after one warmup in another thread."""
     assert bytes_read_in_thread(warmup_of(question)) > 0
     with nothing_read_by_this_thread():
         return question(wait=False)
 
 
 def answered_at_last(question: Callable[..., Answer]) -> Answer:
-    """The answer after at most one more look-up: where an index was built anew, its entries lead to other pages."""
+    """Returns the result after at most one more warmup, because a rebuilt index may lead to other pages."""
     try:
         with nothing_read_by_this_thread():
             return question(wait=False)
@@ -106,7 +106,7 @@ def test_every_segment_is_found_where_its_index_is_closed_and_cold(cold_path: Pa
 
 
 def test_entries_of_an_index_that_is_still_written_are_not_missed_by_the_thread(cold_path: Path) -> None:
-    # Its last entries are in memory only, and so the thread would enter the log elsewhere than the owner.
+    # The last index entries are only in memory. Without them the thread would load other pages than the loop needs.
     log = open_log(cold_path / "topic-0", LogConfig(index_interval_bytes=12 * 1024))
     for number in range(BATCHES):
         append(log, batch(value=VALUE, timestamp=NOW + number))
@@ -190,7 +190,7 @@ def test_partition_that_may_give_nothing_is_not_searched(cold_path: Path) -> Non
 
 
 def damage_offset_index(path: Path) -> None:
-    """Entries that rise as they should and lead elsewhere."""
+    """Writes index entries that increase correctly but point to wrong positions."""
     entries = len(path.read_bytes()) // 8
     path.write_bytes(
         b"".join((n + 1).to_bytes(4, "big") + (n * 13_000 + 77).to_bytes(4, "big") for n in range(entries))
@@ -237,7 +237,7 @@ def test_index_that_the_thread_finds_damaged_is_built_anew_by_the_owner(
     assert index.read_bytes() == right
 
 
-def test_time_index_that_the_thread_finds_lying_is_built_anew_by_the_owner(cold_path: Path) -> None:
+def test_time_index_that_the_thread_finds_wrong_is_rebuilt_by_the_owner(cold_path: Path) -> None:
     log = filled(cold_path / "topic-0")
     segment = list(log.segments)[3]
     index = cold_path / "topic-0" / f"{segment.base_offset:020d}.timeindex"
@@ -245,7 +245,7 @@ def test_time_index_that_the_thread_finds_lying_is_built_anew_by_the_owner(cold_
     damage_time_index(index)
     evict(cold_path)
     number = segment.base_offset + 20
-    segment.max_timestamp = NOW + segment.base_offset + 24  # as the owner has known since it was written
+    segment.max_timestamp = NOW + segment.base_offset + 24  # the value that the log has kept in memory since the append
     warmup = warmup_of(lambda *, wait: log.offset_for_timestamp(NOW + number, wait=wait))
     bytes_read_in_thread(lambda: warm_page_cache(warmup))
     found = answered_at_last(lambda *, wait: log.offset_for_timestamp(NOW + number, wait=wait))
@@ -313,7 +313,7 @@ QUESTIONS = [
 
 @pytest.mark.parametrize("ask", QUESTIONS)
 def test_look_up_that_is_still_held_has_no_file_open(cold_path: Path, ask: Callable[[PartitionLog], object]) -> None:
-    """A request for thousands of cold partitions had the files of all of them open until its end."""
+    """Otherwise a request for thousands of cold partitions would keep all their files open until it ends."""
     log = filled(cold_path / "topic-0")
     with pytest.raises(NotCachedError) as raised:
         ask(log)
@@ -325,7 +325,7 @@ def test_look_up_that_is_still_held_has_no_file_open(cold_path: Path, ask: Calla
 
 @pytest.mark.parametrize("ask", QUESTIONS)
 def test_refused_question_leaves_no_cycle_behind(cold_path: Path, ask: Callable[[PartitionLog], object]) -> None:
-    """The error was its own cause, and kept its look-up and all files of that until a collection."""
+    """A reference cycle in the error would keep its lookup and its files alive until the next garbage collection."""
     log = filled(cold_path / "topic-0")
     gc.collect()
     gc.disable()
@@ -348,7 +348,7 @@ def batches_by_waiting(log: PartitionLog, offset: int) -> list[RecordBatch]:
     return list(iter_batches(content(log.read(offset, max_bytes=50_000)), allow_partial_tail=True))
 
 
-def test_log_in_memory_never_sends_for_a_thread() -> None:
+def test_log_in_memory_never_needs_a_thread() -> None:
     log = MemoryLog.create(TP, LogConfig(segment_bytes=2_000, index_interval_bytes=100), now_ms=NOW)
     for number in range(100):
         append(log, batch(timestamp=NOW + number))

@@ -1,13 +1,13 @@
-"""Every byte of a log directory flipped, and every file cut at every length, after an orderly stop and after a crash.
+"""Every byte of a log directory is flipped, and every file cut at every length, after a clean stop and a crash.
 
-What is read is what was written, or is refused; damage beside the log costs no records; a log is cut where it is
-recovered and nowhere else; an error names the file. `make test` takes some hundreds of places of one directory,
-`make damage` (KSTORE_DAMAGE=all) every place of as many as make 256 KiB.
+A read returns the original data or an error. Damage in other files than segments loses no records. Only recovery
+truncates a log. An error names the file. `make test` tries some hundreds of places in one directory; `make damage`
+(KSTORE_DAMAGE=all) tries every place in 256 KiB of directories.
 
-Three things the format does not tell, so nobody who reads a log can: a base offset and a leader epoch, which lie
-outside the CRC, numbers in files without one (checkpoints, leader epochs, the transaction index, partition.metadata,
-meta.properties), and what is cut off at the boundary of a batch or an entry. The records are all there then, and
-`kstore log verify` finds the damage of a log, wherever it is.
+The format cannot reveal three kinds of damage: a changed base offset or leader epoch, which are outside the CRC;
+changed numbers in files without a CRC (checkpoints, leader epochs, the transaction index, partition.metadata,
+meta.properties); and a cut at the boundary of a batch or an entry. The records are all there then, and `kstore log
+verify` finds the damage of a log, wherever it is.
 """
 
 import io
@@ -42,18 +42,18 @@ from tests.log.damaged import (
 )
 
 EXHAUSTIVE = os.environ.get("KSTORE_DAMAGE") == "all"
-# As many directories as make 256 KiB, half of them after a stop, half after a crash.
+# Enough directories for 256 KiB, half of them after a clean stop and half after a crash.
 SEEDS = range(26 if EXHAUSTIVE else 1)
 SAMPLED = 350
 
-# Of the header of a batch: what a search goes by.
+# Positions of the batch header fields that a search by offset uses.
 LENGTH, MAGIC, LAST_OFFSET_DELTA, HEADER = range(8, 12), 16, range(23, 27), 61
 ENTRY_BYTES = {"index": 8, "timeindex": 12, "txnindex": 34}
 FILES_WITHOUT_CRC = ("checkpoint", "meta.properties", "partition.metadata", ".txnindex")
 # A batch that cannot be found hides what follows it up to the next index entry.
 HIDDEN = 4
 
-# So many places where something is wrong are told.
+# The maximum number of failing places that are reported.
 TOLD = 20
 
 FLIP, CUT = "flip", "cut"
@@ -61,7 +61,7 @@ FLIP, CUT = "flip", "cut"
 
 @pytest.fixture
 def fast(tmp_path: Path) -> Iterator[Path]:
-    """A directory that costs no disk, where there is one."""
+    """A directory in memory (/dev/shm) if possible, otherwise on the disk."""
     if not os.access("/dev/shm", os.W_OK):
         yield tmp_path
         return
@@ -99,13 +99,13 @@ class Damage:
         if self.kind == CUT:
             return content[: self.position]
         changed = bytearray(content)
-        # Over the bytes of a field each bit gets its turn.
+        # The flipped bit varies with the position, so that all bits are covered.
         changed[self.position] ^= 1 << ((5 * self.position + self.position // 8) % 8)
         return bytes(changed)
 
     @property
     def is_at_boundary(self) -> bool:
-        """Whether what is left looks whole: the file is cut between two batches or entries."""
+        """True if the file is cut between two batches or entries, so that the rest looks intact."""
         if self.batch is not None:
             return self.kind == CUT and self.in_batch == 0
         size = ENTRY_BYTES.get(self.name.rpartition(".")[2])
@@ -113,12 +113,12 @@ class Damage:
 
     @property
     def is_of_an_offset(self) -> bool:
-        """Whether a batch says that it holds other offsets: whatever is appended next may seem to be in it."""
+        """True if the damage changes the offsets of a batch, so that it may seem to contain later appends."""
         return self.batch is not None and (self.in_batch in BASE_OFFSET or self.in_batch in LAST_OFFSET_DELTA)
 
     @property
     def is_untold(self) -> bool:
-        """Whether the format has nothing to find it by."""
+        """True if the format has no means to detect this damage."""
         if self.is_at_boundary:
             return True
         if self.batch is not None:
@@ -193,10 +193,10 @@ def check(scratch: Scratch, damage: Damage) -> None:
 
 
 def check_refused(manager: LogManager, damage: Damage) -> None:
-    """A log that is not served at all."""
+    """Checks the reason for a log that is offline."""
     reason = manager.offline[TP]
     assert os.path.basename(damage.name) in reason
-    # Of which topic it is nobody knows; or its first batch says that it is of an old format.
+    # Either the topic id is unreadable, or the first batch seems to have an old message format.
     assert damage.name.endswith("partition.metadata") or (damage.batch and damage.in_batch == MAGIC)
 
 
@@ -206,19 +206,19 @@ def check_log(log: PartitionLog, damage: Damage, hit: Batch) -> None:
     behind = {offset for offset in original.by_offset if offset > hit.base_offset}
     hidden = {offset for offset in behind if original.by_offset[offset].file == hit.file}
     seen, walked = look(log, original), walk(log, original)
-    # What comes before it is there, whatever happened.
+    # All batches before the damage must be readable.
     assert seen.good >= before
     assert walked.good >= before
     if not damage.is_untold:
         assert not walked.forged
-        # Who asks for an offset that the damaged header does not cover any more may be led behind it.
+        # A read at an offset that the damaged header no longer covers may return a later batch.
         assert not seen.forged or (
             damage.kind == FLIP and (damage.in_batch in LENGTH or damage.in_batch in LAST_OFFSET_DELTA)
         )
     if original.clean or hit.next_offset <= original.recovery_point:
         if damage.kind == FLIP and not damage.is_untold:
             assert len(seen.refused) <= HIDDEN
-        # Only the end of the log may be gone: nothing is appended behind what is no batch. It is kept beside it.
+        # Only the end of the log may be cut off, because appends must not follow garbage. It is kept in a file.
         if seen.gone and not damage.is_at_boundary:
             assert any(damage.data[hit.position :].endswith(data) for data in kept(log))
         if seen.gone and original.clean:
@@ -227,7 +227,7 @@ def check_log(log: PartitionLog, damage: Damage, hit: Batch) -> None:
         if original.clean:
             assert seen.good >= behind - hidden
         return
-    # Recovered: the log ends before the damage, and what there is of it is whole.
+    # After recovery the log ends before the damage, and the rest is intact.
     if not damage.is_untold and seen.good != set(original.by_offset):
         assert seen.good == before
         assert not seen.refused
@@ -235,7 +235,7 @@ def check_log(log: PartitionLog, damage: Damage, hit: Batch) -> None:
 
 
 def kept(log: PartitionLog) -> list[bytes]:
-    """What was cut off though it had been flushed."""
+    """Returns the contents of the files that keep flushed bytes which were cut off the log."""
     found = [log.directory.read_file(name) for name in log.directory.names() if name.endswith(DAMAGED_SUFFIX)]
     return [data for data in found if data]
 
@@ -259,7 +259,7 @@ def check_beside(log: PartitionLog, damage: Damage) -> None:
 
 
 def check_goes_on(log: PartitionLog) -> None:
-    """What is appended is read, whatever came before."""
+    """Checks that a new batch can be appended and read, whatever the damage was."""
     records = batch(3, timestamp=NOW + 1000)
     info = append(log, records, leader_epoch=max(log.latest_epoch, 0), now_ms=NOW + 1000)
     assert content(log.read(info.first_offset, max_bytes=1)) == bytes(records)

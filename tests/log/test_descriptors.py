@@ -1,4 +1,4 @@
-"""Descriptors: a partition holds one, and when none is left nothing goes offline for it."""
+"""File descriptors: a partition holds one, and running out of them takes nothing offline."""
 
 import errno
 import os
@@ -46,7 +46,7 @@ def held(directory: Path) -> list[str]:
 
 @contextmanager
 def failing(monkeypatch: pytest.MonkeyPatch, name: str, times: int = 1) -> Iterator[None]:
-    """An operation of directories finds no descriptor, so many times."""
+    """Makes a directory operation fail `times` times for lack of descriptors."""
     real: Callable[..., object] = getattr(DiskDirectory, name)
     left = times
 
@@ -64,7 +64,7 @@ def failing(monkeypatch: pytest.MonkeyPatch, name: str, times: int = 1) -> Itera
 
 @contextmanager
 def no_descriptors(free: int = 0) -> Iterator[None]:
-    """The process finds only so many more."""
+    """Lowers the descriptor limit, so that the process can open only `free` more."""
     used = set(map(int, os.listdir("/proc/self/fd")))
     limit = [number for number in range(len(used) + free + 1) if number not in used][free]
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -76,7 +76,7 @@ def no_descriptors(free: int = 0) -> Iterator[None]:
 
 
 def test_partition_holds_one_descriptor(manager: LogManager, tmp_path: Path) -> None:
-    """It held three until the next start, for both indexes of its segment were open."""
+    """The two indexes of the active segment must not stay open."""
     for partition in range(10):
         fill(create(manager, partition, index_interval_bytes=0), 5)
     manager.run_due(NOW + MINUTE)
@@ -112,7 +112,7 @@ def test_old_segments_of_many_logs_are_looked_at_a_few_at_a_time(
 
 
 def test_segment_that_is_not_durable_keeps_its_descriptor(tmp_path: Path) -> None:
-    """With the last descriptor the kernel may forget that a write has failed."""
+    """The kernel may forget a write error when the last descriptor of the file is closed."""
     log = PartitionLog.open(str(tmp_path), TopicPartition("topic", 0), LogConfig(segment_bytes=3 * SIZE), now_ms=NOW)
     fill(log, 7)
     log.release_descriptors()
@@ -138,7 +138,7 @@ def test_descriptors_are_let_go_at_once_when_there_are_none_left(manager: LogMan
 def test_flush_that_finds_no_descriptor_is_done_again(
     manager: LogManager, monkeypatch: pytest.MonkeyPatch, operation: str
 ) -> None:
-    """It was taken for a failed fsync, and the directory went offline."""
+    """A file that cannot be opened is not a failed fsync, so the directory stays online."""
     log = create(manager, segment_bytes=3 * SIZE)
     for sequence in range(4):
         append(log, batch(producer_id=1, producer_epoch=0, base_sequence=sequence))
@@ -157,12 +157,12 @@ def test_flush_that_finds_no_descriptor_is_done_again(
     synced.clear()
     log.flush(now_ms=NOW)
     assert log.recovery_point == 4
-    # What was sealed and what was written for recovery are not forgotten.
+    # The retry must include the sealed segment's index and the producer snapshot.
     assert {f"{0:020}.index", f"{3:020}.snapshot"} <= set(synced)
 
 
 def test_partition_may_be_deleted_while_it_is_flushed(manager: LogManager) -> None:
-    """A file that had been closed is opened again by its name, which is another one then."""
+    """A flush reopens closed files by name, and the deletion has changed their path."""
     log = create(manager, segment_bytes=3 * SIZE)
     fill(log, 3)
     log.flush(now_ms=NOW)
@@ -185,7 +185,7 @@ def test_first_append_that_finds_no_descriptor_is_refused(manager: LogManager, m
 
 @pytest.mark.parametrize("offset", [0, 4, 7])
 def test_cut_that_finds_no_descriptor_is_refused_before_it_begins(manager: LogManager, offset: int) -> None:
-    """It took the directory offline, half of it done."""
+    """A truncation that fails halfway would have to take the directory offline."""
     log = create(manager, segment_bytes=3 * SIZE)
     for sequence in range(8):
         append(log, batch(producer_id=1, producer_epoch=0, base_sequence=sequence))
@@ -212,7 +212,7 @@ def test_cut_that_finds_no_descriptor_is_refused_before_it_begins(manager: LogMa
 
 
 def reopened(path: Path, entries: int) -> PartitionLog:
-    """A log in the middle of a segment that has so many index entries, as a start finds it."""
+    """A reopened log whose active segment has `entries` index entries."""
     topic_partition, config = TopicPartition("topic", 0), LogConfig(index_interval_bytes=0)
     log = PartitionLog.open(str(path), topic_partition, config, now_ms=NOW)
     for number in range(entries + 1):
@@ -229,8 +229,7 @@ def offset_at(log: PartitionLog, timestamp: int) -> int:
 
 
 def test_appends_need_no_descriptor_once_the_log_is_open(tmp_path: Path) -> None:
-    """An index that moved its tail on opened its file, behind the write of the batch: the next one got the same
-    offset."""
+    """An index must not fail after the batch is written, or the next batch would get the same offset."""
     log = reopened(tmp_path, 1100)
     segment = log.segments.active
     for number in range(1101, 5000):
@@ -238,7 +237,7 @@ def test_appends_need_no_descriptor_once_the_log_is_open(tmp_path: Path) -> None
         with no_descriptors():
             assert append(log, batch(timestamp=NOW + number)).first_offset == number
     assert segment.size == log.log_end_offset * SIZE
-    # All but the first batch that was appended to the log each time that it was opened.
+    # Every batch has an entry, except the first one after each of the two opens.
     assert segment.offset_index.entries == segment.time_index.entries == 4998
     assert offset_at(log, NOW + 700) == 700
     assert offsets_of(batches_of(log)) == list(range(5000))
@@ -246,8 +245,7 @@ def test_appends_need_no_descriptor_once_the_log_is_open(tmp_path: Path) -> None
 
 @pytest.mark.parametrize("suffix", [".index", ".timeindex"])
 def test_damaged_index_refuses_no_append(tmp_path: Path, suffix: str) -> None:
-    """Only its last entry is looked at when it is opened; a block before that was found damaged behind the write of a
-    batch."""
+    """Opening an index checks only its last entry, so earlier damage can be found during an append."""
     log = reopened(tmp_path, 1100)
     size = 8 if suffix == ".index" else 12
     with open(tmp_path / f"{0:020}{suffix}", "r+b") as file:
@@ -260,7 +258,7 @@ def test_damaged_index_refuses_no_append(tmp_path: Path, suffix: str) -> None:
 
 
 def test_append_is_done_when_the_batch_is_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whatever becomes of its index entry."""
+    """The append succeeds even if its index entry cannot be written."""
     log = reopened(tmp_path, 10)
     segment = log.segments.active
     segment.close_handles()
@@ -297,7 +295,7 @@ def test_deleted_partition_is_removed_later(
 
 
 def test_start_with_more_partitions_than_descriptors_says_so(manager: LogManager, tmp_path: Path) -> None:
-    """The directory was said to have failed, and all its partitions were offline."""
+    """Too few descriptors must not be reported as a failure of the log directory."""
     for partition in range(30):
         fill(create(manager, partition), 1)
     manager.close(NOW)
@@ -309,8 +307,8 @@ def test_start_with_more_partitions_than_descriptors_says_so(manager: LogManager
         again.close_handles()
 
 
-def test_refusals_of_one_kind_are_told_of_now_and_then(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    """Each refused request wrote a line."""
+def test_refusals_of_one_kind_are_logged_at_a_limited_rate(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    """One line for each refused request would flood the log."""
     log_dir = LogDir(str(tmp_path))
     for code in (errno.ENOSPC, errno.EMFILE) * 1000:
         log_dir.io_error("appending", OSError(code, os.strerror(code)))

@@ -30,6 +30,6 @@ def test_directory_is_synced_by_fsync(tmp_path: Path) -> None:
         capture_output=True,
         text=True,
     )
-    # The directory was synced; the line behind it shows that fdatasync fails.
+    # Syncing the directory succeeded. The error in line 4 shows that fdatasync does fail.
     assert "line 4" in done.stderr
     assert "Input/output error" in done.stderr

@@ -16,7 +16,9 @@ LATER = 10 * 60_000
 
 
 @pytest.mark.fuse
-def test_directory_of_a_deleted_topic_goes_when_its_last_reader_has(mount_fuse: Mount, managers: MakeManager) -> None:
+def test_directory_of_a_deleted_topic_is_removed_after_its_last_reader_closes(
+    mount_fuse: Mount, managers: MakeManager
+) -> None:
     """FUSE and NFS keep a deleted file under another name as long as it is open."""
     root = mount_fuse()
     manager = managers(root)

@@ -28,7 +28,7 @@ DERIVED = (".index", ".timeindex", ".txnindex", ".snapshot")
 
 @pytest.fixture(params=["closed", "killed", "stripped"])
 def how(request: pytest.FixtureRequest) -> str:
-    """Closed properly; killed, with nothing flushed; and all that can be derived from the log taken away."""
+    """The state of the directory: closed cleanly, killed with nothing flushed, or without its derived files."""
     return str(request.param)
 
 
@@ -52,7 +52,7 @@ def loaded(request: pytest.FixtureRequest, tmp_path: Path, how: str) -> Iterator
 
 
 def config_for(topic: str) -> LogConfig:
-    """As far as it matters to the indexes; see GoldenClient.java."""
+    """The topic's configuration, as far as it affects the indexes (GoldenClient.java)."""
     return LogConfig(index_interval_bytes=256) if topic == "segments" else LogConfig()
 
 
@@ -70,7 +70,7 @@ def log_of(manager: LogManager, partition: GoldenPartition) -> PartitionLog:
 
 
 def consume(log: PartitionLog, isolation: str, end: int, max_bytes: int = 3000) -> list[Record]:
-    """What a consumer sees: it leaves control batches out, and at read_committed the aborted transactions."""
+    """Returns the records that a consumer delivers: no control batches, and at read_committed no aborted records."""
     records: list[Record] = []
     offset = log.log_start_offset
     while offset < end:
@@ -103,7 +103,7 @@ def test_offsets_and_identity_are_found(loaded: tuple[str, LogManager], how: str
         assert log.recovered_from_crash == (how != "closed")
 
 
-def test_records_are_those_that_kafka_serves(loaded: tuple[str, LogManager]) -> None:
+def test_records_equal_the_ones_that_kafka_serves(loaded: tuple[str, LogManager]) -> None:
     name, manager = loaded
     for partition in partitions_of(name):
         log = log_of(manager, partition)
@@ -117,7 +117,7 @@ def test_records_are_those_that_kafka_serves(loaded: tuple[str, LogManager]) -> 
 
 
 @pytest.mark.parametrize("max_bytes", [1, 500, 1 << 20])
-def test_committed_records_are_those_that_kafka_serves(loaded: tuple[str, LogManager], max_bytes: int) -> None:
+def test_committed_records_equal_the_ones_that_kafka_serves(loaded: tuple[str, LogManager], max_bytes: int) -> None:
     name, manager = loaded
     for partition in partitions_of(name):
         log = log_of(manager, partition)
@@ -170,7 +170,7 @@ def as_values(entries: list[ProducerEntry]) -> list[tuple[int, ...]]:
 
 
 @pytest.mark.parametrize("name", SERVED)
-def test_what_is_derived_from_kafkas_log_is_what_kafka_derived(name: str, tmp_path: Path) -> None:
+def test_files_rebuilt_from_kafkas_log_equal_kafkas_own(name: str, tmp_path: Path) -> None:
     managers = []
     for kind in ("kafka", "derived"):
         directory = tmp_path / kind

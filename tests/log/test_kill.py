@@ -1,5 +1,5 @@
-"""A process that appends is killed with -9 at random instants: what it acknowledged is there, and all that is derived
-fits.
+"""A process that appends is killed with -9 at random instants: all acknowledged records survive, and the indexes match
+them.
 
 20 rounds in a normal run; `make kill-test` does 1,000 (KSTORE_KILL_ROUNDS).
 """
@@ -25,7 +25,7 @@ Acknowledged = dict[tuple[int, int], tuple[int, int, int]]
 
 
 def kill_one(directory: Path, seed: int, chance: random.Random, acknowledged: Acknowledged) -> None:
-    """Lets a victim work for a moment, kills it, and takes down what it had acknowledged by then."""
+    """Runs a victim for a moment, kills it, and records the appends that it has acknowledged."""
     victim = subprocess.Popen(
         [sys.executable, "-m", "tests.log.kill_victim", str(directory), str(seed)],
         stdout=subprocess.PIPE,
@@ -33,7 +33,7 @@ def kill_one(directory: Path, seed: int, chance: random.Random, acknowledged: Ac
     )
     assert victim.stdout is not None
     assert victim.stdout.readline() == b"ready\n"
-    # A victim that waits for us to read is as good as dead already: read on while it works.
+    # Keep reading while the victim works, because a full pipe would block it.
     deadline = time.monotonic() + chance.uniform(0.0, 0.15)
     os.set_blocking(victim.stdout.fileno(), False)
     heard = bytearray()

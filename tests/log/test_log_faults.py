@@ -74,7 +74,7 @@ def test_whatever_operation_fails_nothing_acknowledged_is_lost(code: int, and_al
         acknowledged, flushed = life(log)
         log.memory.fault = None
         where = f"operation {nth}: {fault.failed}"
-        # What was acknowledged is in order, without a hole, and can be read while the directory is online.
+        # Acknowledged offsets increase up to the log end, and are readable while the directory is online.
         assert acknowledged == sorted(set(acknowledged)), where
         assert log.log_end_offset == (acknowledged[-1] + 1 if acknowledged else 0), where
         if log.log_dir.failure is None:
@@ -90,7 +90,7 @@ def test_whatever_operation_fails_nothing_acknowledged_is_lost(code: int, and_al
         assert offsets_of(batches_of(again)) == list(range(again.log_start_offset, again.log_end_offset)), where
 
 
-def test_full_disk_refuses_reads_on_and_accepts_when_there_is_room() -> None:
+def test_full_disk_refuses_appends_serves_reads_and_recovers_with_space() -> None:
     log = MemoryLog.create(TP, LogConfig(), now_ms=NOW)
     fill(log, 3)
     log.memory.room = sum(len(file.data) for file in log.memory.files.values()) + SIZE // 2
@@ -106,7 +106,7 @@ def test_full_disk_refuses_reads_on_and_accepts_when_there_is_room() -> None:
 
 
 @pytest.mark.parametrize("from_leader", [False, True])
-def test_a_new_epoch_of_the_producer_and_what_another_leader_took_end_the_refusal(from_leader: bool) -> None:
+def test_refusal_ends_with_a_new_producer_epoch_or_a_replicated_batch(from_leader: bool) -> None:
     log = MemoryLog.create(TP, LogConfig(), now_ms=NOW)
     log.memory.fault = lambda kind, name: errno.ENOSPC if kind == "write" else None
     with pytest.raises(KafkaStorageError):

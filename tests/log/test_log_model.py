@@ -1,7 +1,7 @@
 """A log on disk, one in memory and a list agree after any sequence of appends, reads, cuts, deletions and crashes.
 
-A crash of the log on disk is a kill: all that was written is there. One of the log in memory is a power loss: what was
-flushed is there. After each the other log begins again from the same files.
+A crash of the log on disk is a kill: all written data survives. A crash of the log in memory is a power loss: only
+flushed data survives. After each crash the other log restarts from the same files.
 """
 
 import shutil
@@ -156,14 +156,14 @@ class LogMachine(RuleBasedStateMachine):
 
     @rule(part=st.floats(0, 1))
     def truncate(self, part: float) -> None:
-        # Between batches: what follows a cut inside one depends on whether the log was restarted before.
+        # Truncate between batches, because the result of a cut inside a batch depends on earlier restarts.
         ends = [self.start, *(entry[1] for entry in self.batches if entry[1] > self.start)]
         self.cut(ends[int((len(ends) - 1) * part)])
 
     def cut(self, offset: int) -> None:
         for log in self.both():
             log.truncate_to(offset, now_ms=self.clock)
-        # A cut is not durable by itself: after a power loss what was cut might be there again.
+        # A truncation is not durable by itself: the removed records might reappear after a power loss.
         self.memory.memory.sync_all()
         self.forget(offset)
         self.flushed = self.end
@@ -192,7 +192,7 @@ class LogMachine(RuleBasedStateMachine):
         self.disk.complete_flush(job, now_ms=self.clock)
         self.disk.close()
         self.disk = self.opened(str(self.path), clean_shutdown=True)
-        # Where the start lies inside a batch that was cut, the log begins anew.
+        # If the log start offset is inside a truncated batch, the log restarts empty.
         assert not self.disk.recovered_from_crash or self.start == self.end
         self.memory_as_disk(clean_shutdown=True)
 
@@ -227,7 +227,7 @@ class LogMachine(RuleBasedStateMachine):
         return log
 
     def memory_as_disk(self, **arguments: object) -> None:
-        """A restart forgets what the files do not tell: both logs begin again from the same files."""
+        """Reopens the log in memory from the files on disk, because a restart keeps only the state in the files."""
         directory = MemoryDirectory()
         for path in self.path.iterdir():
             if path.suffix not in (".index", ".timeindex"):
@@ -283,7 +283,7 @@ class LogMachine(RuleBasedStateMachine):
         for one in found:
             assert (None if one is None else one.offset) == expected
 
-    # --- always ---
+    # --- invariants ---
 
     @invariant()
     def offsets_agree(self) -> None:

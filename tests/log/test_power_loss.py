@@ -1,4 +1,4 @@
-"""Power losses: what a flush has confirmed is there afterwards, and all that is derived from it fits."""
+"""Power losses: flushed records survive, and the indexes, snapshots and epochs match them."""
 
 import errno
 import random
@@ -20,7 +20,7 @@ SIZE = len(batch())
 
 
 def start_to_be_said(log: PartitionLog) -> int:
-    """What log-start-offset-checkpoint is to say of the log; 0 where it says nothing."""
+    """Returns the log's entry for log-start-offset-checkpoint, or 0 if it has none."""
     work = Checkpoints({log.topic_partition: log}).begin_write(log.log_dir, LOG_START_OFFSET_CHECKPOINT)
     return 0 if work is None else work.replacement.offsets.get(TP, 0)
 
@@ -56,7 +56,7 @@ def test_indexes_of_a_segment_that_was_sealed_where_a_flush_had_ended_survive(fl
     for number in range(4):
         append(log, batch(timestamp=NOW + number))
     log.flush(now_ms=NOW)
-    append(log, batch(timestamp=NOW))  # the roll seals what is durable but for its indexes
+    append(log, batch(timestamp=NOW))  # the roll seals a segment whose records are durable, but not its indexes
     assert [s.base_offset for s in log.segments] == [0, 4]
     if flushed_again:
         log.flush(now_ms=NOW)
@@ -70,7 +70,7 @@ def test_indexes_of_a_segment_that_was_sealed_where_a_flush_had_ended_survive(fl
     assert found.offset == 3
 
 
-def test_time_index_that_lost_more_than_the_offset_index_is_made_up_for() -> None:
+def test_max_timestamp_is_recovered_if_the_time_index_lost_its_tail() -> None:
     config = LogConfig(index_interval_bytes=1)
     log = MemoryLog.create(TP, config, now_ms=NOW)
     for number in range(6):
@@ -130,7 +130,7 @@ def test_flush_that_finds_a_segment_deleted_makes_that_durable(tmp_path: Path, m
 
 
 def shortened(batches: int, name: str, size: int) -> MemoryDirectory:
-    """What a power loss left of a log of six batches a segment, of which nothing had been flushed."""
+    """An unflushed log of six batches per segment, in which a power loss has cut file `name` to `size`."""
     log = MemoryLog.create(TP, LogConfig(segment_bytes=6 * SIZE), now_ms=NOW)
     fill(log, batches)
     del log.memory.files[name].data[size:]
@@ -156,12 +156,14 @@ def test_segments_behind_a_hole_do_not_come_back_beside_what_is_flushed_in_their
     assert [segment.base_offset for segment in opened(log.memory, LogConfig(), 0, log.recovery_point).segments] == [0]
 
 
-# --- every moment, and whatever of what was not synced is there ---
+# --- a power loss at every moment, with a random part of the unsynced data ---
 
 
 class Moment:
-    """What a power loss may find: for each name the file that is durable under it and the one that is not yet, for each
-    file what is durable of it and what was written. `confirmed` is where the last flush ended."""
+    """A snapshot of a directory with the durable and the current version of each name and of each file's bytes.
+
+    A power loss may leave either version. `confirmed` is the end offset of the last flush.
+    """
 
     def __init__(self, directory: MemoryDirectory, confirmed: int) -> None:
         self.confirmed = confirmed
@@ -171,7 +173,7 @@ class Moment:
         self.contents = {key: (file.durable, bytes(file.data)) for key, file in files.items()}
 
     def after_power_loss(self, choose: random.Random, *, keeps_order: bool = False) -> MemoryDirectory:
-        """`keeps_order`: of the names all are there or none, as a journal has it; else whichever."""
+        """With `keeps_order`, all changes of names survive or none, as with a journal. Otherwise any subset does."""
         directory = MemoryDirectory()
         kept = {key: self._kept(*content, choose) for key, content in self.contents.items()}
         all_or_none = choose.randrange(2)
@@ -194,7 +196,7 @@ class Moment:
 
     @staticmethod
     def _kept(durable: bytes, written: bytes, choose: random.Random) -> bytes:
-        """Of what was written since: nothing, all, the beginning, or the length without the bytes."""
+        """Chooses which unsynced bytes survive: none, all, a prefix, or a prefix with zeros up to the full length."""
         if durable == written:
             return written
         cut = choose.randint(min(len(durable), len(written)), len(written))
@@ -283,8 +285,8 @@ def test_whatever_a_power_loss_leaves_is_a_log_with_all_that_was_confirmed(seed:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_what_was_cut_does_not_come_back_beside_what_was_flushed_in_its_place(seed: int) -> None:
-    """Segments above the cut could come back, for nothing made it durable that they were gone."""
+def test_truncated_segments_do_not_reappear_beside_newer_flushed_records(seed: int) -> None:
+    """The deletion of the segments above the truncation must be durable before later records are."""
     life = Life(seed)
     for _ in range(20):
         life.append(0, batch())
@@ -305,7 +307,8 @@ def test_what_was_cut_does_not_come_back_beside_what_was_flushed_in_its_place(se
 
 class Deletions:
     """A log under a seeded load of appends, deletions, flushes and kills of its process; `moments` are before and after
-    each of its syncs, with what the checkpoint files say then and how far flushes have confirmed."""
+    each of its syncs, with the checkpointed offsets and the end of the last flush.
+    """
 
     def __init__(self, seed: int) -> None:
         self.choose = random.Random(seed)
@@ -315,7 +318,7 @@ class Deletions:
         self.written: list[bytes] = []
         self.job: FlushJob | None = None
         self.confirmed = 0
-        # What the files say: log start, recovery point.
+        # The checkpointed log start offset and recovery point.
         self.said = (0, 0)
         self.highest_start = 0
         self.moments: list[tuple[Moment, tuple[int, int], int]] = []
@@ -354,7 +357,7 @@ class Deletions:
         self.look()
 
     def killed(self) -> None:
-        """The process ends: what it had written is there, what it remembered is not."""
+        """Simulates a kill: written data survives, and the state in memory is lost."""
         self.log.memory.fault, self.job = None, None
         self.log = opened(self.log.memory, self.config, *self.said)
         self.log.memory.fault = self.before
@@ -363,7 +366,7 @@ class Deletions:
 
 @pytest.mark.parametrize("seed", range(60))
 def test_a_log_of_which_segments_were_deleted_has_no_hole_and_all_that_was_confirmed_above_its_start(seed: int) -> None:
-    """What is deleted need never have been flushed; yet a recovery point had passed it."""
+    """A deleted segment may never have been flushed, although the recovery point has passed it."""
     life = Deletions(seed)
     for _ in range(50):
         life.step()

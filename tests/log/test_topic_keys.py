@@ -1,4 +1,4 @@
-"""What a topic may be configured with, and what the broker's own keys say for it."""
+"""Topic configuration: the valid keys and values, and the defaults from the broker's keys."""
 
 import pytest
 

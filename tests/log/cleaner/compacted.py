@@ -49,7 +49,7 @@ def cleaner_of(log: PartitionLog, **options: object) -> LogCleaner:
 
 
 def clean(log: PartitionLog, *, now_ms: int = NOW, **options: object) -> LogCleaner:
-    """Cleans what there is to clean, in this thread."""
+    """Runs all due cleanings in this thread."""
     cleaner = cleaner_of(log, **{"backoff_ms": 0, **options})
     log.flush(now_ms=now_ms)
     cleaner.run_due(now_ms)
@@ -57,7 +57,7 @@ def clean(log: PartitionLog, *, now_ms: int = NOW, **options: object) -> LogClea
 
 
 def records_of(log: PartitionLog) -> list[Record]:
-    """All that lie in the log but markers."""
+    """Returns all records of the log except transaction markers."""
     return [record for each in batches_of(log) if not each.is_control for record in each.records()]
 
 
@@ -66,7 +66,7 @@ def items_of(log: PartitionLog) -> list[tuple[int, bytes | None, bytes | None]]:
 
 
 def committed_records(log: PartitionLog) -> list[Record]:
-    """What a consumer at read_committed is given, from the log's start to its last stable offset."""
+    """Returns the records that a read_committed consumer gets, from the log start to the last stable offset."""
     found: list[Record] = []
     offset = log.log_start_offset
     while offset < log.last_stable_offset:
@@ -90,7 +90,7 @@ def committed_records(log: PartitionLog) -> list[Record]:
 
 
 def latest(records: Iterable[Record]) -> Mapping[bytes | None, bytes]:
-    """What a reader who keeps a table ends with."""
+    """Returns the latest value of each key. A tombstone removes its key."""
     table: dict[bytes | None, bytes] = {}
     for record in records:
         if record.value is None:

@@ -75,7 +75,7 @@ def test_records_younger_than_the_lag_are_left() -> None:
     assert part(facts(segments=segments), min_lag_ms=200).end_offset == 20
     assert part(facts(segments=segments), min_lag_ms=100).end_offset == 30
     assert part(facts(segments=segments), min_lag_ms=401).end_offset == 10
-    # What has been cleaned once is not asked again.
+    # The lag does not apply to segments that are already clean.
     assert part(facts(segments=segments, dirty=10), min_lag_ms=450).end_offset == 10
 
 

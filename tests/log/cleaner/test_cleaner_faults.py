@@ -1,4 +1,6 @@
-"""A crash, a power loss and a failing disk at each file operation of a cleaning: the log says the same afterwards."""
+"""A crash, a power loss and a failing disk at each file operation of a cleaning: readers and producers see the same
+state afterwards.
+"""
 
 import errno
 import random
@@ -51,7 +53,7 @@ def make_dirty(log: Log) -> Log:
 
 
 def say(log: PartitionLog) -> object:
-    """What readers and producers learn from a log."""
+    """Returns the visible state of a log: the latest values, the log end offset and the producers."""
     producers = log.producer_state.producers
     return (
         latest(committed_records(log)),
@@ -75,7 +77,7 @@ def is_sound(log: PartitionLog, before: object, where: str) -> None:
     offsets = [record.offset for record in records_of(log)]
     assert offsets == sorted(set(offsets)), where
     assert not [n for n in log.directory.names() if n.endswith((".cleaned", ".swap"))], where
-    # Indexes lead where they should.
+    # The indexes lead to the right batches.
     for each in batches_of(log):
         found = log.segments.floor(each.base_offset)
         assert found is not None, where
@@ -155,7 +157,7 @@ def test_a_cleaning_that_finds_no_descriptor_takes_nothing_offline() -> None:
 
 
 def moments(log: MemoryLog) -> list[Moment]:
-    """Before each sync, rename and deletion of a cleaning, and behind it."""
+    """Returns the state of the directory before each sync, rename and deletion of a cleaning, and at its end."""
     found: list[Moment] = []
 
     def look(kind: str, name: str) -> None:
@@ -206,7 +208,7 @@ def test_kill_at_any_moment_of_a_cleaning_keeps_the_latest_records() -> None:
 
 
 class WatchedDirectory(DiskDirectory):
-    """Copies itself before each operation that changes what lies in it."""
+    """Saves a copy of itself before each operation that changes its files."""
 
     __slots__ = ("copies",)
 
@@ -270,7 +272,7 @@ def test_kill_at_any_moment_leaves_a_recoverable_directory(tmp_path: Path) -> No
         crash(again)
 
 
-def test_a_swap_without_its_log_is_no_swap() -> None:
+def test_a_swap_index_without_its_log_file_is_ignored() -> None:
     """A rename may be lost while another of the same cleaning was kept."""
     log = dirty_log()
     before = say(log)

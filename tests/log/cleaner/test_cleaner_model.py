@@ -1,8 +1,8 @@
-"""Whatever is written, cleaned, cut and crashed: readers who keep a table end with the same one.
+"""After any sequence of writes, cleanings, truncations and crashes, the latest value of each key is correct.
 
-The log is compared with a list of all that was ever appended. After each step: what is left of the list lies in the log
-as it was written; the last committed value of each key is there; tombstones and markers went only after their time; the
-end of the log and the state of its producers are what they would be without cleaning.
+The log is compared with a list of all appended records. After each step: the remaining records are unchanged; the last
+committed value of each key is present; tombstones and markers were removed only after their retention time; the log end
+offset and the producer state are the same as without cleaning.
 """
 
 import tempfile
@@ -48,7 +48,7 @@ class CleanedLogMachine(RuleBasedStateMachine):
         self.aborted: set[int] = set()  # offsets
         self.open: dict[int, list[int]] = {}  # producer id -> offsets of its transaction
         self.sequences: dict[int, int] = {}
-        # When a tombstone was first met by a cleaning, from which its time counts.
+        # The time of the first cleaning that saw each tombstone. Its retention counts from then.
         self.met: dict[int, int] = {}
 
     def teardown(self) -> None:
@@ -163,7 +163,7 @@ class CleanedLogMachine(RuleBasedStateMachine):
         self.log.first_dirty_offset = old.first_dirty_offset
         self.commit()
 
-    # --- what holds ---
+    # --- invariants ---
 
     @invariant()
     def what_is_left_lies_as_it_was_written(self) -> None:

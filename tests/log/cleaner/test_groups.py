@@ -27,12 +27,12 @@ def test_indexes_have_to_fit_too() -> None:
     assert groups(sizes((0, 1, 0, 60), (10, 1, 0, 60)), index=100, end=20) == [[0], [10]]
 
 
-def test_offsets_stay_within_reach_of_the_first() -> None:
+def test_relative_offsets_of_a_group_must_fit() -> None:
     far = MAX_RELATIVE_OFFSET
     assert groups(sizes((0, 1, 0, 0), (10, 1, 0, 0)), end=far + 1) == [[0, 10]]
     assert groups(sizes((0, 1, 0, 0), (10, 1, 0, 0)), end=far + 2) == [[0], [10]]
     assert groups(sizes((0, 1, 0, 0), (10, 1, 0, 0), (far + 2, 1, 0, 0)), end=far + 9) == [[0], [10, far + 2]]
-    # An empty one has no offsets.
+    # An empty segment has no offsets.
     assert groups(sizes((0, 1, 0, 0), (10, 0, 0, 0)), end=far + 2) == [[0, 10]]
 
 

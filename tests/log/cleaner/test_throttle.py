@@ -1,4 +1,4 @@
-"""The rate is kept over any row of slices."""
+"""The cleaner's throttle keeps its rate over any sequence of work slices."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -20,7 +20,7 @@ def test_slice_size_follows_the_rate_limit() -> None:
 
 @given(st.floats(100, 1e7), st.lists(st.tuples(st.floats(0, 2), st.integers(0, 500)), min_size=1, max_size=50))
 def test_the_rate_is_kept(rate: float, slices: list[tuple[float, int]]) -> None:
-    """Each slice does a part of what is allowed at once, and takes some time."""
+    """Each slice processes a fraction of the allowed bytes, and takes some time."""
     throttle = Throttle(rate)
     now = start = 1000
     done = 0
@@ -29,7 +29,7 @@ def test_the_rate_is_kept(rate: float, slices: list[tuple[float, int]]) -> None:
         now += took
         done += size
         now += throttle.pause_ms(size, now)
-    # What is not paused for yet is at most one check's worth.
+    # The throttle may be ahead of its rate by at most one check interval.
     assert done * 1000 / rate <= (now - start) + 300 + 2 * len(slices)
 
 

@@ -1,4 +1,4 @@
-"""Transactions on the way of a walk: what the inner loops know of them is what a look at each batch would say."""
+"""Transactions during a cleaning: the compactor's cached outcomes give the same result as a lookup for each batch."""
 
 from collections.abc import Iterator
 
@@ -36,7 +36,7 @@ def log_of(plan: Steps) -> tuple[bytes, list[AbortedTxn]]:
         data += builder.build()
         if producer_id:
             begun.setdefault(producer_id, offset)
-    for producer_id, first_offset in begun.items():  # nothing undecided is ever walked
+    for producer_id, first_offset in begun.items():  # the cleaner never reads an open transaction
         aborted.append(AbortedTxn(producer_id, first_offset, len(plan) + producer_id, len(plan) + 9))
     return bytes(data), aborted
 

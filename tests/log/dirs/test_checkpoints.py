@@ -1,4 +1,4 @@
-"""What the checkpoints say, when they say it, and what is believed of it (LogManagerTest)."""
+"""The offset checkpoints: their contents, when they are written, and how far a start trusts them (LogManagerTest)."""
 
 import errno
 import os
@@ -54,8 +54,8 @@ def test_deleted_records_stay_deleted(tmp_path: Path, managers: MakeManager) -> 
 
 
 @pytest.mark.parametrize("offset", ["90", "4"])
-def test_damaged_start_offset_is_not_believed_later_either(tmp_path: Path, managers: MakeManager, offset: str) -> None:
-    """The log grew beyond the wrong offset before the next checkpoint, and was cut there at the next start."""
+def test_damaged_start_offset_is_not_trusted_later_either(tmp_path: Path, managers: MakeManager, offset: str) -> None:
+    """The checkpoint must be corrected at once, because the log may grow beyond the wrong offset before a crash."""
     manager = managers(tmp_path)
     fill(create(manager), 3)
     manager.close(NOW)
@@ -67,8 +67,8 @@ def test_damaged_start_offset_is_not_believed_later_either(tmp_path: Path, manag
     assert offsets_of(batches_of(loaded(managers, tmp_path))) == [0, 1, 2, 3, 4, 5]
 
 
-def test_bytes_behind_a_truncation_are_not_taken_for_flushed(tmp_path: Path, managers: MakeManager) -> None:
-    """The checkpoint still said 10 when the log had been cut at 4 and grown again: damage behind was not looked for."""
+def test_records_appended_after_a_truncation_do_not_count_as_flushed(tmp_path: Path, managers: MakeManager) -> None:
+    """A truncation must lower the checkpointed recovery point, so that recovery checks the new records."""
     manager = managers(tmp_path)
     log = create(manager)
     fill(log, 10)
@@ -138,7 +138,7 @@ def test_truncation_fails_if_its_checkpoint_cannot_be_written(
 
 
 def test_log_that_ends_before_its_recovery_point_is_not_trusted_up_to_it(tmp_path: Path, managers: MakeManager) -> None:
-    """A power loss took what had been fsynced; the old recovery point covered what came next."""
+    """The recovery point must be lowered to the log end, or it would cover later records that are not flushed."""
     manager = managers(tmp_path)
     fill(create(manager), 10)
     manager.logs[TP].flush(now_ms=NOW)
@@ -170,10 +170,8 @@ def test_checkpoints_of_a_deleted_partition_are_not_taken_for_a_new_one(tmp_path
     assert (log.log_start_offset, log.log_end_offset, log.recovery_point) == (0, 2, 0)
 
 
-def test_checkpoint_that_is_on_its_way_does_not_speak_of_a_new_partition_of_an_old_name(
-    tmp_path: Path, managers: MakeManager
-) -> None:
-    """The offset of the deleted one was written behind the new one's back."""
+def test_pending_checkpoint_has_no_offset_for_a_recreated_partition(tmp_path: Path, managers: MakeManager) -> None:
+    """The offset of the deleted partition must not be written after the new one with its name exists."""
     manager = managers(tmp_path)
     manager.run_due(NOW)
     fill(create(manager), 5)
@@ -234,7 +232,7 @@ def test_high_watermark_is_kept_before_the_start_offset_that_it_bounds(tmp_path:
 def test_no_checkpoint_is_written_into_a_directory_that_has_failed_since_it_was_due(
     tmp_path: Path, managers: MakeManager
 ) -> None:
-    """Those that one tick had given out synced the directory again whose fsync had just failed."""
+    """A pending write must not sync a directory again after its fsync has failed."""
     manager = managers(tmp_path)
     fill(create(manager), 1)
     manager.tick(NOW, NOW)

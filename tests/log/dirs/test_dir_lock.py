@@ -1,4 +1,4 @@
-"""The lock of a log directory: who has it, in this process, in another one and after a fork."""
+"""The lock of a log directory: within one process, between processes, and after a fork."""
 
 import os
 import subprocess

@@ -1,4 +1,4 @@
-"""An incarnation lasts as long as nothing that was written can have been lost."""
+"""An incarnation lasts as long as no written data can have been lost."""
 
 import errno
 from pathlib import Path
@@ -36,7 +36,7 @@ def test_incarnation_survives_a_clean_shutdown_and_a_reboot(tmp_path: Path) -> N
     for name in ("a", "b"):
         (tmp_path / name / CLEAN_SHUTDOWN_FILE).touch()
     assert continue_incarnation(dirs, "boot 2") == first
-    # The directories are used in this start of the machine: only its crash is one.
+    # The directories were last used in boot 2, so only a new boot without a clean shutdown ends the incarnation.
     for name in ("a", "b"):
         (tmp_path / name / CLEAN_SHUTDOWN_FILE).unlink()
     assert continue_incarnation(dirs, "boot 2") == first
@@ -74,7 +74,7 @@ def test_directories_of_different_incarnations_begin_another_one(tmp_path: Path)
 
 @pytest.mark.parametrize("names", [("a",), ("a", "b", "c")])
 def test_changed_set_of_directories_starts_a_new_incarnation(tmp_path: Path, names: tuple[str, ...]) -> None:
-    """One that is not there any more may have held the only copy."""
+    """A removed directory may have held the only copy of a partition."""
     first = continue_incarnation(directories(tmp_path, "a", "b"), "boot 1")
     assert continue_incarnation(directories(tmp_path, *names), "boot 1") != first
 

@@ -1,4 +1,4 @@
-"""Loading what lies in the log directories: what belongs to no topic, and partitions that are there twice."""
+"""Loading the log directories: stray partitions of unknown topics, and partitions that exist twice."""
 
 import errno
 from collections.abc import Iterator
@@ -67,7 +67,7 @@ def test_strays_are_set_aside_and_nothing_of_them_is_deleted(tmp_path: Path) -> 
 
 @pytest.mark.parametrize("stray_in", ["a", "b"])
 def test_stray_is_not_in_the_way_of_the_right_log(tmp_path: Path, stray_in: str) -> None:
-    """The first that was found was taken for the partition, and the right one was offline."""
+    """The right log must be served, whichever of the two directories is loaded first."""
     for name in "ab":
         make(tmp_path / name, topic_id=OLD if name == stray_in else NEW, records=5 if name == stray_in else 2)
     with loaded(tmp_path / "a", tmp_path / "b") as manager:
@@ -77,7 +77,7 @@ def test_stray_is_not_in_the_way_of_the_right_log(tmp_path: Path, stray_in: str)
 
 
 def test_stray_that_cannot_be_loaded_is_set_aside_too(tmp_path: Path) -> None:
-    """It kept its name, and no new topic could have it."""
+    """The stray must be renamed, so that a new topic can use its name."""
     directory = make(tmp_path, topic_id=OLD)
     (segment,) = directory.glob("*.log")
     content = bytearray(segment.read_bytes())
@@ -91,7 +91,7 @@ def test_stray_that_cannot_be_loaded_is_set_aside_too(tmp_path: Path) -> None:
 def test_failed_rename_of_a_stray_takes_only_its_directory_offline(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """One refused rename stopped the whole start."""
+    """A failed rename must not stop the start of the broker."""
     make(tmp_path / "a", "gone")
     make(tmp_path / "b")
     rename = DiskDirectory.rename_self
@@ -109,7 +109,7 @@ def test_failed_rename_of_a_stray_takes_only_its_directory_offline(
 
 
 def test_partition_in_two_directories_stops_the_start_and_both_are_named(tmp_path: Path) -> None:
-    """One of them was served, whichever came first, and the other one's records were not seen."""
+    """Serving either one would hide the records of the other."""
     paths = [make(tmp_path / name, records=number, epoch=number) for number, name in enumerate("ab", 1)]
     with pytest.raises(ConfigError) as raised, loaded(tmp_path / "a", tmp_path / "b"):
         pass
@@ -125,8 +125,8 @@ def test_partition_in_two_directories_stops_the_start_although_one_cannot_be_loa
         pass
 
 
-def test_of_two_replicas_with_the_same_history_one_is_set_aside(tmp_path: Path) -> None:
-    """A move between two directories may end between its two renamings."""
+def test_one_of_two_replicas_with_the_same_history_is_set_aside(tmp_path: Path) -> None:
+    """A move between two directories may be interrupted between its two renames."""
     for name in "ab":
         make(tmp_path / name, records=2)
     with loaded(tmp_path / "a", tmp_path / "b") as manager:
@@ -135,10 +135,10 @@ def test_of_two_replicas_with_the_same_history_one_is_set_aside(tmp_path: Path) 
 
 
 @pytest.mark.parametrize("longer", ["a", "b"])
-def test_of_two_replicas_with_one_history_the_shorter_is_set_aside(
+def test_the_shorter_of_two_replicas_with_one_history_is_set_aside(
     tmp_path: Path, longer: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """After a power loss between the two renamings the one may lack what was not flushed: the start was refused."""
+    """After a power loss between the two renames of a move, one replica may lack its unflushed records."""
     for name in "ab":
         make(tmp_path / name, records=3 if name == longer else 2)
     with loaded(tmp_path / "a", tmp_path / "b") as manager:
@@ -148,8 +148,8 @@ def test_of_two_replicas_with_one_history_the_shorter_is_set_aside(
 
 
 @pytest.mark.parametrize("begun_in", ["a", "b"])
-def test_directory_that_was_begun_and_given_up_is_no_second_one(tmp_path: Path, begun_in: str) -> None:
-    """A full disk may keep the directory of a partition that then went elsewhere."""
+def test_empty_directory_of_a_failed_creation_is_no_duplicate(tmp_path: Path, begun_in: str) -> None:
+    """On a full disk an empty directory may remain after the partition was created elsewhere."""
     make(tmp_path / ("b" if begun_in == "a" else "a"), records=2)
     (tmp_path / begun_in / "topic-0").mkdir(parents=True)
     with loaded(tmp_path / "a", tmp_path / "b") as manager:

@@ -1,4 +1,4 @@
-"""A replica that moves to another log directory: what lies where, at each moment at which the process may end."""
+"""Moving a replica to another log directory, with a crash or an error at each step."""
 
 import errno
 import shutil
@@ -47,7 +47,7 @@ def manager(tmp_path: Path, managers: MakeManager) -> LogManager:
 
 
 def names(directory: Path) -> list[str]:
-    """The directories of partitions, without what makes them unique."""
+    """The names of the partition directories, without their unique ids."""
     found = [path.name for path in directory.iterdir() if path.is_dir()]
     return sorted(".".join([name.split(".")[0], *([name[-6:]] if "." in name else [])]) for name in found)
 
@@ -67,7 +67,9 @@ def move(manager: LogManager, to: Path) -> PartitionLog:
     return manager.moves.complete(TP, NOW)
 
 
-def test_a_replica_takes_all_it_is_with_it(manager: LogManager, tmp_path: Path, managers: MakeManager) -> None:
+def test_a_moved_replica_keeps_its_records_offsets_and_epochs(
+    manager: LogManager, tmp_path: Path, managers: MakeManager
+) -> None:
     source = manager.logs[TP]
     source.maybe_increment_log_start_offset(2)
     # An epoch in which nothing was appended is in no batch.
@@ -78,7 +80,7 @@ def test_a_replica_takes_all_it_is_with_it(manager: LogManager, tmp_path: Path, 
     assert (moved.log_start_offset, moved.high_watermark, moved.log_end_offset) == (2, 4, 5)
     assert (moved.topic_id, moved.latest_epoch) == (ID, 7)
     assert moved.leader_epoch_cache.entries == source.leader_epoch_cache.entries
-    # From the log's start on.
+    # The copy begins at the log start offset.
     copied = b"".join(path.read_bytes() for path in sorted((tmp_path / "b" / "topic-0").glob("*.log")))
     assert copied == content[2 * len(batch()) :]
     assert (names(tmp_path / "a"), names(tmp_path / "b")) == (["topic-0.delete"], ["topic-0"])
@@ -113,7 +115,7 @@ def test_copy_of_a_replica_continues_after_a_crash(manager: LogManager, tmp_path
 def test_copy_restarts_if_its_replica_may_have_been_compacted(
     manager: LogManager, tmp_path: Path, managers: MakeManager, cleaned_up_to: int | None, kept: int
 ) -> None:
-    """Its directory had failed, and the replica went on: a tombstone that is gone cannot delete what the copy has."""
+    """If the replica was compacted meanwhile, it may have lost tombstones for records that the copy still has."""
     copy = manager.moves.begin(TP, str(tmp_path / "b"), NOW)
     assert copy is not None
     append_as_follower(copy, manager.logs[TP].read(0, max_bytes=1).records.read(), leader_epoch=ANY_EPOCH, now_ms=NOW)
@@ -126,10 +128,10 @@ def test_copy_restarts_if_its_replica_may_have_been_compacted(
 
 
 class ProcessEndedError(BaseException):
-    """Nobody catches it."""
+    """Simulates the death of the process. It is no Exception, so kstore does not handle it."""
 
 
-# What a move does to the disk at its end, in this order, and once more for the directory that it leaves.
+# The disk operations that complete a move, in order. Some are repeated for the old directory.
 STEPS = (
     (DiskDirectory, "rename_self"),
     (DiskDirectory, "sync_parent"),
@@ -139,7 +141,7 @@ STEPS = (
 
 
 def end_at(monkeypatch: pytest.MonkeyPatch, call: int, error: BaseException) -> list[str]:
-    """Has the given call of the steps raise the error; the names of all calls come into the list."""
+    """Makes call number `call` of the STEPS raise `error`. Returns a list that collects the names of all calls."""
     calls: list[str] = []
 
     def counted(name: str, real: Any) -> Any:
@@ -165,7 +167,7 @@ def replica_dirs(tmp_path: Path) -> list[str]:
 def test_wherever_the_process_ends_the_next_start_has_one_whole_replica(
     manager: LogManager, tmp_path: Path, managers: MakeManager, monkeypatch: pytest.MonkeyPatch, call: int, records: int
 ) -> None:
-    """The one without checkpoints might be kept; two empty ones, and two that a power loss made unequal, stopped it."""
+    """The start must succeed and keep the checkpointed offsets, also for an empty replica."""
     source = manager.logs[TP]
     if records:
         source.maybe_increment_log_start_offset(2)
@@ -201,7 +203,7 @@ def test_temporary_error_keeps_the_directory_online_and_the_move_is_retried(
     call: int,
     error: Exception,
 ) -> None:
-    """A full disk took the directory offline; what is no OSError left a second replica, and no start after it."""
+    """Neither a full disk nor an unexpected exception may take a directory offline or leave a second replica."""
     copy = manager.moves.begin(TP, str(tmp_path / "b"), NOW)
     assert copy is not None
     copy_all(manager.logs[TP], copy)
@@ -253,7 +255,7 @@ def test_disk_failure_at_the_end_of_a_move_keeps_the_old_replica(
 
 
 def fail_at(monkeypatch: pytest.MonkeyPatch, call: int, number: int) -> list[str]:
-    """Has the given one of all calls that directories get fail; the names of all come into the list."""
+    """Makes directory operation number `call` fail with errno `number`. Returns a list of all operations' names."""
     calls: list[str] = []
 
     def counted(name: str, real: Any) -> Any:
@@ -276,7 +278,7 @@ def fail_at(monkeypatch: pytest.MonkeyPatch, call: int, number: int) -> list[str
 def test_whichever_call_fails_at_the_end_there_is_one_replica_with_all_records(
     tmp_path: Path, managers: MakeManager, number: int
 ) -> None:
-    """In this process, and at the next start; only what is no fault of the disk is tried again without one."""
+    """This holds in the same process and after a restart. The move is retried unless a directory has failed."""
     seen: set[str] = set()
     call, is_last = 0, False
     while not is_last:
@@ -308,7 +310,7 @@ def test_whichever_call_fails_at_the_end_there_is_one_replica_with_all_records(
         assert (TP in found.moves.futures) == (owner is source and not failed)
         assert offsets_of(batches_of(owner)) == [0, 1, 2, 3, 4, 5]
         assert append(owner, batch(), leader_epoch=2).first_offset == 6
-        # Nobody knows what an fsync has lost that was refused.
+        # A failed fsync is final even with ENOSPC, because the lost data is unknown.
         assert not failed or number == errno.EIO or (number, refused) == (errno.ENOSPC, "sync_parent")
         if owner is source and not failed:
             copy_all(source, found.moves.futures[TP])
@@ -320,7 +322,9 @@ def test_whichever_call_fails_at_the_end_there_is_one_replica_with_all_records(
     assert {"rename_self", "sync_parent", "open_records", "write_offsets", "write_file"} <= seen
 
 
-def test_a_copy_is_given_up_for_another_wish_or_with_its_partition(manager: LogManager, tmp_path: Path) -> None:
+def test_a_copy_is_dropped_when_its_move_is_cancelled_or_its_partition_deleted(
+    manager: LogManager, tmp_path: Path
+) -> None:
     assert manager.moves.begin(TP, str(tmp_path / "b"), NOW) is not None
     assert manager.moves.begin(TP, str(tmp_path / "a"), NOW) is None
     assert manager.moves.futures == {}
@@ -342,14 +346,14 @@ def test_new_replica_is_created_in_its_preferred_directory(manager: LogManager, 
 def test_only_the_latest_preferred_directories_are_kept(
     manager: LogManager, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Each was kept for ever, whatever topic it named."""
+    """The table is limited, because clients may name partitions that never exist."""
     monkeypatch.setattr(log_moves, "MAX_PREFERRED", 3)
     for number in (1, 2, 3, 1, 4):
         manager.moves.prefer(TopicPartition("topic", number), str(tmp_path / "b"))
     assert [key.partition for key in manager.moves.preferred] == [3, 1, 4]
 
 
-def test_wishes_that_cannot_be_met_are_refused_by_name(manager: LogManager, tmp_path: Path) -> None:
+def test_impossible_moves_are_refused_by_name(manager: LogManager, tmp_path: Path) -> None:
     with pytest.raises(LogDirNotFoundError, match="c is not among"):
         manager.moves.prefer(TP, str(tmp_path / "c"))
     with pytest.raises(InvalidTopicError):
@@ -373,7 +377,7 @@ def test_a_copy_is_cut_where_its_replica_was(manager: LogManager, tmp_path: Path
     assert copy.log_end_offset == 3
     copy_all(source, copy)
     assert copy.leader_epoch_cache.entries == source.leader_epoch_cache.entries
-    # The replica has begun anew behind it.
+    # The replica restarts at an offset beyond the end of the copy.
     source.truncate_fully_and_start_at(20, now_ms=NOW)
     copy_all(source, copy)
     assert (copy.log_start_offset, copy.log_end_offset) == (20, 20)
@@ -382,7 +386,7 @@ def test_a_copy_is_cut_where_its_replica_was(manager: LogManager, tmp_path: Path
 def test_replica_is_not_compacted_while_it_is_copied(
     manager: LogManager, tmp_path: Path, managers: MakeManager
 ) -> None:
-    """Between two attempts, and from a start to the first one, it was; and a cleaning that was under way went on."""
+    """The start of a move also aborts a running cleaning. Cleaning resumes when the move is given up."""
     log = manager.logs[TP]
     log.update_config(log.config._replace(cleanup_policy=("compact",), min_cleanable_dirty_ratio=0.0))
     log.roll(now_ms=NOW)
@@ -405,7 +409,7 @@ def test_copy_keeps_a_gap_at_the_log_end(
 ) -> None:
     source = manager.logs[TP]
     source.assign_epoch_start_offset(7, 5)
-    source.assign_epoch_start_offset(9, 6)  # of which all is compacted away, and of the one before
+    source.assign_epoch_start_offset(9, 6)  # compaction has removed all records of epochs 7 and 9
     source.skip_to(8, now_ms=NOW)
     copy = manager.moves.begin(TP, str(tmp_path / "b"), NOW)
     assert copy is not None
@@ -417,14 +421,14 @@ def test_copy_keeps_a_gap_at_the_log_end(
     assert copy.log_end_offset == 8
     moved = manager.moves.complete(TP, NOW)
     assert moved.leader_epoch_cache.entries == source.leader_epoch_cache.entries
-    assert "conflicting" not in caplog.text  # as was said of each replica with two epochs that was moved
+    assert "conflicting" not in caplog.text  # copying the epochs must not log a conflict
     append(moved, batch(), leader_epoch=9)
     manager.close(NOW)
     assert offsets_of(batches_of(managers(tmp_path / "a", tmp_path / "b").logs[TP])) == [0, 1, 2, 3, 4, 8]
 
 
 def test_copy_splits_segments_if_segment_bytes_became_smaller(manager: LogManager, tmp_path: Path) -> None:
-    """What was read of a larger segment fitted none of the copy's, and the replica was never moved."""
+    """A read from a larger segment of the replica must be split to fit the segments of the copy."""
     source = manager.logs[TP]
     source.update_config(source.config._replace(segment_bytes=2 * len(batch())))
     copy = manager.moves.begin(TP, str(tmp_path / "b"), NOW)
@@ -470,7 +474,7 @@ def test_next_flush_includes_the_unflushed_records_of_a_copy(manager: LogManager
 
 
 def test_reading_a_moved_log_keeps_its_old_directory_online(manager: LogManager, tmp_path: Path) -> None:
-    """Its files are gone in the end, and the disk that it lay on was blamed for that."""
+    """The old files are deleted after the move. A read that fails for this reason is no disk failure."""
     source = manager.logs[TP]
     source.release_descriptors()
     moved = move(manager, tmp_path / "b")
@@ -484,15 +488,13 @@ def test_reading_a_moved_log_keeps_its_old_directory_online(manager: LogManager,
     assert offsets_of(batches_of(moved)) == [0, 1, 2, 3, 4]
 
 
-def test_of_a_replica_that_moved_without_records_the_topic_id_is_made_durable(
-    manager: LogManager, tmp_path: Path
-) -> None:
-    """Nobody did it any more: the copy had been new, and the log that was opened on its files was not."""
+def test_topic_id_of_a_replica_that_moved_without_records_is_made_durable(manager: LogManager, tmp_path: Path) -> None:
+    """The log that is opened on the copy's files must take over the copy's pending initial sync."""
     manager.logs[TP].truncate_fully_and_start_at(5, now_ms=NOW)
     copy = manager.moves.begin(TP, str(tmp_path / "b"), NOW)
     assert copy is not None
     copy_all(manager.logs[TP], copy)
-    manager.tick(NOW, 0)  # the copy is no partition of which this would look after
+    manager.tick(NOW, 0)  # a tick does not sync the copy, because it is no partition yet
     moved = manager.moves.complete(TP, NOW)
     jobs = [work.job for work in manager.tick(NOW, 0) if hasattr(work, "job")]
     assert [(job.directory, job.names, job.sync_directory) for job in jobs] == [
@@ -504,8 +506,7 @@ def test_of_a_replica_that_moved_without_records_the_topic_id_is_made_durable(
 def test_moved_replica_keeps_producers_without_records(
     manager: LogManager, tmp_path: Path, managers: MakeManager, then: str
 ) -> None:
-    """What is not in the copied records was forgotten: a batch that came once more was there twice, and the producer
-    that another had fenced was let in again."""
+    """The copied records do not show these producers. Without their state, duplicates and fenced epochs would pass."""
     source = manager.logs[TP]
     batches = [batch(producer_id=7, producer_epoch=2, base_sequence=number) for number in range(3)]
     for each in batches:
@@ -529,10 +530,8 @@ def test_moved_replica_keeps_producers_without_records(
     assert append(log, batch(producer_id=7, producer_epoch=2, base_sequence=3), leader_epoch=3).first_offset == 9
 
 
-def test_a_transaction_that_is_not_decided_everywhere_holds_readers_back_where_the_replica_moved_to(
-    manager: LogManager, tmp_path: Path
-) -> None:
-    """Its marker is above the high watermark; another, of which the beginning is deleted, is open."""
+def test_undecided_transactions_still_hold_back_readers_after_a_move(manager: LogManager, tmp_path: Path) -> None:
+    """One transaction has its marker above the high watermark. Another is open, and its first records are deleted."""
     source = manager.logs[TP]
     data = {
         number: batch(producer_id=number, producer_epoch=0, base_sequence=0, transactional=True) for number in (5, 6)
@@ -557,10 +556,10 @@ def test_a_transaction_that_is_not_decided_everywhere_holds_readers_back_where_t
 
 
 @pytest.mark.parametrize("at", ["begin_close", "take_snapshot"])
-def test_a_disk_that_fails_unheard_at_the_end_of_a_move_is_not_given_the_replica(
+def test_a_move_is_not_completed_if_the_target_directory_has_failed(
     manager: LogManager, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, at: str
 ) -> None:
-    """Where its failure was only noted, the replica was moved to it, and was offline with all its records."""
+    """The failure is only recorded, not raised. Completing the move would take the replica offline."""
     source = manager.logs[TP]
     append(source, batch(producer_id=7, producer_epoch=0, base_sequence=0), leader_epoch=3)
     copy = manager.moves.begin(TP, str(tmp_path / "b"), NOW)
@@ -584,10 +583,8 @@ def test_a_disk_that_fails_unheard_at_the_end_of_a_move_is_not_given_the_replica
     assert names(tmp_path / "a") == ["topic-0"]
 
 
-def test_a_copy_need_not_remember_the_transactions_that_are_decided_where_its_replica_is_committed(
-    manager: LogManager, tmp_path: Path
-) -> None:
-    """It remembered all of them, and looked for the earliest with each batch: copying was quadratic."""
+def test_high_watermark_of_a_copy_advances_while_it_is_copied(manager: LogManager, tmp_path: Path) -> None:
+    """This lets the copy forget decided transactions. Otherwise copying would take quadratic time."""
     source = manager.logs[TP]
     for sequence in range(3):
         data = batch(producer_id=5, producer_epoch=0, base_sequence=sequence, transactional=True)

@@ -1,4 +1,4 @@
-"""The partitions of a broker: made where there is room, deleted, lost with a directory (LogManagerTest)."""
+"""The partitions of a broker: their creation, their deletion, and the failure of their directory (LogManagerTest)."""
 
 import errno
 import os
@@ -27,7 +27,7 @@ def test_partition_is_made_once_and_found(tmp_path: Path, managers: MakeManager)
     assert manager.get(TP) is log
 
 
-def test_topic_ids_are_held_against_each_other(tmp_path: Path, managers: MakeManager) -> None:
+def test_different_topic_id_is_refused(tmp_path: Path, managers: MakeManager) -> None:
     manager = managers(tmp_path)
     manager.get_or_create(TP, topic_id=bytes(16), now_ms=NOW)
     manager.get_or_create(TP, topic_id=bytes(16), now_ms=NOW)

@@ -84,7 +84,7 @@ def test_stop_flushes_no_log_that_has_not_changed_since_the_last_stop(
         run(job)
 
     monkeypatch.setattr(FlushJob, "run", noted)
-    for epoch in (5, 6):  # the leader of before, and a new one
+    for epoch in (5, 6):  # the same leader epoch as before, then a new one
         manager = managers(tmp_path)
         for log in manager.logs.values():
             log.assign_epoch_start_offset(epoch, log.log_end_offset)
@@ -346,8 +346,9 @@ def test_high_watermarks_are_kept_every_five_seconds(tmp_path: Path, managers: M
 
 
 def test_truncation_lowers_the_high_watermark_checkpoint(tmp_path: Path, managers: MakeManager) -> None:
-    """A follower was cut, took over other records and crashed: with the watermark that was written down before, they
-    were taken for committed (rule watermark-checkpoint)."""
+    """Otherwise records that a follower fetches after the truncation would count as committed after a crash (rule
+    watermark-checkpoint).
+    """
     manager = managers(tmp_path)
     log = create(manager)
     fill(log, 5)
@@ -410,9 +411,7 @@ def reset(request: pytest.FixtureRequest) -> int:
     return NOW + int(request.param)
 
 
-def test_a_clock_that_is_set_neither_puts_checkpoints_off_nor_brings_them_on(
-    tmp_path: Path, managers: MakeManager, reset: int
-) -> None:
+def test_setting_the_wall_clock_does_not_move_checkpoints(tmp_path: Path, managers: MakeManager, reset: int) -> None:
     manager = managers(tmp_path)
     manager.run_due(NOW, 0)
     fill(create(manager), 5)
@@ -435,7 +434,7 @@ def test_retention_uses_wall_time_and_its_checks_monotonic_time(
     assert log.log_start_offset == (5 if reset > NOW else 0)
 
 
-def test_a_clock_that_is_set_puts_no_flush_off(tmp_path: Path, managers: MakeManager, reset: int) -> None:
+def test_setting_the_wall_clock_does_not_delay_a_flush(tmp_path: Path, managers: MakeManager, reset: int) -> None:
     manager = managers(tmp_path)
     manager.run_due(NOW, 0)
     log = create(manager, flush_ms=1000)

@@ -1,4 +1,4 @@
-"""What a batch must be, and what it becomes. The cases are those of Kafka's LogValidatorTest."""
+"""Validation and conversion of produced batches. The cases are those of Kafka's LogValidatorTest."""
 
 import pytest
 

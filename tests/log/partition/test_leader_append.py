@@ -1,7 +1,7 @@
 """The short path of an append gives the same log as the general path, whatever a client sends.
 
-Two logs get the same batches: one through `append_ordinary`, with `append_as_leader` for those that it leaves, and one
-through `append_as_leader` alone. Their state is compared after each step, and their files at the end.
+Two logs get the same batches: one through `append_ordinary`, with `append_as_leader` for the batches that it declines,
+and one through `append_as_leader` alone. Their state is compared after each step, and their files at the end.
 """
 
 import errno

@@ -1,4 +1,4 @@
-"""What is made of the files of a directory. The cases are those of Kafka's LogLoaderTest."""
+"""Loading a log from the files of its directory. The cases are those of Kafka's LogLoaderTest."""
 
 import os
 from pathlib import Path

@@ -263,7 +263,7 @@ def test_follower_refuses_offsets_that_do_not_rise(make_log: MakeLog) -> None:
 
 
 def test_follower_reads_markers_before_it_writes_them(make_log: MakeLog) -> None:
-    """What lies in the log makes the producers' state: a batch that could not be read stood in it all the same."""
+    """An unreadable marker must not be written, because producer state is rebuilt from the log."""
     log = make_log()
     bad = marker(7, base_offset=1)
     bad[-8] = 99  # the length of its key
@@ -274,7 +274,7 @@ def test_follower_reads_markers_before_it_writes_them(make_log: MakeLog) -> None
 
 
 def test_append_of_many_batches_equals_single_appends_on_a_follower(make_log: MakeLog) -> None:
-    """Wherever they lie in what came: index entries, timestamps, producers and where their batches are."""
+    """Index entries, timestamps and producer state do not depend on how the batches were grouped into fetches."""
     records = [
         batch(
             1 + number % 3,
@@ -294,9 +294,9 @@ def test_append_of_many_batches_equals_single_appends_on_a_follower(make_log: Ma
         data = bytearray(13) + bytearray().join(part) + bytearray(7)
         together.append_as_follower(data, 13, len(data) - 20, leader_epoch=99, now_ms=NOW)
     assert noted(together) == noted(one_by_one)
-    # Its age counts from the latest of what came first (LogSegment.append).
+    # The segment's age counts from the largest timestamp of its first append (LogSegment.append).
     assert together.segments.active.first_batch_timestamp() == max(NOW + 1 + (7 * number) % 11 for number in range(5))
-    # And so it goes on.
+    # Later appends keep the two logs equal.
     for log in (one_by_one, together):
         follow(log, batch(base_offset=99, timestamp=NOW + 99), batch(base_offset=100))
     assert noted(together) == noted(one_by_one)
@@ -402,7 +402,7 @@ def test_log_rolls_by_the_timestamps_of_its_records(make_log: MakeLog) -> None:
     assert len(log.segments) == 1
     append(log, batch(timestamp=NOW + 1001))
     assert [segment.base_offset for segment in log.segments] == [0, 2]
-    append(log, batch(timestamp=NOW - 5000))  # the past rolls nothing
+    append(log, batch(timestamp=NOW - 5000))  # an older timestamp causes no roll
     assert len(log.segments) == 2
 
 

@@ -139,7 +139,7 @@ def test_retention_is_idempotent(make_log: MakeLog) -> None:
 
 
 def test_truncation_at_a_damaged_batch_fails_without_changes(tmp_path: Path) -> None:
-    """The segments above were gone, and the log went on at its old end."""
+    """The truncation must find the damage before it deletes any later segment."""
     log = PartitionLog.open(str(tmp_path), TP, LogConfig(segment_bytes=2 * SIZE), now_ms=NOW)
     fill(log, 12)
     log.flush(now_ms=NOW)
@@ -151,7 +151,7 @@ def test_truncation_at_a_damaged_batch_fails_without_changes(tmp_path: Path) -> 
     assert log.log_dir.failure is None
     assert [segment.base_offset for segment in log.segments] == [0, 2, 4, 6, 8, 10]
     assert append(log, batch()).first_offset == 12
-    log.truncate_to(2, now_ms=NOW)  # in front of it
+    log.truncate_to(2, now_ms=NOW)  # before the damaged batch
     assert append(log, batch()).first_offset == 2
     assert offsets_of(batches_of(log)) == [0, 1, 2]
 
@@ -328,7 +328,7 @@ def test_flush_messages_asks_for_a_flush(make_log: MakeLog) -> None:
     assert not log.must_flush
 
 
-def test_flush_reaches_every_file_that_a_restart_believes(make_log: MakeLog) -> None:
+def test_flush_syncs_every_file_that_a_restart_trusts(make_log: MakeLog) -> None:
     from tests.log.memory_directory import MemoryDirectory
 
     log = make_log(segment_bytes=3 * SIZE, index_interval_bytes=1)
@@ -437,7 +437,7 @@ def test_preallocated_segment_has_no_zeros_when_it_is_sealed(tmp_path: Path) -> 
     assert offsets_of(batches_of(log)) == [0, 1, 2]
 
 
-def test_bound_stays_right_when_retention_takes_all(make_log: MakeLog) -> None:
+def test_high_watermark_bound_is_right_after_retention_deletes_all_segments(make_log: MakeLog) -> None:
     log = make_log(retention_bytes=0)
     fill(log, 5)
     log.delete_old_segments(NOW)

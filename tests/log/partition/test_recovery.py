@@ -140,8 +140,8 @@ def test_recovery_begins_inside_a_segment(tmp_path: Path) -> None:
     crash(log)
     path = directory / "00000000000000000000.log"
     content = bytearray(path.read_bytes())
-    content[5 * SIZE + 70] ^= 1  # believed
-    content[28 * SIZE + 70] ^= 1  # checked
+    content[5 * SIZE + 70] ^= 1  # below the recovery point, so not checked
+    content[28 * SIZE + 70] ^= 1  # above the recovery point, so checked
     path.write_bytes(content)
     log = recover(directory, config, recovery_point=point)
     assert log.log_end_offset == 28
@@ -519,7 +519,7 @@ def test_recovery_restarts_a_log_that_ends_before_its_log_start(tmp_path: Path) 
 
 
 def test_log_start_beyond_the_log_is_believed_up_to_the_high_watermark(tmp_path: Path) -> None:
-    """Records were deleted, and a power loss took the tail: what is left is not to be seen again."""
+    """Records were deleted, and a power loss removed the tail. The remaining deleted records must not reappear."""
     directory = tmp_path / "topic-0"
     crash(write(directory, 15))
     log = recover(directory, small(), log_start_offset=40, high_watermark=41)
@@ -530,7 +530,7 @@ def test_log_start_beyond_the_log_is_believed_up_to_the_high_watermark(tmp_path:
 def test_invalid_log_start_checkpoint_deletes_nothing(
     tmp_path: Path, clean: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A damaged digit of the checkpoint deleted the whole log."""
+    """One damaged digit in the checkpoint must not delete the whole log."""
     directory = tmp_path / "topic-0"
     log = write(directory, 15)
     log.begin_close()
@@ -572,7 +572,7 @@ def peak_of_recovery(directory: Path, **arguments: object) -> tuple[PartitionLog
 
 @pytest.mark.parametrize("magic", [0, 2])
 def test_damaged_length_costs_no_memory(tmp_path: Path, magic: int) -> None:
-    """A batch that claimed the rest of its segment was read into memory whole, up to 1 GiB a thread."""
+    """A damaged length may claim the rest of the segment, up to 1 GiB. Recovery must not read that into memory."""
     directory = tmp_path / "topic-0"
     crash(write(directory, 3, LogConfig()))
     path = directory / "00000000000000000000.log"
@@ -601,7 +601,7 @@ def test_large_batches_are_recovered_in_little_memory(tmp_path: Path) -> None:
     assert peak < 4 * MIB
 
 
-# --- what cannot be served ---
+# --- logs that cannot be served ---
 
 
 @pytest.mark.parametrize("magic", [0, 1])
@@ -636,7 +636,7 @@ def test_unreadable_topic_id_of_a_log_with_records_is_refused(tmp_path: Path) ->
         open_log(directory)
 
 
-def test_torn_topic_id_of_an_empty_log_is_as_none(tmp_path: Path) -> None:
+def test_torn_topic_id_of_an_empty_log_counts_as_missing(tmp_path: Path) -> None:
     directory = tmp_path / "topic-0"
     open_log(directory).close()
     (directory / "partition.metadata").write_bytes(b"")
@@ -686,7 +686,7 @@ def test_recovery_logs_the_batches_after_damage(tmp_path: Path, caplog: pytest.L
 
 @pytest.mark.parametrize(("position", "data"), [(23, b"\x80\0\0\0"), (0, b"\x80")])
 def test_last_batch_with_a_damaged_offset_does_not_delete_the_log(tmp_path: Path, position: int, data: bytes) -> None:
-    """After an orderly stop its offsets were believed: the log ended before its start, and all of it was deleted."""
+    """Even after a clean shutdown this offset is checked, because a log that ends before its start is deleted."""
     log = open_log(tmp_path / "topic-0", LogConfig(segment_bytes=4 * len(batch())))
     fill(log, 6)
     log.flush(now_ms=NOW)
@@ -700,7 +700,7 @@ def test_last_batch_with_a_damaged_offset_does_not_delete_the_log(tmp_path: Path
 
 
 def test_index_entry_outside_the_log_is_ignored(tmp_path: Path) -> None:
-    """What was found by timestamp lay where the offset index said, wherever that was."""
+    """A lookup by timestamp must check the position that the offset index gives."""
     log = open_log(tmp_path / "topic-0", LogConfig(index_interval_bytes=1))
     for number in range(6):
         append(log, batch(timestamp=NOW + number))
@@ -732,7 +732,7 @@ def test_time_index_with_a_negative_timestamp_is_ignored(tmp_path: Path) -> None
 
 
 def test_last_batch_with_a_lower_offset_does_not_lower_the_log_end(tmp_path: Path) -> None:
-    """The end of the log was what that batch said, and the next record got an offset that was taken."""
+    """Otherwise the next record would get an offset that is already in use."""
     log = open_log(tmp_path / "topic-0", LogConfig(index_interval_bytes=1))
     fill(log, 6)
     log.flush(now_ms=NOW)

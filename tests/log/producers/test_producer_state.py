@@ -136,7 +136,7 @@ def test_batch_over_the_wrap_is_known_again() -> None:
     machine.append(10, 20)
 
 
-def test_wrap_that_is_none_is_refused() -> None:
+def test_wrapped_sequence_must_restart_at_zero() -> None:
     machine = Machine()
     machine.append(MAX_SEQUENCE, 0)
     with pytest.raises(OutOfOrderSequenceError):

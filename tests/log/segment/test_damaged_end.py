@@ -1,4 +1,4 @@
-"""What is cut off the end of a log that had been durable is kept."""
+"""Flushed bytes that recovery cuts off a log are kept in a file beside it."""
 
 import errno
 import io
@@ -27,7 +27,7 @@ LENGTH = 8
 
 
 def closed(directory: Path, batches: int = 4) -> bytes:
-    """A log that was stopped in order; the bytes of its segment."""
+    """Writes a log and closes it cleanly. Returns the bytes of its segment."""
     log = open_log(directory, LogConfig())
     fill(log, batches)
     log.close()
@@ -85,7 +85,7 @@ def test_a_damaged_last_batch_of_a_closed_log_is_kept_and_counts_as_lost(tmp_pat
     assert log_dir.has_lost_batches
 
 
-def test_what_was_kept_before_stays(tmp_path: Path) -> None:
+def test_an_earlier_damaged_file_is_not_overwritten(tmp_path: Path) -> None:
     directory = tmp_path / "topic-0"
     first = damaged(closed(directory), 2 * SIZE + LENGTH)
     (directory / LOG).write_bytes(first)
@@ -112,7 +112,7 @@ def test_after_a_crash_only_what_had_been_flushed_is_kept(tmp_path: Path, recove
     crash(log)
 
 
-def test_what_was_preallocated_is_nothing_to_keep(tmp_path: Path) -> None:
+def test_preallocated_zeros_are_not_kept(tmp_path: Path) -> None:
     directory = tmp_path / "topic-0"
     (directory / LOG).write_bytes(closed(directory) + bytes(4096))
     log_dir = LogDir(str(tmp_path))
@@ -134,7 +134,7 @@ def test_zeros_where_batches_had_been_flushed_are_a_loss(tmp_path: Path, without
     assert log_dir.has_lost_batches
 
 
-def test_what_lies_behind_an_offset_that_no_checksum_covers_is_kept(tmp_path: Path) -> None:
+def test_batches_after_a_damaged_base_offset_are_kept(tmp_path: Path) -> None:
     directory = tmp_path / "topic-0"
     content = bytearray(closed(directory))
     content[2 * SIZE + 4] ^= 0x40
@@ -144,7 +144,7 @@ def test_what_lies_behind_an_offset_that_no_checksum_covers_is_kept(tmp_path: Pa
 
 
 def test_segments_behind_a_hole_in_what_had_been_flushed_are_kept(tmp_path: Path) -> None:
-    """An offset that lies that far does not fit the segment, which is split."""
+    """The damaged offset is too large for the segment, so the segment is split."""
     directory = tmp_path / "topic-0"
     content = bytearray(closed(directory))
     content[2 * SIZE + 4] ^= 0x80
@@ -156,8 +156,8 @@ def test_segments_behind_a_hole_in_what_had_been_flushed_are_kept(tmp_path: Path
 
 
 @pytest.mark.parametrize("number", [errno.ENOSPC, errno.EIO])
-def test_what_cannot_be_kept_is_not_cut(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int) -> None:
-    """A full disk keeps the partition from being served, and no other; what else fails, its directory."""
+def test_log_is_not_cut_if_its_end_cannot_be_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int) -> None:
+    """A full disk takes only this partition offline. Any other error fails the whole log directory."""
     directory = tmp_path / "topic-0"
     content = damaged(closed(directory), 2 * SIZE + LENGTH)
     (directory / LOG).write_bytes(content)
@@ -171,13 +171,13 @@ def test_what_cannot_be_kept_is_not_cut(tmp_path: Path, monkeypatch: pytest.Monk
             open_log(directory, clean_shutdown=True, recovery_point=4)
     assert (directory / LOG).read_bytes() == content
     assert not kept(directory)
-    # The next start is as after a crash, and knows all the same.
+    # The next start counts as unclean, and still keeps the damaged end.
     assert open_log(directory, clean_shutdown=False, recovery_point=4).log_end_offset == 2
     assert list(kept(directory).values()) == [content[2 * SIZE :]]
 
 
 def test_the_incarnation_ends_before_anything_is_cut(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A start that is killed behind the cut leaves a sound log, and the next one would not know what is gone."""
+    """After a kill just after the cut the log looks intact, so the next start could not detect the loss."""
     directory = tmp_path / "topic-0"
     content = damaged(closed(directory), 2 * SIZE + LENGTH)
     (directory / LOG).write_bytes(content)

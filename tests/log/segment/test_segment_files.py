@@ -39,7 +39,7 @@ def test_segment_that_cannot_be_made_leaves_no_file() -> None:
     assert directory.names() == []
 
 
-def test_lying_index_is_built_anew_when_it_is_found_out() -> None:
+def test_wrong_index_is_rebuilt_when_it_is_detected() -> None:
     directory = MemoryDirectory()
     made = segment(directory=directory, interval=1)
     for number in range(10):
@@ -54,7 +54,7 @@ def test_lying_index_is_built_anew_when_it_is_found_out() -> None:
     assert found(late, 44) == (44, 44)
 
 
-def test_entry_of_an_older_kafka_is_no_lie() -> None:
+def test_index_entry_of_an_older_kafka_is_accepted() -> None:
     directory = MemoryDirectory()
     made = segment(directory=directory, interval=1 << 20)
     for number in range(0, 20, 2):

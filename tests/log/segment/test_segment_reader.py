@@ -49,7 +49,9 @@ def test_next_offset_is_one_above_the_last_record() -> None:
 
 @pytest.fixture
 def damaged(tmp_path: Path) -> Damaged:
-    """A log of two segments whose first file is changed while it is closed; each batch but the first has an entry."""
+    """A log of two segments whose first file is changed while it is closed; each batch but the first has an index
+    entry.
+    """
     config = LogConfig(segment_bytes=8 * SIZE, index_interval_bytes=1)
     log = open_log(tmp_path / "topic-0", config)
     for number in range(12):
@@ -70,8 +72,8 @@ def damaged(tmp_path: Path) -> Damaged:
     return change
 
 
-def test_who_looks_for_what_a_sealed_segment_has_lost_is_not_led_to_the_next(damaged: Damaged) -> None:
-    """A consumer got the batches of the next segment, and never knew that it had missed some."""
+def test_read_in_the_lost_end_of_a_sealed_segment_fails(damaged: Damaged) -> None:
+    """Continuing with the next segment would make a consumer skip records without noticing."""
     log = damaged(5 * SIZE + 20, None)
     assert content(log.read(4, max_bytes=SIZE)) != b""
     for offset in (5, 6, 7):
@@ -82,7 +84,7 @@ def test_who_looks_for_what_a_sealed_segment_has_lost_is_not_led_to_the_next(dam
 
 @pytest.mark.parametrize("what", ["magic", "length"])
 def test_batches_behind_a_damaged_one_are_found(damaged: Damaged, what: str) -> None:
-    """The indexes were built anew up to the damage, and nothing behind it was found again."""
+    """The indexes must keep their entries after the damage, so that later batches stay readable."""
     log = damaged(*((3 * SIZE + 16, b"\x7f") if what == "magic" else (3 * SIZE + 8, b"\x7f")))
     for _ in range(2):
         with pytest.raises(CorruptRecordError):
@@ -92,8 +94,8 @@ def test_batches_behind_a_damaged_one_are_found(damaged: Damaged, what: str) -> 
 
 
 @pytest.mark.parametrize("base_offset", [1000, 2**40])
-def test_a_base_offset_that_does_not_follow_is_told_as_damage_of_the_log(damaged: Damaged, base_offset: int) -> None:
-    """It lies outside the CRC. Building the indexes from it failed with a ValueError."""
+def test_a_base_offset_that_does_not_follow_is_reported_as_damage(damaged: Damaged, base_offset: int) -> None:
+    """The base offset is outside the CRC. Rebuilding the indexes must report it as CorruptRecordError."""
     log = damaged(5 * SIZE, base_offset.to_bytes(8, "big"))
     for _ in range(2):
         with pytest.raises(CorruptRecordError, match=r"00\.log: "):

@@ -91,7 +91,7 @@ def test_torn_last_entry_is_no_entry() -> None:
     assert TransactionIndex(directory, NAME, 0, exists=True).entries() == TXNS[:2]
 
 
-def test_sanity_check_finds_what_cannot_be() -> None:
+def test_sanity_check_finds_impossible_entries() -> None:
     directory = MemoryDirectory()
     index(*TXNS, directory=directory)
     TransactionIndex(directory, NAME, 5, exists=True).sanity_check()
@@ -116,7 +116,7 @@ def test_entry_that_found_no_room_is_served_and_written_later() -> None:
 
 @pytest.mark.parametrize("size", [1, 33, 35, 67])
 def test_a_torn_entry_is_found_out(size: int) -> None:
-    """Its beginning was passed over, and the records of the transaction were read as committed."""
+    """If a partial entry were skipped, the records of its aborted transaction would be read as committed."""
     directory = MemoryDirectory()
     index(*TXNS[:2], directory=directory)
     directory.truncate_file(NAME, size)

@@ -1,4 +1,4 @@
-"""A checkpoint file says nothing that a later word has taken back."""
+"""A pending write of a checkpoint file never restores an offset that was lowered or removed later."""
 
 from pathlib import Path
 from threading import Event, Thread, current_thread
@@ -32,8 +32,8 @@ def test_file_is_replaced_when_the_replacement_runs(checkpoint: OffsetCheckpoint
     assert said(checkpoint) == {ONE: 1, TWO: 2}
 
 
-def test_lowered_entry_stays_low_whatever_was_on_its_way(checkpoint: OffsetCheckpoint) -> None:
-    """A thread that was still writing put the old offset back."""
+def test_lowered_entry_is_not_overwritten_by_a_pending_replacement(checkpoint: OffsetCheckpoint) -> None:
+    """A replacement that began before the entry was lowered must not restore the old offset."""
     replacement = checkpoint.begin_replacement({ONE: 9, TWO: 2})
     checkpoint.lower(ONE, 4)
     replacement.run()
@@ -42,7 +42,7 @@ def test_lowered_entry_stays_low_whatever_was_on_its_way(checkpoint: OffsetCheck
     assert said(checkpoint) == {ONE: 9, TWO: 2}
 
 
-def test_written_content_stays_whatever_was_on_its_way(checkpoint: OffsetCheckpoint) -> None:
+def test_written_content_is_not_overwritten_by_a_pending_replacement(checkpoint: OffsetCheckpoint) -> None:
     checkpoint.write({ONE: 1})
     replacement = checkpoint.begin_replacement({ONE: 9, TWO: 2})
     assert checkpoint.has_entry(TWO)
@@ -53,7 +53,7 @@ def test_written_content_stays_whatever_was_on_its_way(checkpoint: OffsetCheckpo
 
 
 class BeingWritten:
-    """A replacement that a thread is writing: it goes on when the owner waits for it, or at the end of the block."""
+    """A replacement that a thread is writing. It continues when the owner waits for it, or at the end of the block."""
 
     def __init__(
         self, checkpoint: OffsetCheckpoint, monkeypatch: pytest.MonkeyPatch, offsets: dict[TopicPartition, int]
@@ -94,15 +94,17 @@ class BeingWritten:
 def test_entry_is_lowered_in_what_is_being_written(
     checkpoint: OffsetCheckpoint, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It was neither on its way nor in the file any more, and the file ended with the offset behind the cut."""
+    """The entry is lowered even if its offset is only in a replacement that a thread is writing."""
     checkpoint.write({ONE: 100})
     with BeingWritten(checkpoint, monkeypatch, {ONE: 500, TWO: 2}):
         checkpoint.lower(ONE, 200)
     assert said(checkpoint) == {ONE: 200, TWO: 2}
 
 
-def test_what_is_being_written_is_mentioned(checkpoint: OffsetCheckpoint, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A partition that was deleted then stayed in the file, for a new one of its name to find."""
+def test_has_entry_includes_a_replacement_that_is_being_written(
+    checkpoint: OffsetCheckpoint, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Otherwise a deleted partition would stay in the file, and a new one with its name would inherit the offset."""
     checkpoint.write({ONE: 100})
     with BeingWritten(checkpoint, monkeypatch, {ONE: 100, TWO: 2}):
         assert checkpoint.has_entry(TWO)
@@ -123,7 +125,7 @@ def test_content_that_is_being_written_is_replaced(
 
 
 def test_only_the_latest_replacement_is_written(checkpoint: OffsetCheckpoint) -> None:
-    """The entry of an earlier one was in nobody's sight when the log was cut, and was written afterwards."""
+    """A superseded replacement must not be written, because `lower` no longer corrects its entries."""
     checkpoint.write({ONE: 1})
     earlier = checkpoint.begin_replacement({ONE: 9})
     later = checkpoint.begin_replacement({ONE: 3})
@@ -134,7 +136,7 @@ def test_only_the_latest_replacement_is_written(checkpoint: OffsetCheckpoint) ->
     assert said(checkpoint) == {ONE: 3}
 
 
-def test_what_need_not_be_lowered_costs_no_write(checkpoint: OffsetCheckpoint) -> None:
+def test_lowering_an_entry_that_is_low_enough_writes_nothing(checkpoint: OffsetCheckpoint) -> None:
     checkpoint.write({ONE: 5})
     Path(checkpoint.path).unlink()
     checkpoint.lower(ONE, 5)
@@ -142,7 +144,7 @@ def test_what_need_not_be_lowered_costs_no_write(checkpoint: OffsetCheckpoint) -
     assert not Path(checkpoint.path).exists()
 
 
-def test_damaged_file_says_nothing_and_is_replaced(checkpoint: OffsetCheckpoint) -> None:
+def test_damaged_file_is_refused_and_replaced(checkpoint: OffsetCheckpoint) -> None:
     Path(checkpoint.path).write_bytes(b"garbage")
     with pytest.raises(CorruptCheckpointError):
         checkpoint.read()
