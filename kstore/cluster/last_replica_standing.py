@@ -49,7 +49,7 @@ class LogEndQuery(NamedTuple):
 
 
 class IsrIntegrity(NamedTuple):
-    """Live ISR members that still have all records (`intact`), and those that may have lost some (`suspect`).
+    """Live ISR members that still have all records (`intact`), and members that may have lost some (`suspect`).
 
     Members are in neither set if their incarnation is unknown, because Kafka runs them or wrote the partition state.
     """

@@ -1,7 +1,7 @@
 """Log ends that replicas have reported, for partitions whose next leader depends on them.
 
-Used for partitions that await log ends (last_replica_standing.py), and for those that an administrator wants to elect
-uncleanly.
+Used for partitions that await log ends (last_replica_standing.py), and for partitions that an administrator wants to
+elect uncleanly.
 """
 
 import logging

@@ -13,7 +13,8 @@ def partitions_to_rebalance(
     partitions: Iterable[tuple[TopicPartition, PartitionImage]], *, percentage: int
 ) -> list[TopicPartition]:
     """Partitions whose preferred leader is another broker. A broker's partitions are only included if more than
-    `percentage` of those that prefer it have another leader."""
+    `percentage` of the partitions that prefer it have another leader.
+    """
     preferred: dict[int, int] = {}
     led_by_others: dict[int, list[TopicPartition]] = {}
     for key, partition in partitions:

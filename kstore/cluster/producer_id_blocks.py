@@ -1,4 +1,4 @@
-"""Where the next block of producer ids starts (ProducerIdsBlock.java).
+"""The start of the next block of producer ids (ProducerIdsBlock.java).
 
 An id that is given out twice makes the records of one producer vanish as duplicates of the other's. The stored end of
 the last block is not enough, because a restored backup has an earlier one. So the clock is a second floor: each

@@ -1,6 +1,6 @@
 """Moving a partition to other replicas while clients use it (KIP-455).
 
-During a reassignment `replicas` has the target replicas in their order, then those that will be removed.
+During a reassignment `replicas` has the target replicas in their order, then the replicas that will be removed.
 `adding_replicas` and `removing_replicas` name the differences. When all target replicas are in sync, the reassignment
 is complete: the removed replicas leave the ISR and the leadership, and their logs are deleted.
 

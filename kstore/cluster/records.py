@@ -284,7 +284,7 @@ APPLY: dict[int, Effect] = {
 
 
 class KeptEffect(Enum):
-    """What a record does to the kept records of its entity."""
+    """The effect of a record on the kept records of its entity."""
 
     REPLACES = auto()
     ADDS = auto()

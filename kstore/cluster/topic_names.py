@@ -28,7 +28,7 @@ def validate_topic_name(name: str) -> None:
 
 
 class TakenNames:
-    """The names of existing topics and of those that the same request creates.
+    """The names of existing topics and of topics that the same request creates.
 
     Two names that differ only in '.' and '_' collide, because Kafka's metric names would be equal. Names of the same
     request do not collide. Kafka checks only existing topics, and applications that create all their topics at once

@@ -1,4 +1,4 @@
-"""Refuses the use of closed objects, and of those that were opened before a fork.
+"""Refuses the use of closed objects, and of objects that were opened before a fork.
 
 A forked child has the parent's objects, but not its threads or its directory locks. Its writes would mix with those of
 the parent. Therefore such objects raise ForkedError in the child, and closing them there only closes the files.

@@ -1,4 +1,4 @@
-"""Which records a reader gets: all, or only those that are not part of open or aborted transactions (KIP-98).
+"""Which records a reader gets: all, or only records outside open and aborted transactions (KIP-98).
 
 The records of a transaction are in the log before its end is known. A reader with `read_committed` therefore stops
 before the first open transaction, at the last stable offset, and leaves out the records of aborted ones.

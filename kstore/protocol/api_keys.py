@@ -1,6 +1,6 @@
 """Kafka's APIs: keys, names, and the first flexible version of each request.
 
-All APIs of Kafka 3.9 are listed, also those that kstore does not support, so that their headers can be decoded and
+All APIs of Kafka 3.9 are listed, even if kstore does not support them, so that their headers can be decoded and
 errors can name them (ApiKeys.java; header versions: KIP-482).
 """
 

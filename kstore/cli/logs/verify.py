@@ -49,7 +49,7 @@ def check_path(path: str) -> None:
 
 
 def log_bytes(path: str) -> int:
-    """The total size of all segments under `path`, without those that are deleted in the meantime."""
+    """The total size of all segments under `path`, except segments that are deleted in the meantime."""
     total = 0
     for directory, _, names in os.walk(path):
         for name in names:

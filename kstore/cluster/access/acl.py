@@ -118,7 +118,7 @@ class Acl(NamedTuple):
             if code.name in ("ANY", "MATCH"):
                 raise InvalidRequestError(f"{type(code).__name__} {code.name} is for filters, not for an ACL")
         if self.operation is Operation.TWO_PHASE_COMMIT:
-            # Refuse a new TwoPhaseCommit ACL, because Kafka 3.9 could not read it. Those that Kafka 4 stored are kept.
+            # Refuse a new TwoPhaseCommit ACL, because Kafka 3.9 could not read it. ACLs that Kafka 4 stored are kept.
             raise InvalidRequestError("kstore has no two-phase commit")
         if not name:
             raise InvalidRequestError("the resource name is empty")

@@ -1,8 +1,8 @@
 """Znodes that tools and brokers write for the controller: requests of administrators, and notifications of brokers.
 
 Kafka's current tools send requests instead. Older tools and scripts write these znodes (ZkData.scala). The controller
-deletes notifications after it has read them. A new controller also deletes those that it finds, because it reads all
-metadata anyway.
+deletes notifications after it has read them. A new controller also deletes the notifications that it finds, because it
+reads all metadata anyway.
 """
 
 import logging

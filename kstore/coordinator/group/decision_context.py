@@ -23,11 +23,11 @@ from kstore.errors import (
     UnknownServerError,
 )
 
-# Kinds of deadlines: the first part of a timer key. The other parts are in the comments.
-SESSION = "session"  # group id, member id
-JOIN = "join"  # group id
-SYNC = "sync"  # group id
-EXPIRY = "expiry"
+# Kinds of deadlines. A timer key is a tuple that begins with its kind.
+SESSION = "session"  # (SESSION, group_id, member_id): a member's session expires
+JOIN = "join"  # (JOIN, group_id): the wait for JoinGroup requests ends
+SYNC = "sync"  # (SYNC, group_id): the wait for SyncGroup requests ends
+EXPIRY = "expiry"  # (EXPIRY,): the next check for expired offsets is due
 
 
 class ShardState:

@@ -26,9 +26,9 @@ NAMED_FILES = (PARTITION_METADATA, LEADER_EPOCH_CHECKPOINT)
 class FlushJob:
     """The fsyncs of one flush. `error` is set if one failed.
 
-    A failed job is not repeated, except if a file could not be opened: the kernel reports a lost page only once, and a
-    second fsync would succeed. For the same reason the jobs of a log run one after the other, and not at all after the
-    log directory has failed.
+    A failed fsync is never repeated, because the kernel reports a lost page only once, and a second fsync would
+    succeed. For the same reason the jobs of a log run one after the other, and not at all after the log directory has
+    failed. A job is repeated only if it failed because a file could not be opened.
 
     `sealed` and `snapshots` return to the log if the job fails, because they are not durable yet. `name_number` is
     explained at `sync_name`.

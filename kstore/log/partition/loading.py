@@ -248,7 +248,7 @@ def _finish_swap(directory: Directory, names: list[str], swaps: list[str]) -> No
 def _load_segments(
     directory: Directory, names: list[str], config: LogConfig, now_ms: int
 ) -> tuple[Segments, list[Segment]]:
-    """All segments, and those whose indexes must be rebuilt. Of each segment only the first batch header is read."""
+    """All segments, and the ones whose indexes must be rebuilt. Only each segment's first batch header is read."""
     present = set(names)
     segments = Segments()
     damaged = []

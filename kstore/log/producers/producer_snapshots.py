@@ -49,7 +49,7 @@ class SnapshotStore(Protocol):
 
 
 class ProducerSnapshots:
-    """The snapshots of one partition. `offsets` has all of them in increasing order, `unsynced` those that are not
+    """The snapshots of one partition. `offsets` has all of them in increasing order, `unsynced` the ones that are not
     durable.
 
     Recovery distrusts the snapshots of records that it has to check (`distrust_after`). Most of them turn out to be

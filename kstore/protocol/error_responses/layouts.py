@@ -1,4 +1,4 @@
-"""Where requests name topics, partitions and other things, and where their responses have the error code of each.
+"""The places of topics, partitions and other items in requests, and of their error codes in responses.
 
 A layout is a way through nested lists. An API whose lists differ between versions has several, and the lists of other
 versions are empty. APIs without a layout have one error code for the whole response.

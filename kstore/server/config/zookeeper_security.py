@@ -1,4 +1,4 @@
-"""`zookeeper.ssl.*` and `zookeeper.set.acl` with Kafka's names. What kazoo does not support is refused.
+"""`zookeeper.ssl.*` and `zookeeper.set.acl` with Kafka's names. Settings that kazoo lacks are refused.
 
 Files are PEM: `keystore` has the key and its certificates, `truststore` the trusted certificates. Kafka reads the same
 files (type PEM). TLS 1.2 and 1.3 are available, as in Python's ssl module.
@@ -46,7 +46,7 @@ Fault = Callable[[str, str], None]
 
 
 class _Settings:
-    """The `zookeeper.*` keys, with the system properties in the place of those that are not set."""
+    """The `zookeeper.*` keys. A key that is not set takes the value of its system property."""
 
     def __init__(self, given: Mapping[str, str], properties: Mapping[str, str], tell: Fault) -> None:
         self.given = given

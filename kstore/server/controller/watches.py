@@ -66,7 +66,7 @@ class ControllerWatches:
     async def _read_deletions(
         self, decisions: ControllerDecisions, names: Sequence[str], controller_epoch: ControllerEpoch
     ) -> list[str]:
-        """Topics to delete. `names` are those that exist."""
+        """Topics to delete. `names` are the existing topics."""
         store = self._broker.store
         to_delete = await store.topics_to_delete(watcher=self._watcher(decisions, self.on_deletions))
         if not self._context.config.delete_topic_enable:

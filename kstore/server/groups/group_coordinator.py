@@ -70,7 +70,7 @@ class GroupCoordinator(Coordinator["GroupRunner"]):
                 yield error
 
     def by_shard(self, group_ids: Collection[str]) -> "dict[int, list[str]]":
-        """Partition -> its groups out of `group_ids`."""
+        """Groups the ids by their partition of the offsets topic."""
         shards: dict[int, list[str]] = {}
         for group_id in dict.fromkeys(group_ids):
             shards.setdefault(self.partition_for(group_id), []).append(group_id)

@@ -2,7 +2,7 @@
 
 API 18, versions 0-4
 KIP-511: an unknown version is answered in version 0 with UNSUPPORTED_VERSION and this API's own range
-KIP-584: features (3), those that can be at level 0 from version 4 on (KAFKA-17011)
+KIP-584: features (3); features that can be at level 0 from version 4 on (KAFKA-17011)
 Kafka: KafkaApis.handleApiVersionsRequest, ApiVersionsRequest.json
 """
 

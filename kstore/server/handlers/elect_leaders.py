@@ -52,7 +52,7 @@ async def elect(context: Context, request: Request, asked: ElectLeadersRequest) 
         results = dict.fromkeys(keys or (), error)
         error_code = error.code if request.api_version >= 1 else NONE
     if keys is None:
-        # For a request about all partitions, the response has only those that needed an election.
+        # For a request about all partitions, the response has only the partitions that needed an election.
         results = {key: error for key, error in results.items() if not isinstance(error, ElectionNotNeededError)}
     by_topic: dict[str, list[ElectLeadersResponse.PartitionResult]] = {}
     for key, refusal in results.items():

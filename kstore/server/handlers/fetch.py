@@ -5,7 +5,7 @@ KIP-392 reading from followers, KIP-516 topic ids, KIP-595 diverging epochs, KIP
 current leader. Kafka: KafkaApis.handleFetchRequest, ReplicaManager.readFromLog, DelayedFetch, FetchRequest.json.
 
 A fetch reads its partitions and responds, if there are enough bytes. Otherwise it waits in purgatory and reads again.
-What is not in the page cache is read by a thread first (`requests/cold_reads.py`).
+Records that are not in the page cache are read by a thread first (`requests/cold_reads.py`).
 """
 
 from typing import Any
@@ -520,8 +520,8 @@ def refuse_if_replaced(context: Context, partition: Partition, error: OffsetOutO
     """Raises NotLeaderOrFollowerError if another broker may be the leader without our knowledge. The consumer may have
     read beyond our log end there. After OFFSET_OUT_OF_RANGE it would reset its position, unless it compares leader
     epochs (KIP-320)."""
-    # Allow time for two fetches. An idle follower fetches once per wait time, and each such fetch is recorded at the
-    # next full check.
+    # Allow time for two fetches. An idle follower fetches once per wait time. Its fetch is recorded for an idle
+    # partition only when the session checks all its partitions, which it does every FULL_CHECK_MS.
     fetch_ms = context.config.replica_fetch_wait_max_ms + FULL_CHECK_MS
     earliest_ms = context.clock.monotonic_ms() - 2 * fetch_ms - FETCH_SLACK_MS
     if partition.leader is not None and not partition.leader.is_followed(earliest_ms):

@@ -94,7 +94,7 @@ async def found_cold(
 
 
 class Search:
-    """Looks up the offsets of the partitions in `left`. Those that need the disk stay in `left` for the next call."""
+    """Looks up the offsets of the partitions in `left`. A partition that needs the disk stays for the next call."""
 
     __slots__ = ("context", "is_from_broker", "isolation_level", "left", "replica_id", "version")
 

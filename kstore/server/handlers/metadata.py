@@ -72,7 +72,7 @@ def refuse_ids(asked: MetadataRequest) -> MetadataResponse:
 
 
 def begin_creation(context: Context, names: Sequence[str]) -> None:
-    """Creates topics, except for those that are being created."""
+    """Creates the topics, unless their creation has already begun."""
     being_created = context.topics.being_created
     new = [name for name in dict.fromkeys(names) if name not in being_created]
     if new:

@@ -329,7 +329,7 @@ class ProduceOperation:
     # --- appending ---
 
     def _append_all(self) -> list[SlowAppend]:
-        """Appends the batches, and returns those that have to be verified or checked first."""
+        """Appends the batches, and returns the ones that have to be verified or checked first."""
         context, request, acks = self._context, self._request, self._acks
         now_ms = context.clock.now_ms()
         partitions, buffer = context.replicas.partitions, self._buffer

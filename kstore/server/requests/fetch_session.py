@@ -1,4 +1,4 @@
-"""Incremental fetch sessions (KIP-227): a client names its partitions once, and then only those that changed.
+"""Incremental fetch sessions (KIP-227): a client names its partitions once, and then only the changed ones.
 
 A session remembers the fields of each partition's last request and what the last response said about it. Its epoch
 counts the requests, so that lost and repeated ones are noticed. Kafka: FetchSession.scala.
@@ -183,8 +183,9 @@ class FetchSessionCache(FetchSessions):
         return session_id
 
     def _close_old_sessions_of(self, replica: Replica, monotonic_ms: int) -> None:
-        """Closes a follower's sessions of earlier registrations, and those that it no longer uses, because every append
-        notifies each of them."""
+        """Closes a follower's unused sessions and its sessions of earlier registrations, because every append notifies
+        each of them.
+        """
         for session in list(self.sessions.values()):
             if isinstance(session, FollowerSession) and session.replica[0] == replica[0]:
                 is_earlier = session.replica[1] < replica[1]

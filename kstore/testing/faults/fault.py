@@ -29,7 +29,7 @@ class Selection(TypedDict, total=False):
 
 
 class Selector(NamedTuple):
-    """Selects `times` requests (None: all) from the `nth` on, of those that match every given field."""
+    """Selects `times` requests (None: all) from the `nth` on, counting only requests that match every given field."""
 
     api: str | None = None
     client_id: str | None = None

@@ -1,4 +1,4 @@
-"""A request with its targets, including those that it only implies."""
+"""A request with its targets, including the implied ones."""
 
 from collections.abc import Iterator
 from functools import cached_property
