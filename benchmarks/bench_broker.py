@@ -1,6 +1,6 @@
 """Produce and fetch through a broker: a real kstore-server, one connection, requests pipelined as clients do.
 
-What is measured is the wall time of both ends together, with a client that does as little as it can.
+The figure is the wall time of both ends together, with a client that does as little as it can.
 """
 
 import socket

@@ -109,7 +109,7 @@ def test_batch_by_four_threads(measure: Callable[..., Any], log: kstore.Log) -> 
 
 @pytest.mark.benchmark(group="library: append, records of 100 B")
 def test_bare_write(measure: Callable[..., Any], tmp_path: Path) -> None:
-    """What the system takes for as many bytes, without anything around them."""
+    """The baseline: plain write calls with the same number of bytes."""
     descriptor = os.open(tmp_path / "bare", os.O_RDWR | os.O_CREAT)
     data = bytes(170)
 
@@ -165,7 +165,7 @@ def test_read(measure: Callable[..., Any], written: dict[str, kstore.Log], compr
 
 
 @pytest.mark.benchmark(group="library: read records of 100 B")
-def test_read_of_somebody_elses(measure: Callable[..., Any], written: dict[str, kstore.Log]) -> None:
+def test_read_of_a_readonly_log(measure: Callable[..., Any], written: dict[str, kstore.Log]) -> None:
     reader = kstore.Log.open(written["none"].path, readonly=True)
 
     def run() -> None:

@@ -1,4 +1,4 @@
-"""What all benchmarks share: how one is measured, and the closing table of rates in the units that each names."""
+"""Shared code of all benchmarks: the measurement, and the final table of rates in each benchmark's unit."""
 
 from collections.abc import Callable
 from pathlib import Path

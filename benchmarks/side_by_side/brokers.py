@@ -17,7 +17,7 @@ from tests.judge.process import ServerProcess
 from tests.judge.topics import create_topic
 from tests.judge.wire_client import WireClient, batch, message
 
-# What kafka-server-start.sh and kafka-run-class.sh of Kafka pass.
+# The JVM flags of Kafka's kafka-server-start.sh and kafka-run-class.sh.
 KAFKA_FLAGS = (
     "-Xms1g",
     "-server",
@@ -178,5 +178,5 @@ def produce_frame(topic_name: str, partition: int, value: bytes = b"first") -> b
 
 
 def produce_error_position(topic_name: str) -> int:
-    """Where the error of the only partition stands in the answer: id, array, name, array, index."""
+    """The position of the only partition's error code in the response: after id, array, name, array and index."""
     return 4 + 4 + 2 + len(topic_name) + 4 + 4

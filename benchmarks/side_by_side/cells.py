@@ -1,4 +1,4 @@
-"""What is measured: one class of cell for loads on two running brokers, and one function for each other question.
+"""The measurements: one class of cell for loads on two running brokers, and one function for each other question.
 
 Every cell gives Kafka's and kstore's figures in the same order, pair by pair, so that the report can form ratios.
 """

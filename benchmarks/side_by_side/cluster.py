@@ -107,7 +107,7 @@ class Cluster:
         wait_until(in_sync, timeout=PATIENCE_S, what=f"{size} replicas of {topic} are in sync", interval=0.1)
 
     def lead_as_preferred(self, topic: str) -> None:
-        """Where a cluster can be asked for it; else leaders stay where they are."""
+        """Runs a preferred leader election. If the cluster refuses it, the leaders stay unchanged."""
         request = ElectLeadersRequest(election_type=0, topic_partitions=None, timeout_ms=30_000)
         try:
             with self.ask() as client:
@@ -152,7 +152,7 @@ class Cluster:
         return [path for broker in self.brokers.values() for path in broker.log_directory.glob(f"{topic}-*")]
 
     def log_bytes(self, broker_id: int, topic: str) -> int:
-        """Of all segments of a topic on one broker."""
+        """The size of all segments of a topic on one broker."""
         logs = self.brokers[broker_id].log_directory.glob(f"{topic}-*/*.log")
         return sum(path.stat().st_size for path in logs)
 
@@ -163,7 +163,7 @@ def rotated(partitions: int) -> list[list[int]]:
 
 
 class Departure:
-    """When a broker's znode went: nobody can be elected before."""
+    """Records when a broker's znode disappears, because no election can begin before that."""
 
     def __init__(self, cluster: Cluster, broker_id: int) -> None:
         self._path = f"/brokers/ids/{broker_id}"

@@ -1,4 +1,4 @@
-"""What is measured on three brokers: loads with three replicas, and what happens when one of the brokers goes.
+"""The measurements on three brokers: loads with three replicas, and the loss of one broker.
 
 Both clusters run all the time, each on a ZooKeeper of its own, and are measured in turn (A B B A).
 """

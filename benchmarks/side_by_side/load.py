@@ -90,7 +90,7 @@ class Target(Protocol):
 
 
 def times_of(target: Target) -> ProcessTimes:
-    """Of all its processes."""
+    """The CPU times of all processes of the target."""
     pids = getattr(target, "pids", None) or (target.pid,)  # type: ignore[attr-defined]
     times = [process_times(pid) for pid in pids]
     return ProcessTimes(sum(each.user for each in times), sum(each.system for each in times))

@@ -1,4 +1,4 @@
-"""What the kernel says about processes and the machine: CPU time, memory, stolen time, and a description."""
+"""The kernel's figures for processes and the machine: CPU time, memory, stolen time, and a description."""
 
 import mmap
 import os
@@ -9,15 +9,15 @@ from pathlib import Path
 from typing import NamedTuple
 
 TICKS = os.sysconf("SC_CLK_TCK")
-# Where less than this much of one CPU was busy for a second, nobody is at work but brokers that idle.
+# The machine counts as quiet if less than this share of one CPU was busy for a second.
 QUIET_CPUS = 0.25
 QUIET_PATIENCE_S = 60.0
-# Bytes that are not touched, for whoever needs memory meanwhile.
+# This many bytes of memory are left free for other processes.
 LEFT_FREE = 1 << 30
 
 
 class ProcessTimes(NamedTuple):
-    """Of all threads since the start, in seconds."""
+    """The CPU time of all threads since the start of the process, in seconds."""
 
     user: float
     system: float

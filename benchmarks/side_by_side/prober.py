@@ -79,7 +79,7 @@ class Prober:
             return
 
     def _produce(self, leader: int, partitions: list[int]) -> list[int]:
-        """Those that acknowledged."""
+        """Produces to the partitions of one leader, and returns the partitions that acknowledged."""
         if leader < 0 or leader == self.away:
             return []
         data = [ProduceRequest.PartitionProduceData(index=index, records=self._records) for index in partitions]

@@ -15,7 +15,7 @@ UNLIMITED = 1 << 30
 
 
 class Request(NamedTuple):
-    """What one connection sends again and again; the fields are those of wire.c."""
+    """The request that one connection sends repeatedly. The fields are those of wire.c."""
 
     frame: bytes
     error_at: int
