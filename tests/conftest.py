@@ -1,4 +1,4 @@
-"""What all tests share: the fixtures by theme, and the count of tests whose judge is not on this machine.
+"""Shared by all tests: the fixtures by theme, and the count of tests whose judge is not on this machine.
 
 A test marked `kafka` (or `kcat`) is left out where its judge cannot run, and the last lines of the output say
 how many and why. With CI=true that is a failure: nothing is skipped silently.

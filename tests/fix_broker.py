@@ -261,7 +261,7 @@ class Broker:
         return client
 
     def call(self, do: Callable[[App], Result]) -> Result:
-        """What `do` gives, called on the broker's loop."""
+        """Calls `do` on the broker's loop, and returns its result."""
 
         async def run() -> Result:
             return do(self.app)
@@ -270,7 +270,7 @@ class Broker:
         return asyncio.run_coroutine_threadsafe(run(), self._loop).result(TIMEOUT_S)
 
     def run(self, begin: Callable[[App], Awaitable[Result]]) -> Result:
-        """What the awaitable gives that `begin` makes, run on the broker's loop."""
+        """Awaits `begin(app)` on the broker's loop, and returns its result."""
 
         async def run() -> Result:
             return await begin(self.app)

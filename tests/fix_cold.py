@@ -1,9 +1,9 @@
-"""Files that are on the disk and not in the page cache, and who has read them from there.
+"""Files that are on the disk and not in the page cache, and the disk reads of each thread.
 
 evict(directory)                   drops all pages of the files in it
 with nothing_read_by_this_thread():
     log.read(0, wait=False)
-bytes_read_in_thread(look_up)      what another thread had to read from the disk for it
+bytes_read_in_thread(look_up)      the bytes that another thread read from the disk for it
 """
 
 import os
@@ -39,7 +39,7 @@ def evict_file(path: Path) -> None:
             os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
             if not _os.cached_pages(descriptor, 0, size):
                 return
-            time.sleep(0.005)  # a page is held by somebody for a moment
+            time.sleep(0.005)  # a page may be in use for a moment
     finally:
         os.close(descriptor)
     raise AssertionError(f"pages of {path} stay in the page cache")
@@ -64,7 +64,7 @@ def read_one_more_page(*paths: Path) -> None:
 
 
 def bytes_read() -> int:
-    """What this thread has had read from disks so far."""
+    """The bytes that this thread has read from disks so far."""
     with open("/proc/thread-self/io") as counters:
         return next(int(line.split()[1]) for line in counters if line.startswith("read_bytes:"))
 
@@ -102,7 +102,7 @@ def bytes_read_in_thread(do: Callable[[], object]) -> int:
 
 
 def why_nothing_gets_cold(directory: Path) -> str | None:
-    """What keeps cold files from being made or told apart in a directory."""
+    """The reason why cold files cannot be made or detected in a directory, or None."""
     if LINUX < (6, 5):
         return "before Linux 6.5 asking for a page that is not cached begins to read it"
     probe = directory / "probe"

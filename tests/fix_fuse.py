@@ -1,4 +1,4 @@
-"""Directories on a real FUSE file system, which bindfs mounts: an example of those that differ from ext4."""
+"""Directories on a real FUSE file system, mounted by bindfs, as an example of one that differs from ext4."""
 
 import subprocess
 from collections.abc import Callable, Iterator

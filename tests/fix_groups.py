@@ -70,7 +70,7 @@ class Coordinator:
             self.commit_held_writes()
 
     def commit_held_writes(self) -> None:
-        """Commits the held writes, and those that follow from them."""
+        """Commits the held writes, and the writes that they cause."""
         while self.held_writes:
             self.commit_next_write()
 

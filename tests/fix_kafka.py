@@ -1,7 +1,7 @@
 """Real Apache Kafka for tests marked `kafka`: brokers shared by a session, a test's own brokers, the tools.
 
-Shared brokers are for tests that make topics of their own names and leave the rest alone; who stops, kills or
-configures a broker takes `start_kafka`.
+Shared brokers are for tests that make topics of their own names and leave the rest alone; a test that stops, kills or
+configures a broker uses `start_kafka`.
 """
 
 from collections.abc import Callable, Iterator
@@ -66,7 +66,7 @@ def kafka_39_zookeeper(zookeeper: ZooKeeper, tmp_path_factory: pytest.TempPathFa
 def start_kafka(tmp_path: Path) -> Iterator[StartKafka]:
     """Starts brokers of this test's own: `start_kafka("3.9.1", directory, **options of KafkaBroker)`.
 
-    Without a directory a fresh one. What still runs at the end of the test is killed.
+    The directory is a fresh one by default. Brokers that still run at the end of the test are killed.
     """
     brokers: list[KafkaBroker] = []
 

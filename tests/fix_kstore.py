@@ -24,7 +24,7 @@ def kstore_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KstoreSe
 def start_kstore(tmp_path: Path) -> Iterator[StartKstore]:
     """Starts servers of this test's own: `start_kstore(directory, **options of KstoreServer)`.
 
-    Without a directory a fresh one. What still runs at the end of the test is killed.
+    The directory is a fresh one by default. Servers that still run at the end of the test are killed.
     """
     servers: list[KstoreServer] = []
 

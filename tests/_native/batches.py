@@ -26,7 +26,7 @@ def make_batch(count: int = 3, *, size: int = 10, timestamp: int = 1000, **optio
 
 
 def answer(call: Callable[[], Any]) -> Any:
-    """What a call gives, or how it refuses: the same words for the native side and the oracle."""
+    """Returns the result of a call, or the kind of its refusal, in the same form for native code and oracle."""
     try:
         return call()
     except Refused as refused:

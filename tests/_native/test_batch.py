@@ -177,7 +177,7 @@ def test_codecs_that_do_not_exist_are_refused(codec: int) -> None:
 
 
 @pytest.mark.parametrize("codec", [GZIP, SNAPPY, LZ4, ZSTD])
-def test_what_no_codec_wrote_is_refused(codec: int) -> None:
+def test_invalid_compressed_data_is_refused(codec: int) -> None:
     batch = RecordBatch(OracleBatch(attributes=codec, count=1, payload=b"no such thing").to_bytes())
     with pytest.raises(CorruptRecordError):
         batch.check_records(NO_LIMIT)
@@ -396,7 +396,7 @@ def test_records_are_values() -> None:
     assert "offset=1" in repr(record)
 
 
-def test_a_batch_is_its_bytes_to_whoever_takes_a_buffer() -> None:
+def test_a_batch_exposes_its_bytes_as_a_buffer() -> None:
     data = b"before" + bytes(make_batch()) + b"behind"
     batch = RecordBatch(data, 6)
     view = memoryview(batch)

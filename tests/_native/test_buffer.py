@@ -146,7 +146,7 @@ def test_raw_bytes_and_ids_pass_unchanged() -> None:
 
 
 @pytest.mark.parametrize("bad", [5, "text", None])
-def test_what_is_no_buffer_is_refused(bad: Any) -> None:
+def test_an_object_without_a_buffer_is_refused(bad: Any) -> None:
     with pytest.raises(TypeError):
         ReadBuffer(bad)
     with pytest.raises(TypeError):

@@ -81,7 +81,7 @@ def test_a_builder_is_used_once() -> None:
         builder.append(1, None, None)
 
 
-def test_what_was_built_belongs_to_the_caller() -> None:
+def test_the_built_batch_belongs_to_the_caller() -> None:
     builder = BatchBuilder()
     builder.append(1, None, b"v")
     data = builder.build()

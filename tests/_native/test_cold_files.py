@@ -1,4 +1,4 @@
-"""Indexes and logs whose pages are on the disk only, asked by somebody who must not wait (`wait=False`)."""
+"""Reads with `wait=False` of indexes and logs whose pages are not in the page cache."""
 
 import os
 from collections.abc import Callable, Iterator

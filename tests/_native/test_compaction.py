@@ -179,7 +179,7 @@ def output(compactor: Compactor) -> bytes:
 
 @given(batches(), rules(), st.booleans(), st.booleans())
 @MANY
-def test_what_stays_of_a_batch_is_what_the_oracle_says(
+def test_compacted_batch_equals_the_oracles(
     batch: OracleBatch, wanted: oracle.Rules, discard: bool, marker_is_free: bool
 ) -> None:
     compactor = compactor_of(wanted)

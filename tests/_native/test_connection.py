@@ -300,7 +300,7 @@ def test_an_answer_after_the_client_has_gone_is_dropped(connect):
     client.turn(2)
 
 
-def test_who_does_not_read_is_not_read_from(connect):
+def test_a_client_that_does_not_read_is_not_read_from(connect):
     handled = 0
 
     def dispatch(request):
@@ -395,7 +395,7 @@ def test_cold_pages_are_read_by_the_threads_that_were_given(connect):
 
 
 class Slice:
-    """What a FileSlice looks like to a connection; it takes part of what is offered each time."""
+    """A fake FileSlice for a connection. Each send transfers only a part of the offered bytes."""
 
     def __init__(self, data, cold=False):
         self.data = data
@@ -524,7 +524,7 @@ def test_half_of_the_budget_is_kept_for_frames_that_are_not_large():
 
 
 def test_a_connection_reads_on_with_the_buffer_it_has():
-    """Reading ahead is a luxury: who gets no more memory for it is not held up."""
+    """Reading ahead is optional, so a connection that gets no more memory for it still makes progress."""
     budget = MemoryBudget(100)
     clients = [Client(budget=budget) for _ in range(2)]
     try:
@@ -559,7 +559,7 @@ def test_half_a_frame_without_progress_is_reported_as_stalled(connect):
     assert client.connection.release_idle() is True
 
 
-def test_who_waits_to_answer_a_request_hears_that_its_client_has_gone():
+def test_a_pending_request_is_notified_when_its_client_has_gone():
     waiting, heard = [], []
 
     def dispatch(request):
@@ -590,7 +590,7 @@ def test_a_budget_of_nothing_is_no_limit():
     assert budget.used == 0
 
 
-def test_who_is_closed_while_it_waits_for_memory_waits_no_longer():
+def test_a_closed_connection_stops_waiting_for_memory():
     budget = MemoryBudget(2)
     first, second = (hold_half_a_frame(budget, 60_000) for _ in range(2))
     assert budget.is_privileged(first.connection)

@@ -1,4 +1,4 @@
-"""What real Kafka wrote is read by the native code as Kafka itself reads it, and as the oracle does."""
+"""The native code reads files that real Kafka wrote in the same way as Kafka and the oracle do."""
 
 from pathlib import Path
 from typing import Any

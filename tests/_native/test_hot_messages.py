@@ -30,7 +30,7 @@ MIB = 1 << 20
 
 
 def by_hand(request_class: type[Message], data: bytes, version: int, position: int = 0) -> dict[str, Any]:
-    """What the hand-written decoder says, records as bytes."""
+    """Returns the fields from the hand-written decoder, with records as bytes."""
     if request_class is FetchRequest:
         fetch = hot_messages.decode_fetch(data, position, len(data), version)
         names = [name for name in dir(fetch) if not name.startswith("_")]

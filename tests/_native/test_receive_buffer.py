@@ -1,4 +1,4 @@
-"""Memory to receive into, and whether somebody still looks at it."""
+"""Receive buffers, and whether a view still refers to them."""
 
 import pytest
 

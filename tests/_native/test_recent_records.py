@@ -1,4 +1,4 @@
-"""What the last batches of the logs in a directory need."""
+"""The memory used by the recent batches of the logs in a directory."""
 
 import gc
 

@@ -354,7 +354,7 @@ def test_timestamp_search_with_log_append_time_finds_the_batch_time(path: Path) 
 
 
 def test_slice_is_copied_where_the_file_system_refuses_sendfile() -> None:
-    """Files below /proc are among those that do."""
+    """Files below /proc refuse sendfile."""
     path = Path("/proc/config.gz")
     if not path.exists():
         pytest.skip("this kernel does not show its configuration")
@@ -531,7 +531,7 @@ def test_sent_bytes_beyond_the_slice_are_the_callers_mistake(path: Path) -> None
             piece.send_to(0, already_sent)
 
 
-def test_what_was_just_written_is_cached(path: Path) -> None:
+def test_bytes_that_were_just_written_are_cached(path: Path) -> None:
     log = open_new(path, bytes(1 << 20))
     assert log.slice(0, 1 << 20).is_cached()
     assert log.slice(5, 0).is_cached()

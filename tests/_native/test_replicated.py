@@ -1,4 +1,4 @@
-"""What a follower takes over from its leader: checked as one batch after the other would be."""
+"""A follower's check of the batches from its leader equals a check of one batch after the other."""
 
 import random
 

@@ -209,7 +209,7 @@ def test_versions_that_do_not_exist_are_refused() -> None:
             Sample.decode(b"", 0, 0, version)
 
 
-def test_a_field_that_nobody_declared_is_refused() -> None:
+def test_an_undeclared_field_is_refused() -> None:
     with pytest.raises(TypeError, match="Sample has no field nmae, nunber"):
         Sample(nunber=1, nmae="")
     with pytest.raises(AttributeError):

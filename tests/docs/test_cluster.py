@@ -22,7 +22,7 @@ TEXT = (ROOT / "docs" / "cluster-setup.md").read_text()
 SECTION = re.compile(r"^## (.+?)\n(.*?)(?=^## |\Z)", re.MULTILINE | re.DOTALL)
 SECTIONS = dict(SECTION.findall(TEXT))
 WALK = "Try it on one machine"
-# What differs from run to run: the cluster's id.
+# The cluster id and the controller differ from run to run.
 CLUSTER_ID = re.compile(r"cluster [\w-]{22}:")
 CONTROLLER = re.compile(r"broker \d controls")
 
@@ -76,7 +76,7 @@ def test_the_walk_on_one_machine_shows_what_it_says(tmp_path: Path) -> None:
 
 
 def lines_of(text: str) -> list[list[str]]:
-    """Words by line: columns are as wide as what stands in them, and whoever was the first controls."""
+    """Splits each line into words and masks the controller, because column widths and the controller vary."""
     text = CONTROLLER.sub("somebody controls", CLUSTER_ID.sub("cluster ID:", text))
     return [["-" if word == "yes" else word for word in line.split()] for line in text.splitlines()]
 
@@ -102,5 +102,5 @@ def test_every_option_of_the_table_is_kafkas_and_has_an_effect() -> None:
     for name in keys:
         key = broker_key(name)
         assert key is not None, name
-        # Keys of clusters say so to who has none.
+        # On a single broker, a key for clusters is reported as having no effect.
         assert reason_for(key) is None or key.effect == "cluster", name

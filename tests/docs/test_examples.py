@@ -73,7 +73,7 @@ def test_the_counter_counts_over_processes(tmp_path: Path) -> None:
     assert run("counter", tmp_path).stdout == "apples 2\npears 1\n"
 
 
-def test_two_who_count_at_once_both_count(tmp_path: Path) -> None:
+def test_two_concurrent_counters_both_count(tmp_path: Path) -> None:
     with kstore.Log.open(tmp_path / "log") as log:
         one, two = (counter.Counters(log, str(tmp_path / name)) for name in ("1.json", "2.json"))
         one.catch_up()

@@ -38,7 +38,7 @@ def names_in(file: str) -> frozenset[str]:
 
 
 def anomalies() -> set[str]:
-    """Of the table at the head of the checker."""
+    """The names of the anomalies in the table of the checker's docstring."""
     head = ast.get_docstring(ast.parse((TESTS / CHECKER).read_text())) or ""
     return set(re.findall(r"^    ([a-z-]+) {2,}", head, re.MULTILINE)) | set(re.findall(r"\bint-[a-z-]+", head))
 

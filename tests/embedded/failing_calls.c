@@ -5,8 +5,8 @@
  *     failing_calls_hit()                               "kind path" of the call that failed, or ""
  *     failing_calls_syncs_after_hit()                   how many fsyncs there were of the file whose call failed
  *
- * An error of 0 makes a call short: half of what was to be written or read. What fails was not done at all, as the
- * kernel would have it, but for a short call.
+ * An error of 0 makes a call short: it writes or reads half of its bytes. Any other failing call has no effect,
+ * as in the kernel.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>

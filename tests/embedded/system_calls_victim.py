@@ -33,10 +33,10 @@ LOG_OPTIONS = {"segment_bytes": 1000, "index_interval_bytes": 100, "file_delete_
 
 
 class Told:
-    """What the store has said: `acknowledged` is offset -> value of the one topic, `keys` what was compacted.
+    """The results that the store has reported.
 
-    `maybe` are offsets of which it said that something had gone wrong while they were deleted or cut off. `unforeseen`
-    are exceptions of kinds that no docstring names.
+    `acknowledged` maps offsets to values for the one topic, and `keys` has the values of the compacted one. `maybe` has
+    the offsets whose deletion or truncation failed. `unforeseen` has exceptions of undocumented kinds.
     """
 
     def __init__(self) -> None:
@@ -51,7 +51,7 @@ class Told:
         self.syncs_after_hit = 0
 
     def attempt(self, do: Callable[[], Any], *, may_raise: tuple[type[BaseException], ...] = ()) -> Any:
-        """What `do` gives, None when it is refused."""
+        """Returns the result of `do`, or None if it is refused."""
         try:
             return do()
         except (KstoreError, *may_raise) as error:
@@ -138,7 +138,7 @@ def cut(log: kstore.Log, told: Told) -> None:
         if end is not None or offset not in told.maybe:
             del told.acknowledged[offset]
     if end is None:
-        # Whether they are there is not known, and what comes next would be told apart by nobody.
+        # These records may or may not exist, and later appends cannot be distinguished from them.
         told.attempt(lambda: told.maybe.update(range(wanted, log.end_offset + 100)))
     else:
         told.flushed = min(told.flushed, end)
@@ -166,12 +166,12 @@ def read(log: kstore.Log, told: Told) -> None:
             if record.offset not in told.maybe and told.acknowledged.get(record.offset) != value:
                 told.wrong.append(f"offset {record.offset} read as {value[:20]}")
 
-    # What is read of a file when it is looked at is refused by the system itself.
+    # Records are read from the file on access, so a failure raises a plain OSError.
     told.attempt(check, may_raise=(OSError,))
 
 
 def look(directory: Path) -> dict[str, Any]:
-    """What the next process finds."""
+    """Opens the directory as the next process would, and returns its contents."""
     try:
         with kstore.LogStore.open(directory, background=False) as store:
             found: dict[str, Any] = {"topics": sorted(store.topics)}
@@ -188,7 +188,7 @@ def look(directory: Path) -> dict[str, Any]:
 
 
 def in_a_child(do: Callable[[], dict[str, Any]]) -> dict[str, Any]:
-    """What `do` gives in a forked process, or the signal that ended it."""
+    """Returns the result of `do` in a forked process, or the signal that ended it."""
     reader, writer = os.pipe()
     child = os.fork()
     if child == 0:

@@ -151,7 +151,7 @@ def test_a_loop_that_is_closed_early_does_not_end_the_writer(log: kstore.Log) ->
     async def leave_behind() -> None:
         waiting = wait(batch.append(b"1"))
         waiting.send(None)
-        left.append(waiting)  # nobody goes on with it, nor ends it
+        left.append(waiting)  # the coroutine is neither resumed nor closed
 
     async def wait(pending: kstore.Pending) -> int:
         return await pending
@@ -178,7 +178,7 @@ def test_failing_callback_does_not_stop_other_callbacks(log: kstore.Log, caplog:
 
 
 def test_cancelled_wait_removes_its_callback(log: kstore.Log) -> None:
-    """Whoever had stopped waiting was kept until the batch was written."""
+    """The callbacks of cancelled waits must not accumulate until the batch is written."""
 
     async def main() -> None:
         with log.batch(linger_ms=60_000) as batch:

@@ -1,4 +1,4 @@
-"""What is closed while others are at it: they are told so and nothing else, and what they were told is kept."""
+"""Closing while other threads use the object: they get only the error for closed objects, and their writes are kept."""
 
 import asyncio
 import threading
@@ -125,7 +125,7 @@ def test_one_log_that_fails_keeps_no_other_from_being_closed(
 def test_closing_one_log_object_ends_only_its_own_followers(
     opened: Callable[[None], kstore.LogStore | kstore.Broker],
 ) -> None:
-    """Closing a log of a store or a broker woke nobody: its followers waited on."""
+    """Closing a log of a store or a broker must wake its followers."""
     with opened(None) as owner:
         owner.create("orders")
         log, other = owner.log("orders"), owner.log("orders")
@@ -167,7 +167,7 @@ def test_calls_during_broker_close_finish_or_raise_closed_error(what: str) -> No
 
 
 def close_under_calls(what: str) -> list[BaseException]:
-    """What three threads are told that use a broker until it is closed."""
+    """Returns the exceptions of three threads that use a broker until it is closed."""
     broker = kstore.Broker()
     log = broker.log("orders")
     told: list[BaseException] = []
@@ -206,7 +206,7 @@ def close_under_calls(what: str) -> list[BaseException]:
 def test_calls_that_began_before_the_broker_was_closed_end_as_they_would(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The metadata log was closed under a change that was being written, and under those that waited for it."""
+    """The metadata log must not be closed while a change is being written or is waiting to be written."""
     entered, release = threading.Event(), threading.Event()
     run = MetadataWrite.run
 

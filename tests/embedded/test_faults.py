@@ -1,4 +1,4 @@
-"""Disks that are full, broken or slow: what a program is told, what is kept, and who waits."""
+"""Full, broken and slow disks: the errors that a program gets, the data that is kept, and the calls that wait."""
 
 import errno
 import threading

@@ -1,4 +1,4 @@
-"""What the library leaves in a directory, Apache Kafka serves; what Kafka leaves, the library opens."""
+"""Apache Kafka serves a directory that the library wrote, and the library opens one that Kafka wrote."""
 
 import time
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""A log in a directory of its own: what is appended is read, by whom, from where, and what outlives what."""
+"""A log in its own directory: appends, reads, ownership and durability."""
 
 import asyncio
 import os
@@ -372,7 +372,7 @@ def test_kill_9_loses_no_appended_record(tmp_path: Path) -> None:
         assert values(log) == [b"%d" % i for i in range(1000)]
 
 
-# --- who has it ---
+# --- ownership ---
 
 
 def test_opening_a_log_in_use_names_the_other_process(tmp_path: Path) -> None:
@@ -487,7 +487,7 @@ def test_threads_that_flush_together_share_an_fsync(tmp_path: Path, monkeypatch:
             log.append(b"%d" % i)
             threads.append(threading.Thread(target=log.flush))
             threads[-1].start()
-        assert values(log, 5, 6) == [b"3"]  # nobody waits for the disk but those who flush
+        assert values(log, 5, 6) == [b"3"]  # only the flushing threads wait for the disk
         release.set()
         for thread in threads:
             thread.join()
@@ -539,7 +539,7 @@ def test_follow_raises_when_the_log_is_closed(tmp_path: Path) -> None:
 
 
 def test_follower_wakes_only_after_the_flush(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Who waited was called for records that could not be read yet, and spun until they were on the disk."""
+    """A follower that is woken before the records are readable would spin until they are on the disk."""
     entered, release = threading.Event(), threading.Event()
     run = FlushJob.run
 

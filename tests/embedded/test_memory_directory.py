@@ -77,7 +77,7 @@ def test_a_directory_that_cannot_be_looked_into_is_passed_over(memory: Path, mon
 
 def test_memory_directory_of_another_user_is_kept(memory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     other = os.getuid() + 1
-    monkeypatch.setattr(os, "getuid", lambda: other)  # who made it is another user then
+    monkeypatch.setattr(os, "getuid", lambda: other)  # the directory now belongs to another user
     directory = left_by(memory, NO_PROCESS)
     open_in_memory(memory)
     assert directory.exists()

@@ -1,4 +1,6 @@
-"""Reading what somebody else writes: nothing is locked, nothing changes, and what moves meanwhile does no harm."""
+"""Read-only access while another process writes: it takes no lock, changes nothing, and tolerates concurrent
+changes.
+"""
 
 import os
 import shutil
@@ -294,7 +296,7 @@ def test_readonly_log_reports_damage_before_the_end(segments: tuple[kstore.Log, 
         values(reader)
 
 
-# --- who ---
+# --- writers ---
 
 
 def test_a_store_is_read_while_a_broker_writes_it(tmp_path: Path, start_broker: StartBroker) -> None:

@@ -77,7 +77,7 @@ def victim(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Victim]:
 
 
 def broken(name: str, error: int, told: dict[str, Any], found: dict[str, Any]) -> Iterator[str]:
-    """What does not hold after a run."""
+    """Yields the guarantees that a run has violated."""
     if "died" in told:
         yield f"the process ended with status {told['died']}"
         return
@@ -100,7 +100,7 @@ def broken(name: str, error: int, told: dict[str, Any], found: dict[str, Any]) -
     for key, (value,) in told["keys"].items():
         if last.get(key) != value:
             yield f"key {key} has {last.get(key)!r}, not {value!r}"
-    # What is replaced whole is written anew when there is room again, and its directory with it.
+    # A file that is replaced as a whole is written again when there is space, and its directory is synced again.
     is_anew = error == errno.ENOSPC and not told["hit"].endswith((".log", "index", ".snapshot"))
     if name == "fsync" and error != errno.EINTR and told["syncs_after_hit"] and not is_anew:
         yield "what could not be synced was synced once more"

@@ -1,4 +1,4 @@
-"""What a log in a program does beside appends and reads: flushes that show records, compaction when it is due."""
+"""Maintenance of an embedded log: flushes that make records visible, and compaction when it is due."""
 
 import asyncio
 from pathlib import Path
@@ -16,8 +16,8 @@ def fill(log: kstore.Log, count: int = 200) -> None:
         log.append(b"%d" % number, key=b"k%d" % (number % 3))
 
 
-def test_what_an_append_has_made_durable_is_there_to_be_read(tmp_path: Path) -> None:
-    """With flush_messages a record was seen when the next one came, and no append that expects an offset went well."""
+def test_records_flushed_by_an_append_are_readable_at_once(tmp_path: Path) -> None:
+    """With flush_messages, `end_offset` must include the last append, or `expected_offset` could never match."""
     with kstore.Log.open(tmp_path, background=False, flush_messages=1) as log:
         for number in range(3):
             assert log.append(b"%d" % number, expected_offset=log.end_offset) == number

@@ -11,7 +11,7 @@ from tests.fuzz.target import Target
 def target(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
     server = Target(tmp_path_factory.mktemp("target") / "data")
     server.start()
-    # What is loaded on first use does not count as growth.
+    # Warm up, so that memory for the first use does not count as growth.
     for _ in range(3):
         server.serves()
     yield server

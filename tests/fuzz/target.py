@@ -17,7 +17,7 @@ from tests.fix_broker import Client, batch
 from tests.judge.kstore import KstoreServer
 
 MIB = 1024 * 1024
-# How long another client may have to wait while somebody attacks; far more than it should.
+# The longest wait of a normal client during an attack. The limit is generous.
 PATIENCE_S = 10
 
 

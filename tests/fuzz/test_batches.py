@@ -155,7 +155,7 @@ def test_damaged_batches_are_never_stored(target, client, codec):
 
 @pytest.mark.parametrize("codec", [0, *MAKERS])
 def test_batches_damaged_below_a_right_crc_are_survived(target, client, codec):
-    """Who lies on purpose makes the CRC right too."""
+    """A malicious client can compute a valid CRC too."""
     topic = f"lying.{codec}"
     client.create_topic(topic)
     rng = random.Random(100 + codec)

@@ -59,7 +59,7 @@ def p99(times: list[float]) -> float:
 
 
 def never_read(target: Target) -> socket.socket:
-    """A client that asks for a megabyte again and again until nobody takes its requests any more."""
+    """A client that repeats a fetch of a megabyte without reading, until the broker accepts no more of its requests."""
     attacker = target.connect()
     attacker.setblocking(False)
     request = frame(fetch_request({("unread", 0): 0}, partition_max_bytes=2 * MIB), 12)
@@ -121,7 +121,7 @@ def test_a_crowd_that_idles_dawdles_and_never_reads(crowded: Target) -> None:
             assert time.monotonic() < deadline
             produce_times(client, 10)
         target.serves()
-        assert target.open_files() >= IDLE + SLOW  # nobody was sent away
+        assert target.open_files() >= IDLE + SLOW  # no connection was closed
         peak = target.status("VmHWM")
         assert peak < MEMORY, f"{peak / MIB:.0f} MiB"
         told = f"p99 {1e3 * statistics.median(alone):.2f} ms alone, {1e3 * statistics.median(among):.2f} ms among them"

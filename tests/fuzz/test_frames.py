@@ -48,7 +48,7 @@ def test_a_frame_without_room_for_a_header_closes_the_connection(target, size):
     target.serves()
 
 
-def test_what_is_announced_and_never_sent_costs_nothing(target):
+def test_an_announced_frame_that_is_never_sent_costs_nothing(target):
     connections = []
     try:
         with target.bounded(24):
@@ -81,7 +81,7 @@ def test_large_frames_that_stop_half_way_share_one_budget(target):
             attacker.close()
 
 
-def test_a_byte_at_a_time_is_served_and_holds_up_nobody(target):
+def test_a_byte_at_a_time_is_served_and_delays_no_other_client(target):
     data = frame(MetadataRequest(topics=[]), 9)
     with target.connect() as attacker:
         for byte in data:

@@ -57,7 +57,7 @@ def client(fenced):
 
 
 def outside(fenced):
-    """What lies inside the fence and outside the data directory."""
+    """Returns the paths inside the fence but outside the data directory."""
     server, fence = fenced
     inside = str(server.log_directory)
     run = str(server.log_directory.with_name(f"{server.log_directory.name}.run"))
@@ -107,7 +107,7 @@ def test_names_that_lead_elsewhere_are_refused_by_every_way_in(fenced, client):
     for version in (0, 4, 5, 7):
         codes = create(client, ESCAPES, version)
         assert set(codes.values()) == {INVALID_TOPIC}, codes
-    # Nor do they come into being because somebody asks, writes, reads or deletes.
+    # Metadata, produce, fetch and delete requests do not create them either.
     Topic = MetadataRequest.MetadataRequestTopic
     for name in ESCAPES:
         request = MetadataRequest(topics=[Topic(name=name)], allow_auto_topic_creation=True)

@@ -64,7 +64,7 @@ RUNS = int(os.environ.get("KSTORE_FUZZ_RUNS", "150"))
 SLOWEST_S = 0.1
 MIB = 1 << 20
 MOST_MEMORY = 64 * MIB
-# Seeds of each target, and how many of those that were taken as good are kept to be mutated on.
+# The number of seeds for each target, and the number of accepted mutations that are kept for further mutation.
 SEEDS, KEPT = 8, 64
 
 Parse = Callable[[bytes], object]
@@ -270,7 +270,7 @@ REQUESTS = [
 def attack(target: Target, seed: str, runs: int) -> int:
     """How many mutations were taken as good."""
     rng = random.Random(seed)
-    # What is loaded on first use is nobody's growth.
+    # Warm up, so that memory for the first use does not count as growth.
     for good in target.seeds:
         with suppress(*target.refusals):
             target.parse(good)

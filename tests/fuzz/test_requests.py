@@ -92,7 +92,7 @@ def test_api_keys_that_are_not_spoken_close_the_connection(target):
 
 
 @every_api
-def test_a_crowd_of_tiny_elements_is_survived_and_holds_up_nobody_for_long(target, api_key):
+def test_a_crowd_of_tiny_elements_is_survived_and_delays_other_clients_briefly(target, api_key):
     """2 MiB of the smallest elements that a request can have, in each of its arrays."""
     version = versions(api_key)[-1]
     for name, request in crowds(schema(api_key)[0], version, 2 * MIB):

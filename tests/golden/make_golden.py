@@ -68,7 +68,7 @@ def make_kraft(version: str, workplace: Path) -> None:
 
 
 def make_zookeeper(workplace: Path) -> None:
-    """What ZooKeeper mode has of its own: meta.properties version 0, no metadata log."""
+    """Writes the files specific to ZooKeeper mode: meta.properties version 0, and no metadata log."""
     with ZooKeeper(workplace / "zookeeper") as zookeeper:
         broker = KafkaBroker("3.9.1", workplace / "kafka-3.9.1-zookeeper", zookeeper=zookeeper)
         with broker:

@@ -57,5 +57,5 @@ def new_topic(broker: Broker) -> NewTopic:
 
 @pytest.fixture
 def new_group() -> NewGroup:
-    """Gives names of groups that nobody else has."""
+    """Returns a function that gives unique group names."""
     return lambda: f"group-{uuid.uuid4().hex[:12]}"

@@ -1,4 +1,4 @@
-"""Where kstore's answers differ from Kafka 3.9.1's on purpose: the one list of it.
+"""The only list of deliberate differences between the responses of kstore and Kafka 3.9.1.
 
 `NOT_COMPARED` are fields that no two brokers share, `DELIBERATE` are decisions, each with its reason.
 """

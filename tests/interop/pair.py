@@ -31,7 +31,7 @@ class Side:
         self.session_id = 0
 
     def topic_id(self, name: str) -> UUID:
-        """The id that this broker gave a topic; for a topic that is not there, one of nobody's."""
+        """The id that this broker gave a topic, or an unused id if the topic does not exist."""
         return self.topic_ids.get(name) or UUID(int=1 << 64 | crc32(name.encode()))
 
     def learn_topic_ids(self) -> None:
@@ -41,14 +41,14 @@ class Side:
 
 
 class Question(NamedTuple):
-    """What both are asked. `build` gets the side, because ids of topics and sessions are its own."""
+    """A request for both brokers. `build` gets the side, because each has its own topic ids and session ids."""
 
     api: str
     version: int
     build: Callable[[Side], Any]
     # Kafka updates its metadata image behind its answers: what is read from it is asked until both agree.
     may_lag: bool = False
-    # What becomes of topics where the answer has no error: their number of partitions, 0 when deleted.
+    # The new partition count of each topic if the response has no error. 0 means deleted.
     changes: Mapping[str, int] = NO_CHANGES
     alters: Sequence[str] = ()  # topics whose configuration changes
 

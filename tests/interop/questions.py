@@ -90,7 +90,7 @@ class Questioner:
                 if partitions == 0:
                     del self.topics[topic["name"]]
 
-    # What there is to ask about
+    # Names and values for requests
 
     def name(self) -> str:
         if self.topics and self.dice.random() < 0.85:
@@ -144,7 +144,7 @@ class Questioner:
         return self.damaged(data) if dice.random() < 0.06 else data
 
     def damaged(self, data: bytes) -> bytes:
-        """What a client must not send, refused by the header, the checksum or the records."""
+        """Damages a batch, so that it is refused for its header, its checksum or its records."""
         kind = self.dice.randrange(5)
         changed = bytearray(data)
         if kind == 0:
@@ -263,7 +263,7 @@ class Questioner:
             ),
         )
 
-    # What there is
+    # Requests that read the state
 
     def metadata(self) -> Question:
         version = self.dice.randrange(0, 13)
@@ -460,7 +460,7 @@ class Questioner:
 
 
 def partitions_of(topic: dict[str, Any]) -> int:
-    """What a topic gets that CreateTopics accepts; num.partitions is 1."""
+    """The partition count of a topic that CreateTopics accepts. num.partitions is 1."""
     if topic["assignments"]:
         return len(topic["assignments"])
     return 1 if topic["num_partitions"] == -1 else int(topic["num_partitions"])

@@ -96,7 +96,7 @@ def test_client_dns_lookup_tries_the_other_addresses_of_a_name(
     tools: KafkaTools, relayed: Relayed, tmp_path: Path
 ) -> None:
     hosts = tmp_path / "hosts"
-    # Nobody listens on the first address. Only a JVM of its own has its own names.
+    # The first address refuses connections. The hosts file needs a separate JVM.
     hosts.write_text("127.0.0.2 both.test alias.test\n127.0.0.1 both.test\n")
     flags = (*QUICK_JVM, f"-Djdk.net.hosts.file={hosts}")
     scenario = ["ProducerOptions", "dns", *map(str, relayed.words), "both.test", "alias.test"]
@@ -185,7 +185,7 @@ def test_max_poll_records_bounds_what_a_poll_gives(consume: Play) -> None:
     consume("poll-records")
 
 
-def test_group_id_is_who_shares(consume: Play) -> None:
+def test_group_id_selects_the_consumers_that_share_partitions(consume: Play) -> None:
     consume("group")
 
 
@@ -209,7 +209,7 @@ def test_auto_offset_reset_is_where_one_goes_on_whose_offset_is_gone(consume: Pl
     consume("reset-gone")
 
 
-def test_partition_assignment_strategy_is_who_gets_what(consume: Play) -> None:
+def test_partition_assignment_strategy_decides_the_assignment(consume: Play) -> None:
     consume("assignors")
 
 
@@ -222,7 +222,7 @@ def test_sync_commit_that_fails_is_sent_again(consume: Play) -> None:
 
 
 def test_isolation_level_hides_aborted_and_open_transactions(tools: KafkaTools, tmp_path: Path) -> None:
-    """Of transactions that Kafka wrote: kstore serves them, and does not write any itself yet."""
+    """The transactions come from a log directory that Kafka wrote."""
     kept = golden("kafka-3.9.1")
     shutil.copytree(kept.directory, tmp_path / "data")
     written = kept.partitions["transactions", 0]

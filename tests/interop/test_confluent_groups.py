@@ -85,7 +85,7 @@ class Member:
                 self.errors.append(error)
 
     def do(self, wish: Callable[[Consumer], Any]) -> Any:
-        """What `wish` gives, called between two polls: librdkafka's calls that wait do not go beside a poll."""
+        """Calls `wish` between two polls and returns its result, because blocking calls must not overlap a poll."""
         done: queue.Queue[Any] = queue.Queue()
         self._wishes.put((wish, done))
         return done.get(timeout=TIMEOUT_S)
@@ -179,7 +179,7 @@ def test_auto_commit_is_where_the_next_member_begins(
         assert member.values == ["d", "e"]
 
 
-def test_what_is_not_committed_is_read_again(
+def test_uncommitted_records_are_read_again(
     bootstrap: str, new_topic: conftest.NewTopic, new_group: conftest.NewGroup
 ) -> None:
     topic, group = new_topic(), new_group()
@@ -196,7 +196,7 @@ def test_what_is_not_committed_is_read_again(
         assert (told.offset, told.metadata) == (1, "by hand")
 
 
-def test_commits_are_told_to_who_waits_for_them_and_to_who_does_not(
+def test_results_of_synchronous_and_asynchronous_commits_are_reported(
     bootstrap: str, new_topic: conftest.NewTopic, new_group: conftest.NewGroup
 ) -> None:
     topic, group = new_topic(), new_group()
@@ -256,7 +256,7 @@ def test_partitions_that_are_added_are_read_too(
         wait_for(lambda: len(member.assigned) == 3, "the new ones too")
 
 
-# What the admin client sees and does
+# Groups through the admin client
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""The same requests about groups to Kafka 3.9.1 or 4.3.0 and kstore get the same answers, those that wait among them.
+"""Kafka 3.9.1 or 4.3.0 and kstore give the same responses to the same group requests, including delayed responses.
 
 Each process of a group has a connection of its own to both brokers. After each step everything is waited for that is
 answered by either, and the groups are described the same by both; then the answers are compared whole, but for member
@@ -7,8 +7,8 @@ ids, which go by the order in which they were given out.
 Not compared is the member id beside a refusal, which Kafka takes from the request or from the member, as it has it at
 hand. Left out on purpose: a request that is overtaken by another of the same member, or whose member is taken out while
 it waits for its assignment. Kafka never answers these, kstore does. And groups have two members at most that prefer
-the same protocol, for who of several leads next, and which of two protocols wins a draw, is a matter of hash order with
-Kafka.
+the same protocol, because in Kafka hash order decides the next leader among several members, and a draw between two
+protocols.
 
 `KSTORE_GROUP_STEPS` and `KSTORE_GROUP_SEEDS` (1,2,5) ask more than `make test` does.
 """
@@ -228,7 +228,7 @@ class Pair:
             process.is_synced = True
 
 
-# What is asked
+# Requests
 
 
 def join(pair: Pair, process: Process, version: int, *, label: str, protocols: Any, **fields: Any) -> None:
@@ -364,7 +364,7 @@ class Player:
 
     def join(self, process: Process) -> None:
         lowest = 5 if process.instance is not None else 1
-        # Who was given an id takes it: a forgotten one would be waited for.
+        # A member that got an id joins with it, because the rebalance would wait for an unused id.
         join(
             self.pair,
             process,
@@ -437,7 +437,7 @@ class Player:
             self.take_out(group)
 
     def take_out(self, group: str) -> None:
-        """By the instance id alone, unless somebody of the group waits for its assignment."""
+        """Removes a member by its instance id alone, unless a member of the group waits for its assignment."""
         waiting = [process.waits_for for process in self.processes if process.group == group]
         if any(wanted is not None and wanted[0] is SyncGroupRequest for wanted in waiting):
             return
@@ -469,7 +469,7 @@ def pair(ports: tuple[int, int]) -> Iterator[Pair]:
 
 
 def wait_for_coordinator(client: WireClient) -> None:
-    """The topic of the offsets is made when somebody looks for a coordinator, and its partitions load behind that."""
+    """The first FindCoordinator creates the offsets topic. This waits until its partitions are loaded."""
     groups = [f"g{number}" for number in range(30)]  # among them some of every partition
 
     def is_ready() -> bool:
@@ -522,14 +522,14 @@ def wait_for_state(pair: Pair, group: str, state: str) -> None:
     pair.settle()
 
 
-def test_who_is_silent_is_given_up_by_both(pair: Pair) -> None:
+def test_a_silent_member_is_removed_by_both(pair: Pair) -> None:
     (member,) = settled(pair, "silence", "silent", session_timeout_ms=SHORT_MS)
     wait_for_state(pair, "silence", "Empty")
     heartbeat(pair, member, 4, label=member.label, generation=member.generation)
     assert member.generation == -1, "it has been told that it is no member"
 
 
-def test_who_does_not_join_again_is_given_up_by_both(pair: Pair) -> None:
+def test_a_member_that_does_not_rejoin_is_removed_by_both(pair: Pair) -> None:
     leader, late = settled(pair, "lateness", "leader", "late", rebalance_timeout_ms=SHORT_MS)
     join(pair, leader, 5, label=leader.label, protocols=PROTOCOLS[1], rebalance_timeout_ms=SHORT_MS)
     assert leader.waits_for is not None
@@ -539,7 +539,7 @@ def test_who_does_not_join_again_is_given_up_by_both(pair: Pair) -> None:
     assert late.generation == -1
 
 
-def test_who_does_not_sync_is_given_up_by_both(pair: Pair) -> None:
+def test_a_member_that_does_not_sync_is_removed_by_both(pair: Pair) -> None:
     process = pair.process("mute", "muteness")
     join(pair, process, 3, label="", protocols=PROTOCOLS[0], rebalance_timeout_ms=SHORT_MS)
     wait_for_state(pair, "muteness", "Empty")
@@ -547,7 +547,7 @@ def test_who_does_not_sync_is_given_up_by_both(pair: Pair) -> None:
     assert process.generation == -1
 
 
-def test_who_never_takes_its_id_is_given_up_by_both(pair: Pair) -> None:
+def test_a_pending_member_that_never_uses_its_id_is_removed_by_both(pair: Pair) -> None:
     (member,) = settled(pair, "patience", "member")
     pending = pair.process("pending", "patience")
     join(pair, pending, 9, label="", protocols=PROTOCOLS[0], session_timeout_ms=SHORT_MS)

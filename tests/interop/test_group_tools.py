@@ -32,7 +32,7 @@ def lines(*numbers: int) -> str:
 
 
 def consume(tools: KafkaTools, bootstrap: str, topic: str, group: str, count: int, *arguments: object) -> list[str]:
-    """What a console consumer in a group reads until it has `count`; it commits them when it ends."""
+    """Reads `count` records with a console consumer in a group, which commits them when it ends."""
     where = ("--group", group, "--from-beginning", "--max-messages", count, "--timeout-ms", 30_000)
     return tools.console_consumer(bootstrap, topic, *where, *arguments).split()
 

@@ -91,7 +91,7 @@ def committed(broker: Broker) -> dict[tuple[str, int], tuple[int, str]]:
 
 
 def read_as_member(broker: Broker, count: int, **settings: Any) -> None:
-    """A member of the group "members" reads `count` records that nobody of it has read, commits and leaves."""
+    """A member of the group "members" reads `count` records that the group has not read yet, commits and leaves."""
     consumer = consumer_of(broker, "members", **settings)
     consumer.subscribe([TOPIC])
     read, deadline = 0, time.monotonic() + 40

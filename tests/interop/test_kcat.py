@@ -18,7 +18,7 @@ def kcat(bootstrap: str, *arguments: str, stdin: str = "") -> str:
 
 
 @pytest.mark.parametrize("codec", ["none", "gzip", "snappy", "lz4", "zstd"])
-def test_what_is_produced_is_consumed(bootstrap: str, new_topic: NewTopic, codec: str) -> None:
+def test_produced_records_are_consumed(bootstrap: str, new_topic: NewTopic, codec: str) -> None:
     topic = new_topic()
     lines = [f"line {number} {'x' * (number % 70)}" for number in range(1000)]
     kcat(bootstrap, "-P", "-t", topic, "-z", codec, stdin="\n".join(lines) + "\n")
@@ -91,7 +91,7 @@ def test_metadata_is_listed(bootstrap: str, new_topic: NewTopic) -> None:
 
 
 def balanced(bootstrap: str, group: str, *topics: str, count: int) -> list[str]:
-    """What a member of a group reads until it has `count` records; it commits them when it leaves."""
+    """Reads `count` records as a member of a group, which commits them when it leaves."""
     settings = ("-X", "auto.offset.reset=earliest", "-X", "session.timeout.ms=10000")
     return kcat(bootstrap, *settings, "-c", str(count), "-q", "-G", group, *topics).split()
 

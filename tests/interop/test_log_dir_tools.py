@@ -52,7 +52,7 @@ class LogDirs:
         return found
 
     def places(self, topic: str) -> list[Place]:
-        """Where the tool says that the replica lies, and its copy."""
+        """The directories of the replica and of its copy, as the tool reports them."""
         return sorted(
             Place(directory["logDir"], entry["isFuture"], entry["offsetLag"])
             for directory in self.described()
@@ -70,7 +70,7 @@ class LogDirs:
         return other
 
     def reassign(self, topic: str, directory: str, *arguments: object) -> str:
-        """What kafka-reassign-partitions.sh prints. Raises JudgeError with it when it fails."""
+        """Runs kafka-reassign-partitions.sh and returns its output. Raises JudgeError with the output if it fails."""
         wanted = {"topic": topic, "partition": 0, "replicas": [1], "log_dirs": [directory]}
         file = self._scratch / f"{time.monotonic_ns()}.json"
         file.write_text(json.dumps({"version": 1, "partitions": [wanted]}))
@@ -118,7 +118,7 @@ def test_a_replica_is_moved_at_a_rate_shown_as_a_copy_and_verified(start: Start)
     assert [place for place in dirs.places("orders") if not place.is_future] == [Place(here, False, 0)]
     assert "Reassignment of replica orders-0-1 is still in progress" in dirs.reassign("orders", there, "--verify")
     assert f"is being moved to log dir {there} instead of {here}" in dirs.reassign("orders", here, "--verify")
-    # What was slow goes on faster at once.
+    # A higher throttle applies to the running move at once.
     dirs.reassign("orders", there, "--execute", "--additional", "--replica-alter-log-dirs-throttle", FAST)
     wait_until(lambda: len(dirs.places("orders")) == 1, timeout=40, what="the replica is moved")
     assert dirs.places("orders") == [Place(there, False, 0)]

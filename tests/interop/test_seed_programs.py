@@ -45,7 +45,7 @@ class Program:
 
     @property
     def offsets(self) -> list[int]:
-        """Of a program that prints topic, partition, offset, key, value."""
+        """The offsets in the output of a program that prints topic, partition, offset, key and value."""
         return [int(line.split(", ")[2]) for line in self.lines]
 
     def end(self) -> None:
@@ -134,7 +134,7 @@ def wait_for_commit(broker: Broker, group: str, wanted: int) -> None:
 # Three ways to send
 
 
-def test_what_is_sent_in_any_way_is_consumed(send: Send, start: Start, new_group: NewGroup) -> None:
+def test_records_of_every_kind_of_send_are_consumed(send: Send, start: Start, new_group: NewGroup) -> None:
     send("SendAndForget", "one", "two")
     send("SendSync", "three", "four")
     send("SendAsync", "five", "six")
@@ -144,7 +144,7 @@ def test_what_is_sent_in_any_way_is_consumed(send: Send, start: Start, new_group
     assert reader.lines == [f"basic01, 0, {i}, key, {value}" for i, value in enumerate(values)]
 
 
-def test_who_waits_for_each_record_is_told_where_it_lies_and_sends_one_at_a_time(send: Send, broker: Broker) -> None:
+def test_synchronous_send_returns_each_offset_and_sends_one_record_at_a_time(send: Send, broker: Broker) -> None:
     assert send("SendSync", "a", "b", "c").splitlines() == ["basic01, 0, 0", "basic01, 0, 1", "basic01, 0, 2"]
     batches = log_file.batches(broker.partition_directory(TOPIC))
     assert [batch.count for batch in batches] == [1, 1, 1]
@@ -155,7 +155,7 @@ def test_callback_is_told_where_each_record_lies(send: Send) -> None:
     assert told == ["a: basic01, 0, 0", "b: basic01, 0, 1", "c: basic01, 0, 2"]
 
 
-def test_refusal_reaches_the_callback_and_who_waits_but_not_who_forgets(
+def test_refusal_reaches_callback_and_synchronous_send_but_not_fire_and_forget(
     send: Send, tools: KafkaTools, broker: Broker, fresh_topic: Callable[..., None]
 ) -> None:
     fresh_topic(max__message__bytes="1000")
@@ -229,12 +229,12 @@ def commits(broker: Broker, group: str) -> list[int]:
 
 
 @pytest.mark.parametrize("program", ["CommitSync", "CommitAsync"])
-def test_who_commits_after_each_poll_goes_on_exactly_there(
+def test_a_consumer_that_commits_after_each_poll_resumes_exactly_there(
     send: Send, start: Start, broker: Broker, new_group: NewGroup, program: str
 ) -> None:
     group = new_group()
     first = start(program, group, group__instance__id="one", auto__offset__reset="latest", max__poll__records=4)
-    wait_for_commit(broker, group, 0)  # of a poll that brought nothing: it is at the end, and nothing was there
+    wait_for_commit(broker, group, 0)  # the first poll finds the topic empty, and commits offset 0
     send("SendAndForget", *map(str, range(10)))
     first.wait_for_lines(10)
     wait_for_commit(broker, group, 10)

@@ -12,7 +12,7 @@ pytestmark = pytest.mark.kafka
 
 COUNT = 120_000
 LINE = "an ordinary line of a log that repeats itself again and again " * 200
-REFUSED_BEFORE = 64 << 20  # what a batch could decompress to in earlier versions
+REFUSED_BEFORE = 64 << 20  # the largest batch must decompress to more than this, and still be accepted
 
 
 @pytest.mark.parametrize("codec", ["lz4", "zstd"])

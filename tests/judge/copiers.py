@@ -62,7 +62,7 @@ def fill_input(bootstrap: str, records: int, replication_factor: int) -> None:
 
 
 def expected_copies(records: int) -> dict[int, list[int]]:
-    """What `fill_input` has written, by partition."""
+    """The records that `fill_input` has written, by partition."""
     return {partition: list(range(partition, records, PARTITIONS)) for partition in range(PARTITIONS)}
 
 

@@ -1,4 +1,4 @@
-"""Where the real Kafka lies: jar directories in the cache, filled by tests/setup/prepare.py.
+"""The location of the real Kafka: jar directories in the cache, filled by tests/setup/prepare.py.
 
 `KSTORE_CACHE` names another cache directory than `.cache`, so that several clones share one.
 Standard library only: the set-up runs before the virtual environment exists.
@@ -12,7 +12,7 @@ REPOSITORY = Path(__file__).resolve().parents[2]
 JUDGE = Path(__file__).resolve().parent
 SEED = REPOSITORY / "tests" / "interop" / "seed"  # small Java programs of users, compiled beside the judge's own
 VERSIONS = ("3.9.1", "4.3.0")
-ARTIFACTS = ("kafka_2.13", "kafka-tools", "kafka-streams")  # those that pom.xml names
+ARTIFACTS = ("kafka_2.13", "kafka-tools", "kafka-streams")  # as in pom.xml
 
 
 def cache_directory() -> Path:

@@ -75,7 +75,7 @@ def _ports(process_id: int) -> Ports:
 
 
 def free_port() -> int:
-    """A port that nobody listens on, and that no other caller gets."""
+    """A free port that no other caller gets."""
     # A forked process has none of its parent's locks.
     return _ports(os.getpid()).take()
 

@@ -53,7 +53,7 @@ class KstoreServer(ServerProcess):
         return [*self.wrapper, sys.executable, "-m", "kstore.server.main", *arguments]
 
     def spawn_only(self) -> None:
-        """Starts the process without waiting for its readiness, for who measures that."""
+        """Starts the process without waiting for its readiness, so that the caller can measure the start."""
         environment = {**os.environ, "PYTHONPATH": str(home.REPOSITORY), **(self.environment or {})}
         self.spawn(self.command(), environment)
 

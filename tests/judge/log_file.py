@@ -1,4 +1,4 @@
-"""What lies in a partition's log files, read by the slow reader of tests/oracle and by nothing of kstore's."""
+"""Reads a partition's log files with the slow reader of tests/oracle, without any code of kstore."""
 
 from pathlib import Path
 

@@ -52,7 +52,7 @@ class MetadataProbe(Probe):
 
 
 class ServerProcess:
-    """What brokers and ZooKeeper have in common. Subclasses say how they start and stop."""
+    """The process of a broker or of ZooKeeper. Subclasses define how it starts and stops."""
 
     def __init__(self, name: str, log_file: Path) -> None:
         self.name = name

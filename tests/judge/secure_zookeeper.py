@@ -1,4 +1,4 @@
-"""A ZooKeeper that knows who its clients are: by name and password (SASL), or by certificate (TLS)."""
+"""A ZooKeeper that authenticates its clients: by name and password (SASL), or by certificate (TLS)."""
 
 from pathlib import Path
 
@@ -20,7 +20,7 @@ def client_login(path: Path, username: str, password: str, *, section: str = "Cl
 
 
 class SaslZooKeeper(ZooKeeper):
-    """Knows one user; others may connect, and are nobody."""
+    """Knows one user. Other clients may connect, and stay anonymous."""
 
     def __init__(self, directory: Path, username: str, password: str) -> None:
         super().__init__(directory)
@@ -43,7 +43,7 @@ class SaslZooKeeper(ZooKeeper):
 
 
 class TlsZooKeeper(ZooKeeper):
-    """Lets in who has a certificate of `authority`; the plain port is for looking, as nobody."""
+    """Accepts clients with a certificate of `authority`. Tests inspect it anonymously on the plain port."""
 
     def __init__(self, directory: Path, authority: Authority) -> None:
         super().__init__(directory)

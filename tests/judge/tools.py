@@ -8,7 +8,7 @@ from pathlib import Path
 from tests.judge.java import JudgeError, ToolServer, java_command
 
 DUMP_CLASS = {"3.9.1": "kafka.tools.DumpLogSegments", "4.3.0": "org.apache.kafka.tools.DumpLogSegments"}
-# What DumpLogSegments prints when a file is not in order; it exits with 0 all the same.
+# Patterns in the output of DumpLogSegments for a damaged file. Its exit code is 0 even then.
 DUMP_COMPLAINTS = re.compile(
     r"Mismatches in|Non-consecutive|timestamp mismatch|Index timestamp|larger than .* indexed|isvalid: false"
     r"|Found (?:timestamp|out of order)|No log file|Invalid|corrupt|Exception|trailing bytes|not found",

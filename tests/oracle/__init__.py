@@ -1,1 +1,1 @@
-"""What is right, in slow plain Python: the native code is held against it."""
+"""Reference implementations in slow, plain Python. Tests compare the native code with them."""

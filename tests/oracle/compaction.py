@@ -1,5 +1,6 @@
-"""What compaction leaves of a batch, slowly (MemoryRecords.filterTo, Cleaner.shouldRetainRecord); and SipHash from its
-paper. Batches come in uncompressed."""
+"""A slow reference for the compaction of a batch (MemoryRecords.filterTo, Cleaner.shouldRetainRecord), and SipHash from
+its paper. The input batches are uncompressed.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

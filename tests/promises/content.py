@@ -56,7 +56,7 @@ DELETED = "deleted"
 # Group -> (topic, committed offset). One had a member when the broker ended.
 GROUPS = {"finished": ("codec-zstd", 25), "open": ("codec-none", 17)}
 
-# Of the cluster: topic -> its replicas.
+# The topics of the cluster, with their replicas.
 REPLICAS = {"replicated": [1, 2], "alone": [1]}
 CLUSTER_RECORDS = records(60)
 CLUSTER_GROUP = ("cluster-group", "replicated", 33)

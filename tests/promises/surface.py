@@ -1,4 +1,4 @@
-"""What programs can use of kstore, read off a checkout as a user would see it: names, flags, keys, metrics, versions.
+"""The public surface of kstore, read from a checkout as a user would see it: names, flags, keys, metrics, versions.
 
 .venv/bin/python -m tests.promises.surface CHECKOUT > tests/promises/surface-NAME.json
 """

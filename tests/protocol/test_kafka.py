@@ -28,7 +28,7 @@ APIS = {key: messages.schema(key) for key in messages.declared_api_keys()}
 GROUP_RECORDS = [OffsetCommitKey, OffsetCommitValue, GroupMetadataKey, GroupMetadataValue]
 RECORDS = [*RECORD_TYPES.values(), *CONTROL_RECORD_TYPES.values(), *GROUP_RECORDS]
 
-# What 3.9 does not know yet, and from which version on 4.3 knows what 3.9 knows from the beginning.
+# The first version of each message that Kafka 3.9 does not know.
 NOT_IN_39 = {
     "RegisterBrokerRecord": 4,
     "BrokerRegistrationChangeRecord": 3,
@@ -56,6 +56,7 @@ NOT_IN_39 = {
     # It had another name.
     "ListConfigResources": 0,
 }
+# The oldest version of each message that Kafka 4.3 still knows.
 OLDEST_IN_43 = {
     "ListOffsets": 1,
     "OffsetCommit": 2,
@@ -75,7 +76,7 @@ OLDEST_IN_43 = {
     "DescribeDelegationToken": 1,
     "AlterPartition": 2,
     "WriteTxnMarkers": 1,
-    # What only brokers with ZooKeeper said to each other.
+    # Inter-broker requests of ZooKeeper mode only.
     "LeaderAndIsr": 99,
     "StopReplica": 99,
     "UpdateMetadata": 99,

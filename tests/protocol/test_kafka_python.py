@@ -70,7 +70,7 @@ JUDGED = {
     74: (0, 1),
     75: (0, 0),
 }
-# What brokers say to each other and a client has no use for: Kafka's own classes judge it (test_kafka.py).
+# Inter-broker requests, which a client does not have. Kafka's own classes check them (test_kafka.py).
 OF_BROKERS = {4, 5, 6, 7, 56, 67}
 # Delegation tokens, UnregisterBroker and the consumer protocol, which kafka-python does not have.
 NOT_THEIRS = {38, 39, 40, 41, 64, 68, 69}

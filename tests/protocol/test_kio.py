@@ -79,7 +79,7 @@ JUDGED = {
     74: (0, 1),
     75: (0, 0),
 }
-# What brokers on ZooKeeper say to each other: Kafka 4 has it no more, and 3.9's own classes judge it (test_kafka.py).
+# Inter-broker requests of ZooKeeper mode. Kafka 4 has removed them, so the classes of 3.9 check them (test_kafka.py).
 GONE = {4, 5, 6, 7}
 CASES = [(key, version) for key, (low, high) in JUDGED.items() for version in range(low, high + 1)]
 EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)

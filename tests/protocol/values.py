@@ -70,7 +70,7 @@ def _random_value(message: type[Message], field: Field, version: int, rng: rando
 
 
 def plain(message: type[Message], value: Any, version: int, struct: str = "") -> list[tuple[str, Any]]:
-    """Names and values of what `version` carries, in the order of the table; structs are lists again."""
+    """Returns (name, value) for each field of `version`, in table order. A nested struct becomes such a list too."""
     return [
         (field.name, _plain_field(message, field, getattr(value, field.name), version))
         for field in fields_of(message, version, struct)

@@ -73,7 +73,7 @@ class Broker:
         return self.partition.append_as_leader(data, 0, len(data), required_acks=acks, now_ms=NOW)[1]
 
     def fetch(self, leader: "Broker", *, monotonic_ms: int = START, broker_epoch: int = 50) -> tuple:
-        """One fetch and its answer; gives the leader's effects, but for those that tell where the follower begins."""
+        """One fetch and its response. Returns the leader's effects, except the ones about the follower's log start."""
         request = self.fetcher.fetch_request(broker_epoch=broker_epoch, monotonic_ms=monotonic_ms)
         assert request is not None
         (asked,) = request.topics[0].partitions

@@ -280,7 +280,7 @@ def test_delete_records_moves_log_start_and_has_one_effect(partition: Partition)
     lead(partition)
     append(partition, b"a", b"b", b"c")
     assert partition.delete_records(2) == (2, (LogStartAdvanced(KEY, 2),))
-    # What is gone need not go again.
+    # Deleting records that are already gone has no effect.
     assert partition.delete_records(1) == (1, ())
     assert partition.low_watermark == 2
     assert partition.delete_records(-1) == (3, (LogStartAdvanced(KEY, 3),))

@@ -32,7 +32,7 @@ def test_longest_follower_in_rack_of_consumer_is_selected(leader: Leader) -> Non
     held(leader, 2, 2)
     held(leader, 3, 3)
     assert rack_aware_replica(leader, "b", 1, RACKS) == 3
-    # Of two that have the same, who has had all last.
+    # Between two replicas with the same log end, the one that caught up most recently is selected.
     held(leader, 2, 3, monotonic_ms=START + 5)
     assert rack_aware_replica(leader, "b", 1, RACKS) == 2
 

@@ -207,7 +207,7 @@ def test_response_of_earlier_leader_epoch_is_ignored(one: Broker, two: Broker) -
 
 
 def test_response_is_ignored_if_partition_is_already_in_next_epoch(one: Broker, two: Broker) -> None:
-    """What is on its way when another epoch begins may be of a history that did not last (rule no-later-epoch)."""
+    """A response in flight at an epoch change may hold records that were truncated since (rule no-later-epoch)."""
     one.lead(0, isr=(1, 2))
     one.append(b"a")
     two.follow(one, 0)
@@ -229,7 +229,7 @@ def test_high_watermark_waits_for_caught_up_follower_about_to_join(one: Broker, 
     leader.isr = frozenset({1})  # the controller has refused it for now
     one.append(b"b")
     assert one.log.high_watermark == 1
-    # Who has lagged for too long is waited for no more.
+    # The high watermark no longer waits for a follower that has lagged for too long.
     one.partition.maybe_shrink_isr(START + LAG + 1)
     one.append(b"c")
     assert one.log.high_watermark == 3

@@ -36,7 +36,7 @@ def test_restarted_follower_with_old_high_watermark_loses_nothing(tmp_path: Path
     )
     assert HighWatermarkAdvanced(KEY, 2) in effects
 
-    # Broker 2 is restarted. What it has written down of the high watermark is old.
+    # Broker 2 restarts with an old high watermark in its checkpoint.
     b.restart(high_watermark=1)
     assert (b.log.high_watermark, b.log.log_end_offset) == (1, 2)
 
@@ -90,7 +90,7 @@ def test_restarted_follower_loses_nothing_if_leader_dies_before_its_fetch(tmp_pa
     b.follow(a, 1)
     b.lead(2, isr=(2,))
     assert (b.log.log_end_offset, b.log.high_watermark) == (2, 2)
-    # The old leader has a message that nobody else has had: it gives it up for the new leader's.
+    # The old leader has a record that was never replicated. It replaces that record with the new leader's.
     a.append(b"never acknowledged by all")
     b.append(b"m3", acks=-1)
     a.follow(b, 2)

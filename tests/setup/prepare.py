@@ -1,4 +1,4 @@
-"""What `make test` and `make bench-kafka` need beside the virtual environment.
+"""Installs the prerequisites of `make test` and `make bench-kafka`, other than the virtual environment.
 
 Debian packages (kcat, zookeeper, librdkafka's headers) where this is root or may use sudo, and Kafka's jars
 by Maven where `mvn` is present. A missing compiler or Python.h is named with the command that installs it.
@@ -32,7 +32,7 @@ CLANG: dict[str, Callable[[], bool]] = {"clang": lambda: shutil.which("clang") i
 
 
 def clang_runtime() -> dict[str, Callable[[], bool]]:
-    """What has the libraries of libFuzzer and the sanitizers: a package apart, named after clang's version."""
+    """The package with the libraries of libFuzzer and the sanitizers. Its name has clang's version."""
     if shutil.which("clang") is None:
         return {}
     version = subprocess.run(["clang", "-dumpversion"], capture_output=True, text=True, check=True).stdout

@@ -16,7 +16,7 @@ def advertised(broker):
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_versions_are_those_that_kafka_python_knows_of_the_release(kstore_broker, new_kstore_broker, release):
+def test_versions_match_kafka_pythons_table_of_the_release(kstore_broker, new_kstore_broker, release):
     own, real = advertised(kstore_broker), BROKER_API_VERSIONS[release]
     common = {key: (max(own[key][0], real[key][0]), min(own[key][1], real[key][1])) for key in own.keys() & real.keys()}
     assert advertised(new_kstore_broker(as_version="{}.{}".format(*release))) == common

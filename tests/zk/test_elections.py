@@ -50,7 +50,7 @@ def test_preferred_election_by_request(pair: tuple[KstoreServer, KstoreServer]) 
     two.start()
     wait_for_isr([one], "orders", {1, 2})
     assert elect(two.port, PREFERRED, "orders", 0).error_code == NOT_CONTROLLER
-    # For all partitions, the response contains only those that needed an election.
+    # For all partitions, the response contains only the partitions that needed an election.
     assert elected(elect(one.port, PREFERRED, None)) == {("orders", 0): 0}
     wait_for_leader([one, two], "orders", 2)
     assert elected(elect(one.port, PREFERRED, "orders", 0, 7)) == {

@@ -1,4 +1,4 @@
-/* What the targets share: libFuzzer's entry point, and a promise that ends the run when it is broken.
+/* Shared by all targets: libFuzzer's entry point, and a promise that ends the run when it is broken.
  *
  * The input lies in a heap block of exactly its size, so that AddressSanitizer sees the first byte read
  * beyond.

@@ -89,7 +89,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         p = next;
         count++;
     }
-    /* What the check accepts the reader reads. */
+    /* The reader must read every record that the check accepts. */
     PROMISE(status != KS_OK || (p == limit && count == promise.count));
     return 0;
 }
