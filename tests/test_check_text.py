@@ -1,8 +1,10 @@
-"""`make lint` refuses numbers of rules and bare error codes in logs."""
+"""`make lint` refuses numbers of rules, bare error codes in logs, and vague subjects in comments."""
+
+from pathlib import Path
 
 import pytest
 
-from tests.setup.check_text import bare_error_codes, rule_numbers
+from tests.setup.check_text import NOT_YET_PLAIN, bare_error_codes, must_be_plain, rule_numbers, vague_subjects
 
 
 @pytest.mark.parametrize(
@@ -25,3 +27,27 @@ def test_comments_cite_rules_by_name(text: str, lines: list[int]) -> None:
 )
 def test_logs_have_names_of_errors(call: str, is_refused: bool) -> None:
     assert bool(list(bare_error_codes(call))) == is_refused
+
+
+@pytest.mark.parametrize(
+    ("suffix", "text", "lines"),
+    [
+        (".py", "x = 1  # nobody leads\n", [1]),
+        (".py", "# Whoever leads.\n\n# It asks somebody who knows.\n", [1, 3, 3]),
+        (".py", "x = 1\n# Returns those\n# that wait.\n", [2]),
+        (".py", '"""What a broker holds."""\n', [1]),
+        (".py", 'def f():\n    """The end.\n\n    It is exclusive. Of all logs.\n    """\n', [4]),
+        (".pyx", 'cdef int f(char *p):\n    """Where the batch ends."""\n', [2]),
+        (".c", "int who;\n/* Skips those\n * that wait. */\n", [2]),
+        (".py", "# The whole offset of what is read, where it ends. Whether it is open.\n", []),
+        (".py", "# `who` is the name of a broker.\n", []),
+        (".py", 'who = "nobody"\nfail(\n    "What # nobody knows",\n)\n', []),
+    ],
+)
+def test_comments_and_docstrings_name_their_subject(suffix: str, text: str, lines: list[int]) -> None:
+    assert sorted(line for line, _ in vague_subjects(text, suffix)) == lines
+
+
+def test_subjects_are_checked_in_the_product_the_tests_and_the_benchmarks() -> None:
+    assert all(must_be_plain(Path(name)) for name in ("kstore/new.py", "tests/sim/new.py", "benchmarks/new.c"))
+    assert not any(must_be_plain(Path(name)) for name in ("src/new.c", *NOT_YET_PLAIN))
