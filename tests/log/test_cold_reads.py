@@ -151,7 +151,7 @@ def test_age_of_a_segment_without_timestamps_is_asked_by_another_thread(cold_pat
         assert first.largest_timestamp(wait=False) == modified_ms
 
 
-def test_aborted_transactions_of_a_cold_range_are_told(cold_path: Path) -> None:
+def test_aborted_transactions_of_a_cold_range_are_returned(cold_path: Path) -> None:
     log = open_log(cold_path / "topic-0", CONFIG)
     for number in range(100):
         if number % 10 == 0:

@@ -122,7 +122,7 @@ def test_segment_that_is_not_durable_keeps_its_descriptor(tmp_path: Path) -> Non
     assert held(tmp_path) == [f"{tmp_path}/{6:020}.log"]
 
 
-def test_descriptors_are_let_go_at_once_when_there_are_none_left(manager: LogManager, tmp_path: Path) -> None:
+def test_descriptors_are_released_at_once_when_none_are_left(manager: LogManager, tmp_path: Path) -> None:
     log = create(manager, segment_bytes=3 * SIZE)
     fill(log, 7)
     manager.run_due(NOW + 1)  # flushes what is sealed, and lets it go

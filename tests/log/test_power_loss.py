@@ -147,7 +147,7 @@ def test_what_is_missing_below_the_log_start_takes_nothing_above_it_along() -> N
     assert (log.log_start_offset, log.log_end_offset) == (7, 8)
 
 
-def test_segments_behind_a_hole_do_not_come_back_beside_what_is_flushed_in_their_place() -> None:
+def test_segments_after_a_hole_do_not_reappear_beside_newer_flushed_records() -> None:
     log = opened(shortened(9, "00000000000000000000.log", 4 * SIZE), LogConfig(), 0, 2)
     assert log.log_end_offset == 4
     fill(log, 4)

@@ -28,7 +28,7 @@ def test_broker_notifies_the_service_manager_of_start_and_stop(
     assert server.wait_for_end(10) == 0
 
 
-def test_an_abstract_socket_is_spoken_to(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_abstract_notify_socket_is_supported(monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
         sock.bind("")  # the kernel chooses an abstract name
         monkeypatch.setenv("NOTIFY_SOCKET", "@" + sock.getsockname()[1:].decode())

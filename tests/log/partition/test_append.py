@@ -139,7 +139,7 @@ def test_base_offset_of_a_client_must_be_zero() -> None:
     ],
 )
 @pytest.mark.parametrize("codec", [NONE, GZIP])
-def test_counts_and_offsets_that_lie_are_refused(field: int, size: int, value: int, codec: int) -> None:
+def test_inconsistent_counts_and_offsets_are_refused(field: int, size: int, value: int, codec: int) -> None:
     with pytest.raises(InvalidRecordError):
         accept(patch(batch(3, compression=codec), field, value, size))
 
@@ -297,7 +297,7 @@ def test_range_of_timestamps_is_inclusive() -> None:
         accept(timestamps(NOW + 1001), **limits)
 
 
-def test_deprecated_difference_counts_where_the_new_limits_are_left_alone() -> None:
+def test_deprecated_timestamp_difference_applies_unless_the_new_limits_are_set() -> None:
     with pytest.raises(InvalidTimestampError):
         accept(timestamps(NOW - 5000), message_timestamp_difference_max_ms=1000)
     accept(timestamps(NOW - 5000), message_timestamp_difference_max_ms=1000, message_timestamp_before_max_ms=9000)

@@ -332,7 +332,7 @@ def test_recovery_rebuilds_producer_snapshots(tmp_path: Path, recovery_point: in
         assert [e.last_sequence for e in log.producer_state.snapshots.read(offset)] == [offset - 1]
 
 
-def test_torn_snapshot_is_not_believed(tmp_path: Path) -> None:
+def test_torn_snapshot_is_ignored(tmp_path: Path) -> None:
     directory = tmp_path / "topic-0"
     config = LogConfig(segment_bytes=3 * len(idempotent(0)))
     log = open_log(directory, config)
@@ -518,7 +518,7 @@ def test_recovery_restarts_a_log_that_ends_before_its_log_start(tmp_path: Path) 
     assert append(log, batch()).first_offset == 40
 
 
-def test_log_start_beyond_the_log_is_believed_up_to_the_high_watermark(tmp_path: Path) -> None:
+def test_log_start_beyond_the_log_is_trusted_up_to_the_high_watermark(tmp_path: Path) -> None:
     """Records were deleted, and a power loss removed the tail. The remaining deleted records must not reappear."""
     directory = tmp_path / "topic-0"
     crash(write(directory, 15))
@@ -541,7 +541,7 @@ def test_invalid_log_start_checkpoint_deletes_nothing(
     assert "log_start_offset=90, because log_end_offset=15" in caplog.text
 
 
-def test_log_start_above_an_old_high_watermark_is_believed_within_the_log(tmp_path: Path) -> None:
+def test_log_start_above_an_old_high_watermark_is_trusted_within_the_log(tmp_path: Path) -> None:
     directory = tmp_path / "topic-0"
     crash(write(directory, 15))
     log = recover(directory, small(), log_start_offset=12, high_watermark=3)

@@ -56,7 +56,7 @@ def test_last_offset_must_rise() -> None:
         made.append(AbortedTxn(9, 0, 14, 11))
 
 
-def test_collect_gives_what_overlaps_and_says_when_no_later_segment_matters() -> None:
+def test_collect_returns_overlapping_transactions_and_whether_the_search_is_complete() -> None:
     made = index(*TXNS)
     assert made.collect(0, 100) == (TXNS, False)
     assert made.collect(0, 32) == (TXNS[:3], True)

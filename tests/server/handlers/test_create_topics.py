@@ -114,7 +114,7 @@ def test_a_name_with_a_dot_collides_with_one_with_an_underscore(client):
     assert codes == {"dot_dot": INVALID_TOPIC, "x.y": NONE, "x_y": NONE}
 
 
-def test_the_metadata_log_is_no_topic(client):
+def test_the_metadata_log_cannot_be_created_as_a_topic(client):
     results = create(client, topic("__cluster_metadata"), topic("beside.it"))
     codes = {name: result.error_code for name, result in results.items()}
     assert codes == {"__cluster_metadata": INVALID_REQUEST, "beside.it": NONE}

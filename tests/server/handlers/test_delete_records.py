@@ -48,7 +48,7 @@ def test_delete_records_below_the_log_start_changes_nothing(client):
 
 
 @pytest.mark.parametrize("offset", [6, 2**62, -2, -(2**63)])
-def test_an_offset_that_is_no_offset_of_the_log_is_refused(client, offset):
+def test_an_offset_outside_the_log_is_refused(client, offset):
     topic = f"range.{offset}"
     filled(client, topic)
     assert delete(client, topic, offset) == (OUT_OF_RANGE, -1)

@@ -41,7 +41,7 @@ def test_describe_log_dirs_returns_partition_sizes(broker, client, version):
     assert all(part.offset_lag == 0 and not part.is_future_key for each in result.topics for part in each.partitions)
 
 
-def test_the_metadata_log_is_no_partition(client):
+def test_the_metadata_log_is_not_listed(client):
     (result,) = describe(client).values()
     assert not [name for name, _ in sizes(result) if name.startswith("__cluster")]
 

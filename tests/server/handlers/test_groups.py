@@ -157,7 +157,7 @@ def test_a_sync_of_the_newest_version_has_to_name_the_protocol(client):
 
 
 @pytest.mark.parametrize("version", range(10))
-def test_old_generations_and_strangers_are_refused(client, version):
+def test_old_generations_and_unknown_members_are_refused(client, version):
     member = Member(client, f"refusals-{version}", version=version)
     member.settle()
     generation, member.generation = member.generation, 17

@@ -55,7 +55,7 @@ def test_request_for_all_topics_returns_all_topics(start_broker, version):
         assert client.ask(MetadataRequest(topics=[]), version).topics == []
 
 
-def test_the_metadata_log_is_no_topic(client):
+def test_the_metadata_log_is_not_listed(client):
     names = {topic.name for topic in client.ask(MetadataRequest(topics=None), 12).topics}
     assert "__cluster_metadata" not in names
 
@@ -208,7 +208,7 @@ def test_authorized_operations_are_returned_on_request(client):
     assert asked.cluster_authorized_operations > 0
 
 
-def test_each_listener_is_told_its_own_address(tmp_path, start_broker):
+def test_each_listener_returns_its_own_address(tmp_path, start_broker):
     overrides = {
         "listeners": "INSIDE://127.0.0.1:0,OUTSIDE://127.0.0.1:0",
         "advertised.listeners": "INSIDE://inner:1,OUTSIDE://outer:2",

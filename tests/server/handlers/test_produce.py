@@ -556,7 +556,7 @@ def test_pipelined_requests_are_answered_in_order(client):
 
 
 @pytest.mark.parametrize("version", [0, 1, 2, 13, 32767, -1])
-def test_a_version_that_is_not_spoken_closes_the_connection(broker, version):
+def test_an_unsupported_version_closes_the_connection(broker, version):
     data = bytearray(frame(produce_request({("x", 0): GOOD}), 9))
     struct.pack_into(">h", data, 6, version)
     with broker.connect() as client:

@@ -186,7 +186,7 @@ def test_offset_that_retention_takes_meanwhile_is_out_of_range(broker: Broker, g
     assert client.receive().responses[0].partitions[0].error_code == 1
 
 
-def test_times_are_looked_up_without_a_wait_of_the_loop(broker: Broker) -> None:
+def test_timestamp_lookups_do_not_block_the_event_loop(broker: Broker) -> None:
     client = filled(broker)
     before = broker.call(lambda app: bytes_read())
     for timestamp, offset in ((1_000, 0), (1_050, 50), (1_099, 99), (1_100, -1), (-3, 99)):
