@@ -58,7 +58,7 @@ def test_deletion_of_a_topic_that_is_named_twice_is_refused(client):
     assert "two.ways" in names_of(client)
 
 
-def test_the_rest_of_a_request_is_done(client):
+def test_invalid_topics_of_a_request_do_not_stop_the_other_deletions(client):
     client.create_topic("goes.1")
     client.create_topic("goes.2")
     request = by_name("goes.1", "not.there", "twice", "twice", "goes.2")

@@ -151,7 +151,7 @@ def test_partition_directories_without_a_topic_are_strays(tmp_path: Path) -> Non
     logs.close_handles()
 
 
-def test_the_voter_stands_where_the_file_has_its_controller(tmp_path: Path) -> None:
+def test_the_voter_has_the_address_of_the_controller_listener(tmp_path: Path) -> None:
     listeners = "listeners=PLAINTEXT://:9092,CTRL://:9193"
     file = tmp_path / "server.properties"
     file.write_text(f"{listeners}\ncontroller.listener.names=CTRL\nadvertised.listeners=PLAINTEXT://h:1,CTRL://c:2\n")
