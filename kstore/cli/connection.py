@@ -29,12 +29,43 @@ BOOTSTRAP_VARIABLE = "KSTORE_BOOTSTRAP_SERVER"
 CONFIG_VARIABLE = "KSTORE_CLIENT_CONFIG"
 NO_SUCH_TOPIC = "there is no such topic; `kstore topics list` shows all topics"
 DEFAULT_TIMEOUT = 10.0
+# A dead leader is replaced when its ZooKeeper session has expired, after 18 s by default.
+DEFAULT_FAILOVER_TIMEOUT = 60.0
+RETRY_S = 0.2
+# Errors that end when a partition has a leader again, or a group its coordinator.
+FAILOVER_ERRORS = frozenset(
+    (
+        "_ALL_BROKERS_DOWN",
+        "_TIMED_OUT",
+        "_TIMED_OUT_QUEUE",
+        "_TRANSPORT",
+        "_UNKNOWN_BROKER",
+        "_WAIT_COORD",
+        "BROKER_NOT_AVAILABLE",
+        "COORDINATOR_LOAD_IN_PROGRESS",
+        "COORDINATOR_NOT_AVAILABLE",
+        "FENCED_LEADER_EPOCH",
+        "KAFKA_STORAGE_ERROR",
+        "LEADER_NOT_AVAILABLE",
+        "NOT_COORDINATOR",
+        "NOT_LEADER_FOR_PARTITION",
+        "OFFSET_NOT_AVAILABLE",
+        "REPLICA_NOT_AVAILABLE",
+        "REQUEST_TIMED_OUT",
+        "UNKNOWN_LEADER_EPOCH",
+    )
+)
 # Parts of librdkafka's message around the reason: the address from the command line, and the duration.
 CONNECT_FAILED = re.compile(r"^.*?/bootstrap: |^\S+: (?=Connect)| \(after \d+ms in state \w+.*\)$")
 
 
-def add_connection(parser: argparse.ArgumentParser, *, client_options: bool = True) -> None:
-    """Adds the options for the connection. `client_options` adds -X for commands that use librdkafka."""
+def add_connection(
+    parser: argparse.ArgumentParser, *, client_options: bool = True, outlasts_failover: bool = False
+) -> None:
+    """Adds the options for the connection. `client_options` adds -X for commands that use librdkafka.
+
+    A command that `outlasts_failover` waits longer for a new leader, unless --timeout is given.
+    """
     group = parser.add_argument_group("connection")
     group.add_argument(
         "-b",
@@ -44,8 +75,14 @@ def add_connection(parser: argparse.ArgumentParser, *, client_options: bool = Tr
         help=f"a broker, or several separated by commas (${BOOTSTRAP_VARIABLE}, else {DEFAULT_BOOTSTRAP})",
     )
     group.add_argument(
-        "--timeout", type=seconds, default=DEFAULT_TIMEOUT, metavar="S", help="how long to wait for a broker (10)"
+        "--timeout",
+        type=seconds,
+        default=DEFAULT_TIMEOUT,
+        metavar="S",
+        help="how long to wait for a broker (10)" + (" and for a new leader (60)" if outlasts_failover else ""),
+        action=BothTimeouts if outlasts_failover else "store",
     )
+    parser.set_defaults(failover_timeout=DEFAULT_FAILOVER_TIMEOUT if outlasts_failover else 0)
     group.add_argument(
         *(["--config"] if parser.get_default("config") is None else []),  # see TopicOrClientConfig
         "--command-config",
@@ -64,6 +101,11 @@ def add_connection(parser: argparse.ArgumentParser, *, client_options: bool = Tr
         metavar="KEY=VALUE",
         help="a configuration of librdkafka, such as security.protocol=SSL",
     )
+
+
+class BothTimeouts(argparse.Action):
+    def __call__(self, parser: object, options: argparse.Namespace, value: Any, option: str | None = None) -> None:
+        options.timeout = options.failover_timeout = value
 
 
 class TopicOrClientConfig(argparse.Action):
@@ -112,6 +154,7 @@ class Connection:
         self.kafka = confluent_kafka()
         self.bootstrap: str = options.bootstrap_server
         self.timeout: float = options.timeout
+        self.failover_timeout: float = getattr(options, "failover_timeout", 0)
         self._client_options = key_values(options.client_options, "-X")
         if options.client_config is not None:
             from kstore.cli.client_config import ClientProperties
@@ -121,6 +164,7 @@ class Connection:
         self._security_error: str | None = None
         self.last_error: str | None = None
         self.is_refused = False
+        self._was_answered = False
 
     def config(self, extra: ClientConfig | None = None) -> ClientConfig:
         return {
@@ -186,6 +230,37 @@ class Connection:
             text = self.explain(error.args[0])
             raise CommandError(f"{what}: {text}" if what else text) from None
 
+    def is_failover_error(self, error: "KafkaError") -> bool:
+        return error.name() in FAILOVER_ERRORS and self._security_error is None
+
+    def through_failover(self, client: "Client", ask: Callable[[], Made]) -> Made:
+        """Calls `ask` until a new leader answers, for at most `failover_timeout`. Raises CommandError."""
+        deadline = time.monotonic() + self.failover_timeout
+        while True:
+            with self.errors():
+                try:
+                    return ask()
+                except self.kafka.KafkaException as error:
+                    if not self.is_failover_error(error.args[0]) or time.monotonic() >= deadline:
+                        raise
+            time.sleep(RETRY_S)
+            self._is_answered(client)  # renews the client's metadata
+
+    def wait_for_broker(self, client: "Client") -> None:
+        """Waits until a broker answers again, after all were down. Raises CommandError."""
+        deadline = time.monotonic() + self.failover_timeout
+        while not self._is_answered(client):
+            if self._security_error is not None or time.monotonic() >= deadline:
+                raise CommandError(self.unreachable())
+        self.is_refused = False
+
+    def _is_answered(self, client: "Client") -> bool:
+        try:
+            client.list_topics(timeout=min(0.5, self.timeout))
+        except self.kafka.KafkaException:
+            return False
+        return True
+
     def metadata(self, client: "Client", topic: str | None = None) -> "ClusterMetadata":
         """The cluster's metadata. Raises CommandError, also if `topic` does not exist."""
         # Requests all topics, because a request for a single one may create it.
@@ -193,10 +268,13 @@ class Connection:
         while True:
             try:
                 found = client.list_topics(timeout=min(0.5, self.timeout))
+                self._was_answered, self.is_refused = True, False
                 break
             except self.kafka.KafkaException as error:
                 client.poll(0)  # runs the error callback, which receives the reason
-                if self.is_refused or time.monotonic() >= deadline:
+                if self.is_refused and self._was_answered and self.failover_timeout:
+                    self.wait_for_broker(client)
+                elif self.is_refused or time.monotonic() >= deadline:
                     raise CommandError(self.explain(error.args[0])) from None
         if topic is not None and topic not in found.topics:
             raise CommandError(f"{topic}: {NO_SUCH_TOPIC}")

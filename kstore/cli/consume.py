@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from kstore.cli.arguments import Commands, add_command, add_json, add_topic, integer
 from kstore.cli.connection import ClientConfig, Connection, add_connection
 from kstore.cli.errors import CommandError, UsageError
-from kstore.cli.offsets import RequestedOffset, chosen_partitions, parse_offset, resolve
+from kstore.cli.offsets import RequestedOffset, chosen_partitions, parse_offset, start_offsets
 from kstore.cli.output import one_line, print_json, timestamp_text
 from kstore.model import JsonObject
 
@@ -61,7 +61,7 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("--keys", action="store_true", help="key and value, with a tab between them")
     parser.add_argument("-v", "--verbose", action="store_true", help="partition, offset, time, key, value, headers")
     add_json(parser)
-    add_connection(parser)
+    add_connection(parser, outlasts_failover=True)
 
 
 def run(options: argparse.Namespace) -> int:
@@ -112,10 +112,9 @@ class Reading:
 
     def assign(self, place: RequestedOffset) -> None:
         connection = self._connection
-        admin = connection.admin()
         for topic in self._options.topics:
-            self._partitions.update(chosen_partitions(connection, admin, topic, self._options.partition))
-        offsets = resolve(connection, admin, place, self._partitions)
+            self._partitions.update(chosen_partitions(connection, self._consumer, topic, self._options.partition))
+        offsets = start_offsets(connection, place, self._partitions)
         self._consumer.assign(
             [
                 connection.kafka.TopicPartition(topic, partition, offset)
@@ -149,7 +148,7 @@ class Reading:
             if messages:
                 sys.stdout.flush()
             elif self._connection.is_refused:
-                raise CommandError(self._connection.unreachable())
+                self._connection.wait_for_broker(self._consumer)
 
     def _is_done(self) -> bool:
         if self._left == 0:
@@ -168,7 +167,7 @@ class Reading:
                 self._consumer.store_offsets(message)
         elif error.code() == self._connection.kafka.KafkaError._PARTITION_EOF:
             self._at_end.add(where)
-        else:
+        elif not self._connection.is_failover_error(error):  # the client retries those
             raise CommandError(f"{message.topic() or self._options.topics[0]}: {self._connection.topic_error(error)}")
 
 

@@ -7,20 +7,24 @@ beginning, end        the first offset, and the one after the last record
 """
 
 import argparse
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from contextlib import closing
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.cli.connection import Connection
 from kstore.cli.errors import CommandError
+from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 
 if TYPE_CHECKING:
+    from confluent_kafka import Consumer
     from confluent_kafka.admin import AdminClient, ListOffsetsResultInfo, OffsetSpec
 
     from kstore.cli.connection import Client
 
 BEGINNING = "beginning"
 END = "end"
+LEADER_NOT_AVAILABLE = 5
 NAMES = {"beginning": BEGINNING, "earliest": BEGINNING, "end": END, "latest": END}
 
 
@@ -90,22 +94,57 @@ def resolve(
 ) -> dict[tuple[str, int], int]:
     """The requested offset in each partition, limited to the partition's offsets."""
     known = bounds(connection, admin, partitions)
-    if requested.kind == BEGINNING:
-        return {key: bound.first_offset for key, bound in known.items()}
-    if requested.kind == END:
-        return {key: bound.end_offset for key, bound in known.items()}
+    at_time = {}
     if requested.kind == "time":
         spec = connection.kafka.admin.OffsetSpec.for_timestamp(requested.number)
         found = list_offsets(connection, admin, dict.fromkeys(known, spec))
+        at_time = {key: each.offset for key, each in found.items()}
+    return {key: _offset_in(bound, requested, at_time.get(key, -1)) for key, bound in known.items()}
+
+
+def _offset_in(bound: Bounds, requested: RequestedOffset, offset_at_time: int) -> int:
+    if requested.kind == BEGINNING:
+        return bound.first_offset
+    if requested.kind == END:
+        return bound.end_offset
+    if requested.kind == "time":
         # Without a record of that time or later, this is the end offset.
-        return {key: found[key].offset if found[key].offset >= 0 else bound.end_offset for key, bound in known.items()}
-    return {
-        key: min(
-            max(requested.number + (bound.end_offset if requested.number < 0 else 0), bound.first_offset),
-            bound.end_offset,
-        )
-        for key, bound in known.items()
-    }
+        return offset_at_time if offset_at_time >= 0 else bound.end_offset
+    return bound.within(requested.number + (bound.end_offset if requested.number < 0 else 0))
+
+
+def start_offsets(
+    connection: Connection, requested: RequestedOffset, partitions: Collection[tuple[str, int]]
+) -> dict[tuple[str, int], int]:
+    """As `resolve`, but through a failover.
+
+    A consumer asks, because librdkafka's admin client never ends a ListOffsets call whose leader is dead.
+    """
+    # With this isolation level the end of a partition lies behind its open transactions.
+    with closing(connection.consumer({"group.id": "kstore-cli", "isolation.level": "read_uncommitted"})) as consumer:
+        first = _offsets_at(connection, consumer, partitions, EARLIEST_TIMESTAMP)
+        if requested.kind == BEGINNING:
+            return first
+        end = _offsets_at(connection, consumer, partitions, LATEST_TIMESTAMP)
+        at_time = _offsets_at(connection, consumer, partitions, requested.number) if requested.kind == "time" else {}
+    return {key: _offset_in(Bounds(first[key], end[key]), requested, at_time.get(key, -1)) for key in partitions}
+
+
+def _offsets_at(
+    connection: Connection, consumer: "Consumer", partitions: Collection[tuple[str, int]], timestamp: int
+) -> dict[tuple[str, int], int]:
+    def ask() -> dict[tuple[str, int], int]:
+        asked = [connection.kafka.TopicPartition(topic, partition, timestamp) for topic, partition in partitions]
+        found = consumer.offsets_for_times(asked, timeout=connection.timeout)
+        for each in found:
+            if each.error is not None:
+                raise connection.kafka.KafkaException(each.error)
+            if timestamp in (EARLIEST_TIMESTAMP, LATEST_TIMESTAMP) and each.offset < 0:
+                # librdkafka has not asked for a partition without a leader.
+                raise connection.kafka.KafkaException(connection.kafka.KafkaError(LEADER_NOT_AVAILABLE))
+        return {(each.topic, each.partition): each.offset for each in found}
+
+    return connection.through_failover(consumer, ask)
 
 
 def partitions_of(connection: Connection, client: "Client", topic: str) -> list[tuple[str, int]]:

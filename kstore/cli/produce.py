@@ -63,7 +63,7 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument(
         "--acks", choices=("0", "1", "all"), default="all", help="which replicas must acknowledge (all)"
     )
-    add_connection(parser)
+    add_connection(parser, outlasts_failover=True)
 
 
 def run(options: argparse.Namespace) -> int:
@@ -78,7 +78,7 @@ def run(options: argparse.Namespace) -> int:
         "acks": options.acks,
         "enable.idempotence": options.acks == "all",
         "compression.type": options.compression,
-        "message.timeout.ms": round(connection.timeout * 1000),
+        "message.timeout.ms": round(connection.failover_timeout * 1000),
         "topic.metadata.propagation.max.ms": round(connection.timeout * 1000),
         # The partitioner of Java clients, so that a key gets the same partition.
         "partitioner": "murmur2_random",

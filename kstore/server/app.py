@@ -117,10 +117,13 @@ class App:
                 check.run()
                 check.complete()
             await load_access(context)
+            dispatch = self._new_dispatcher(context)
+            if context.cluster is not None:
+                dispatch = context.cluster.first_metadata.before(dispatch)
             self.listeners = Listeners(
                 context.config,
                 loop=loop,
-                dispatch=self._new_dispatcher(context),
+                dispatch=dispatch,
                 end_turn=context.deliver.end_turn,
                 readers=context.cold_reads,
             )

@@ -74,7 +74,7 @@ class ZooKeeper(ServerProcess):
         data.mkdir(parents=True, exist_ok=True)
         settings = (
             f"dataDir={data}\nclientPort={self.port}\nclientPortAddress=127.0.0.1\n"
-            "tickTime=500\nmaxClientCnxns=0\nadmin.enableServer=false\n"
+            "tickTime=500\nmaxSessionTimeout=18000\nmaxClientCnxns=0\nadmin.enableServer=false\n"
         )
         if self.ensemble:
             settings += "initLimit=20\nsyncLimit=10\n"

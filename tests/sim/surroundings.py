@@ -13,6 +13,7 @@ from unittest.mock import patch
 import kstore.cluster.zk.session
 import kstore.log.storage.directory
 import kstore.server.app
+from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.partition.log_state import LogState
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.directory import DiskDirectory
@@ -71,6 +72,8 @@ def simulated(
         enter(patch.object(kstore.server.app, "Listeners", listeners.SimListeners))
         enter(patch.object(kstore.log.storage.directory, "FileRecords", disk.SimRecords))
         enter(patch.object(DiskSpace, "measure", disk.measure))
+        # Inode numbers differ from run to run.
+        enter(patch.object(DirLock, "id_in", lambda lock, boot_id: f"{boot_id} {lock.path.removeprefix(disks.root)}"))
         for name, method in disk.patched_methods().items():
             enter(patch.object(DiskDirectory, name, method))
 

@@ -28,10 +28,10 @@ def test_stopping_broker_unregisters_before_it_closes_logs(zookeeper_of_its_own:
         await app.start()
         close = app.logs.close
 
-        def closing(now_ms: int) -> None:
+        def closing(now_ms: int) -> list[str]:
             with znodes(zookeeper_of_its_own) as zk:
                 there.extend(path for path in ("/controller", "/brokers/ids/1") if zk.exists(path))
-            close(now_ms)
+            return close(now_ms)
 
         app.logs.close = closing  # type: ignore[method-assign]
         with znodes(zookeeper_of_its_own) as zk:

@@ -21,7 +21,7 @@ from kstore.model import ZERO_UUID, TopicPartition, random_uuid, uuid_to_text
 
 log = logging.getLogger(__name__)
 
-REGISTER_TRIES = 3
+REGISTER_TRIES = 5
 # Znodes per transaction, because a request may have 1 MB (jute.maxbuffer).
 STATES_AT_ONCE = 50
 DELETED_AT_ONCE = 100
@@ -69,28 +69,38 @@ class ClusterStore:
         *,
         rack: str | None,
         incarnation: str = "",
+        lock_ids: Sequence[str] = (),
         now_ms: int,
     ) -> int:
         """Registers the broker with an ephemeral znode and returns the broker epoch (rule broker-epoch).
 
-        Raises ConfigError if another process uses the id or one of the addresses.
+        `lock_ids` are the locks of this process. A registration with one of them is replaced, because its process is
+        dead (rule registration-takeover). Raises ConfigError if another process uses the id or one of the
+        addresses.
         """
         for other in (await self.brokers()).values():
             shared = {(e.host, e.port) for e in endpoints} & {(e.host, e.port) for e in other.endpoints}
             if other.id != broker_id and shared:
                 raise ConfigError(f"broker {other.id} is already registered with {shared}")
         path = znodes.broker(broker_id)
-        data = znodes.broker_json(endpoints, rack=rack, incarnation=incarnation, now_ms=now_ms)
+        data = znodes.broker_json(endpoints, rack=rack, incarnation=incarnation, lock_ids=lock_ids, now_ms=now_ms)
+        removals: list[Operation] = []
         for _ in range(REGISTER_TRIES):
             # The broker epoch is the czxid. Only SetData returns it, so the znode is created first and then set.
-            done = await self.session.multi([Create(path, b"", ephemeral=True), SetData(path, data, 0)])
+            done = await self.session.multi([*removals, Create(path, b"", ephemeral=True), SetData(path, data, 0)])
             if not isinstance(done, OperationFailed):
-                return int(done[1].czxid)
+                if removals:
+                    log.info("took over the registration of the previous process, broker=%d", broker_id)
+                return int(done[-1].czxid)
+            removals = []
             found = await self.session.get(path)
             if found is None:
                 continue
             if found.owner == self.session.id:
                 return found.created
+            if znodes.has_any_lock(found.data, lock_ids):
+                removals = await self._removals_of(path, found)
+                continue
             raise ConfigError(
                 f"znode {path} belongs to another process: two brokers have the id {broker_id}, or the session of the"
                 " previous process has not expired yet"
@@ -98,6 +108,17 @@ class ClusterStore:
         raise ConfigError(
             f"znode {path} keeps being created and deleted: another process also uses broker id {broker_id}"
         )
+
+    async def _removals_of(self, path: str, registration: Znode) -> list[Operation]:
+        """Operations that delete the znodes of a dead process, as the expiry of its session would."""
+        removals: list[Operation] = [Delete(path, registration.version)]
+        epoch, controller = await self.session.get_all([znodes.CONTROLLER_EPOCH, znodes.CONTROLLER])
+        if epoch is not None and controller is not None and controller.owner == registration.owner:
+            # After another election the znode is the new controller's.
+            removals += [Check(znodes.CONTROLLER_EPOCH, epoch.version), Delete(znodes.CONTROLLER, controller.version)]
+        # Read the registration again, because its session may have expired meanwhile, and the version does not tell it
+        # from that of another broker with this id.
+        return removals if await self.session.get(path) == registration else []
 
     async def brokers(self, *, watcher: Callable[[], None] | None = None) -> dict[int, BrokerImage]:
         """The live brokers. `watcher` is also called when a registration changes. Damaged registrations are logged and

@@ -54,6 +54,7 @@ PLAINTEXT = "PLAINTEXT"
 # Fields that only kstore writes.
 INCARNATION = "kstore_incarnation"
 ISR_INCARNATIONS = "kstore_isr_incarnations"
+LOCK_IDS = "kstore_locks"
 
 INT32_MAX, INT64_MAX = 2**31 - 1, 2**63 - 1
 MAX_PORT = 2**16 - 1
@@ -131,9 +132,16 @@ def _dump(value: JsonObject) -> bytes:
 # --- brokers ---
 
 
-def broker_json(endpoints: Sequence[BrokerEndpoint], *, rack: str | None, incarnation: str = "", now_ms: int) -> bytes:
+def broker_json(
+    endpoints: Sequence[BrokerEndpoint],
+    *,
+    rack: str | None,
+    incarnation: str = "",
+    lock_ids: Sequence[str] = (),
+    now_ms: int,
+) -> bytes:
     """A broker's registration, version 5. `host` and `port` belong to the first PLAINTEXT listener. Only kstore writes
-    the incarnation (kstore/log/dirs/incarnation.py); Kafka ignores unknown fields."""
+    the incarnation (kstore/log/dirs/incarnation.py) and the ids of its locks; Kafka ignores unknown fields."""
     plain = next((endpoint for endpoint in endpoints if endpoint.protocol == PLAINTEXT), None)
     found: JsonObject = {
         "features": {},
@@ -149,7 +157,18 @@ def broker_json(endpoints: Sequence[BrokerEndpoint], *, rack: str | None, incarn
         found["rack"] = rack
     if incarnation:
         found[INCARNATION] = incarnation
+    if lock_ids:
+        found[LOCK_IDS] = list(lock_ids)
     return _dump(found)
+
+
+def has_any_lock(data: bytes, lock_ids: Sequence[str]) -> bool:
+    """True if a registration was written by a process that held one of these locks."""
+    try:
+        held = parse(BROKER_IDS, data).get(LOCK_IDS)
+    except CorruptMetadataError:
+        return False
+    return isinstance(held, list) and any(each in held for each in lock_ids)
 
 
 def parse_broker(broker_id: int, data: bytes, *, epoch: int) -> BrokerImage:

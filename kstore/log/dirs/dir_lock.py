@@ -110,6 +110,14 @@ class DirLock:
             self._descriptor = descriptor
             _held.add(self.path)
 
+    def id_in(self, boot_id: str) -> str:
+        """An id of this lock in one boot of the machine. Only one live process can have it, because a copy of the
+        directory has another inode, and an inode is not used again while it is open."""
+        import hashlib  # only a member of a cluster needs it
+
+        found = os.fstat(self._descriptor)
+        return hashlib.sha256(f"{boot_id} {found.st_dev} {found.st_ino}".encode()).hexdigest()[:32]
+
     def release(self) -> None:
         with _registry:
             if self._descriptor >= 0:

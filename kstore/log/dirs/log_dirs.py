@@ -7,6 +7,7 @@ offline. The broker does not start if all are (LogManager.createAndValidateLogDi
 import logging
 import os
 from collections.abc import Sequence
+from contextlib import suppress
 
 from kstore._native.file import check_page_cache
 from kstore.errors import ConfigError
@@ -107,6 +108,14 @@ class LogDirs:
                 self.directory_ids[log_dir.path] = directory_id
             except OSError as error:
                 log_dir.fail("writing meta.properties", error)
+
+    def lock_ids(self, boot_id: str) -> list[str]:
+        """The ids of the locks that this process holds (`DirLock.id_in`)."""
+        ids = []
+        for lock in self._locks:
+            with suppress(OSError):  # a disk that has failed proves nothing
+                ids.append(lock.id_in(boot_id))
+        return ids
 
     def unlock(self) -> None:
         """Releases the locks, so that other processes may use the directories."""

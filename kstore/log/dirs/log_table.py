@@ -73,6 +73,9 @@ class LogTable:
     def node_id(self) -> int:
         return self._log_dirs.node_id
 
+    def lock_ids(self, boot_id: str) -> list[str]:
+        return self._log_dirs.lock_ids(boot_id)
+
     def write_owner(self, cluster_id: str, node_id: int, *, version: int = 1) -> None:
         self._log_dirs.write_owner(cluster_id, node_id, version=version)
 

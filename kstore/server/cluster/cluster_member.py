@@ -35,6 +35,7 @@ from kstore.replica.effects import IsrProposed
 from kstore.server.cluster.alter_partition_manager import AlterPartitionManager
 from kstore.server.cluster.config_listener import ConfigListener
 from kstore.server.cluster.controller_request_handler import ControllerRequestHandler
+from kstore.server.cluster.first_metadata import FirstMetadata
 from kstore.server.cluster.full_disk_handover import FullDiskHandover
 from kstore.server.cluster.peer_check import check_peers
 from kstore.server.cluster.replica_fetchers import ReplicaFetchers
@@ -74,6 +75,8 @@ class ClusterMember:
         self._boot_id = boot_id or read_boot_id()
         # Id of the data on the disks: it changes when unflushed records may have been lost.
         self._incarnation = ""
+        # Ids of the locks of the log directories, which no other process has while this one lives.
+        self._lock_ids: list[str] = []
         self._context = context
         self._config = config
         self.image = ClusterImage()
@@ -102,6 +105,7 @@ class ClusterMember:
         self.configs = ConfigStore(self.session)
         self.admin_znodes = AdminZnodes(self.session)
         self.controller = ControllerElection(context, self)
+        self.first_metadata = FirstMetadata(context.loop, lambda: context.deliver.end_turn())
         self.full_disk_handover = FullDiskHandover(context, self, self.session)
         self.controller_request_handler = ControllerRequestHandler(context, self)
         self.config_listener = ConfigListener(context, self, self.controller.watches.on_configs_changed)
@@ -123,6 +127,7 @@ class ClusterMember:
                 f" {cluster_id}"
             )
         logs.write_owner(cluster_id, await self.session.with_retries(lambda: self._find_broker_id(logs)), version=0)
+        self._lock_ids = logs.lock_ids(self._boot_id)
         self._incarnation = continue_incarnation(logs.dirs, self._boot_id)
         if self._config.value("password.encoder.old.secret"):
             await self.session.with_retries(lambda: self._encrypt_with_new_secret(logs.node_id))
@@ -154,6 +159,7 @@ class ClusterMember:
             self._incarnation = start_incarnation(dirs, self._boot_id)
         brokers = await self.store.brokers()
         await check_peers(brokers.values(), self._context.config, self._context.client_security)
+        self.first_metadata.has_topics = bool(await self.store.topic_names())
         await self._register()
 
     async def join(self) -> None:
@@ -166,7 +172,8 @@ class ClusterMember:
             BrokerEndpoint(each.listener, each.host, each.port, self._config.protocols[each.listener])
             for each in self._context.advertised.values()
         ]
-        # Retry for two session timeouts, because the znode of a killed process stays until its session expires.
+        # Retry for two session timeouts, because the znode of a process whose death cannot be proven, for example
+        # after a reboot, stays until its session expires.
         loop = self._context.loop
         deadline = loop.time() + 2 * self._config.zookeeper_session_timeout_ms / 1000
         while True:
@@ -177,6 +184,7 @@ class ClusterMember:
                     endpoints,
                     rack=self._config.broker_rack,
                     incarnation=self._incarnation,
+                    lock_ids=self._lock_ids,
                     now_ms=self._context.clock.now_ms(),
                 )
             except ConfigError as error:

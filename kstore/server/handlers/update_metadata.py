@@ -18,5 +18,7 @@ def handle(context: Context, request: Request) -> object:
         context.require_cluster().controller_request_handler.check_sender(asked)
     except (StaleControllerEpochError, StaleBrokerEpochError) as error:
         return respond(request, UpdateMetadataResponse(error_code=error.code))
-    context.require_cluster().controller_request_handler.apply_update_metadata(asked)
+    cluster = context.require_cluster()
+    cluster.controller_request_handler.apply_update_metadata(asked)
+    cluster.first_metadata.on_update(has_topics=bool(cluster.image.topics))
     return respond(request, UpdateMetadataResponse())

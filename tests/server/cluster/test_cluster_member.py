@@ -29,6 +29,8 @@ def member() -> ClusterMember:
     found.is_registered = found.is_confirmed = True
     found.broker_epoch = 10
     found._incarnation = ""
+    found._lock_ids = []
+    found.first_metadata = SimpleNamespace()  # type: ignore[assignment]
     found.on_connected = []
     found.full_disk_handover = SimpleNamespace(stop=lambda: None)  # type: ignore[assignment]
     found.config_listener = SimpleNamespace(on_session_lost=lambda: None)  # type: ignore[assignment]
@@ -242,10 +244,14 @@ def test_recovery_that_truncated_batches_begins_a_new_incarnation(
     async def brokers() -> dict[int, BrokerImage]:
         return {}
 
+    async def topic_names() -> list[str]:
+        return []
+
     async def register(*_: object, incarnation: str, **__: object) -> int:
         said.append(incarnation)
         return 20
 
-    returning.store = SimpleNamespace(register=register, brokers=brokers)  # type: ignore[assignment]
+    store = SimpleNamespace(register=register, brokers=brokers, topic_names=topic_names)
+    returning.store = store  # type: ignore[assignment]
     asyncio.run(returning.register())
     assert said == ["after" if has_lost else "before"]

@@ -1,0 +1,115 @@
+"""Holds the requests of clients back until the controller has sent the first metadata (rule first-metadata).
+
+A broker that has just registered knows no topic. It would call every topic unknown, and many clients give up then.
+"""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+
+from kstore._native.connection import PENDING, Request
+from kstore.cluster.image import BROKER_RESOURCE
+from kstore.errors import InvalidRequestError, UnsupportedVersionError
+from kstore.protocol.api_keys import (
+    ALTER_PARTITION,
+    API_VERSIONS,
+    CONTROLLED_SHUTDOWN,
+    DESCRIBE_CONFIGS,
+    LEADER_AND_ISR,
+    SASL_AUTHENTICATE,
+    SASL_HANDSHAKE,
+    STOP_REPLICA,
+    UPDATE_METADATA,
+)
+from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
+
+# After this time a held request is given up and its connection closed, so that the client asks another broker.
+HOLD_S = 5
+# A new Kafka controller sends the brokers first, and the topics with its next request.
+TOPICS_FOLLOW_S = 1
+
+WITHOUT_METADATA = frozenset(
+    (
+        LEADER_AND_ISR,
+        STOP_REPLICA,
+        UPDATE_METADATA,
+        CONTROLLED_SHUTDOWN,
+        ALTER_PARTITION,
+        API_VERSIONS,
+        SASL_HANDSHAKE,
+        SASL_AUTHENTICATE,
+    )
+)
+
+Dispatch = Callable[[Request], object]
+
+
+class FirstMetadata:
+    """`has_topics` is true if ZooKeeper had topics before the registration."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, end_turn: Callable[[], None]) -> None:
+        self._loop = loop
+        self._end_turn = end_turn
+        self.has_arrived = False
+        self.has_topics = False
+        # One request of each waiting connection -> how it is dispatched, and its timeout.
+        self._held: dict[Request, tuple[Callable[[], None], asyncio.TimerHandle]] = {}
+
+    def before(self, dispatch: Dispatch) -> Dispatch:
+        """`dispatch` for requests that wait for the first metadata if they need it."""
+
+        def hold_or_dispatch(request: Request) -> object:
+            if self.has_arrived or not needs_metadata(request):
+                return dispatch(request)
+            self._hold(request, dispatch)
+            return PENDING
+
+        return hold_or_dispatch
+
+    def on_update(self, *, has_topics: bool) -> None:
+        """To be called after each UpdateMetadata request was applied."""
+        if not self.has_arrived:
+            self._loop.call_later(0 if has_topics or not self.has_topics else TOPICS_FOLLOW_S, self._release)
+
+    def _hold(self, request: Request, dispatch: Dispatch) -> None:
+        connection = request.connection
+        copy = request.with_body(bytes(request.buffer[request.position : request.limit]), request.complete)
+
+        def on_gone() -> None:
+            if (held := self._held.pop(request, None)) is not None:
+                held[1].cancel()
+            elif copy.on_gone is not None:
+                copy.on_gone()
+
+        def resume() -> None:
+            # The connection goes on in a later callback, so the order of its requests is kept.
+            connection.unmute()
+            try:
+                response = dispatch(copy)
+            except InvalidRequestError as error:
+                connection.close(str(error))
+                return
+            if response is not PENDING:
+                request.complete(response)
+
+        request.on_gone = on_gone
+        connection.mute()
+        timeout = self._loop.call_later(HOLD_S, connection.close, "the controller has sent no metadata yet")
+        self._held[request] = resume, timeout
+
+    def _release(self) -> None:
+        self.has_arrived = True
+        while self._held:
+            resume, timeout = self._held.pop(next(iter(self._held)))
+            timeout.cancel()
+            resume()
+        self._end_turn()
+
+
+def needs_metadata(request: Request) -> bool:
+    if request.api_key == DESCRIBE_CONFIGS:
+        # Brokers that join the cluster ask for this broker's configuration (peer_check.py).
+        with suppress(InvalidRequestError, UnsupportedVersionError):
+            asked = DescribeConfigsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+            return any(each.resource_type != BROKER_RESOURCE for each in asked.resources)
+    return request.api_key not in WITHOUT_METADATA
