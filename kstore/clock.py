@@ -1,8 +1,8 @@
 """Clocks. The server reads the time and passes it down: `now_ms` is wall-clock time, `monotonic_ms` is monotonic time.
 
 The wall clock may jump in both directions. It is used for timestamps of records and files, and for their age. Durations
-and waits are measured with the monotonic clock. The only exceptions are a log's own delays (deletions, `flush.ms`,
-pauses of the cleaner), which compare stored timestamps.
+and waits are measured with the monotonic clock. A log's own delays begin at a wall-clock time and are converted
+(`kstore.log.storage.delay`).
 
 The clock of the operating system is in `kstore._native.system_clock`.
 """

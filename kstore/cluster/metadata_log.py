@@ -311,7 +311,8 @@ class MetadataLog:
         return (
             self._unsnapshotted >= self._snapshot_bytes
             and self._snapshotting is None
-            and now_ms >= self._next_snapshot_ms
+            # A longer wait means that the clock was set back.
+            and not 0 < self._next_snapshot_ms - now_ms <= SNAPSHOT_RETRY_MS
             and self.failure is None
         )
 

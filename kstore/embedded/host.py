@@ -280,7 +280,7 @@ class LocalHost(Guard):
             while True:
                 with self.lock:
                     self.check()
-                    cleaning = self.logs.cleaner.take(self.clock.now_ms())
+                    cleaning = self.logs.cleaner.take(self.clock.now_ms(), self.clock.monotonic_ms())
                 if cleaning is None:
                     return
                 self._clean(cleaning)
@@ -320,7 +320,7 @@ class LocalHost(Guard):
             while not work.done:
                 work.run()
                 with self.lock:
-                    work.complete(self.clock.now_ms())
+                    work.complete(self.clock.now_ms(), self.clock.monotonic_ms())
                 if work.pause_ms and not work.done:
                     self._closing.wait(work.pause_ms / 1000)
         except BaseException as error:

@@ -178,7 +178,7 @@ class Tasks:
     async def clean_logs(self) -> None:
         """Starts as many cleanings as allowed. They run beside the other tasks."""
         cleaner, clock = self._context.replicas.logs.cleaner, self._context.clock
-        while (work := cleaner.take(clock.now_ms())) is not None:
+        while (work := cleaner.take(clock.now_ms(), clock.monotonic_ms())) is not None:
             task = self._context.loop.create_task(self._clean(work))
             self._cleanings.add(task)
             task.add_done_callback(self._cleanings.discard)
@@ -188,7 +188,7 @@ class Tasks:
         try:
             while not work.done:
                 await self._context.loop.run_in_executor(self._cleaners, work.run)
-                work.complete(self._context.clock.now_ms())
+                work.complete(self._context.clock.now_ms(), self._context.clock.monotonic_ms())
                 if work.pause_ms and not work.done:
                     with contextlib.suppress(asyncio.TimeoutError):
                         await asyncio.wait_for(self._stopped.wait(), work.pause_ms / 1000)

@@ -234,6 +234,7 @@ def test_snapshot_refused_by_a_full_disk_is_retried_later(tmp_path: Path, monkey
     assert not metadata.is_snapshot_due(now_ms=NOW)
     assert not metadata.is_snapshot_due(now_ms=NOW + metadata_log.SNAPSHOT_RETRY_MS - 1)
     assert metadata.is_snapshot_due(now_ms=NOW + metadata_log.SNAPSHOT_RETRY_MS)
+    assert metadata.is_snapshot_due(now_ms=NOW - 3_600_000), "the clock was set back"
     take_snapshot(metadata)
     metadata.close(now_ms=NOW)
 

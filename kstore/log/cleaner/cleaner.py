@@ -17,6 +17,7 @@ from kstore.log.cleaner.steps import RENAME, SWAP, WAIT, SyncFailedError
 from kstore.log.cleaner.throttle import Throttle
 from kstore.log.config import LONG_MAX
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.storage.delay import Delay
 from kstore.model import TopicPartition
 
 if TYPE_CHECKING:
@@ -51,7 +52,9 @@ class CleaningWork:
     `pause_ms` is the delay before the next `run`, for log.cleaner.io.max.bytes.per.second.
     """
 
-    def __init__(self, cleaner: "LogCleaner", log: PartitionLog, cleaning: "Cleaning") -> None:
+    def __init__(self, cleaner: "LogCleaner", log: PartitionLog, cleaning: "Cleaning", monotonic_ms: int) -> None:
+        self._began_ms = monotonic_ms
+        self.elapsed_ms = 0
         self._cleaner = cleaner
         self.log = log
         self.cleaning = cleaning
@@ -74,8 +77,10 @@ class CleaningWork:
             self._error = error
             self._ended = True
 
-    def complete(self, now_ms: int) -> None:
-        self.pause_ms = self._cleaner.throttle.pause_ms(self.cleaning.take_done(), now_ms)
+    def complete(self, now_ms: int, monotonic_ms: int | None = None) -> None:
+        monotonic_ms = now_ms if monotonic_ms is None else monotonic_ms
+        self.elapsed_ms = max(0, monotonic_ms - self._began_ms)
+        self.pause_ms = self._cleaner.throttle.pause_ms(self.cleaning.take_done(), monotonic_ms)
         if self._event == WAIT:
             self.pause_ms = max(self.pause_ms, WAIT_MS)
         if self._ended:
@@ -99,7 +104,8 @@ class CleaningWork:
 class LogCleaner:
     """Chooses the logs to compact.
 
-    `stats` are those of the last cleaning. `uncleanable` has the logs that failed, with the reason.
+    `stats` are those of the last cleaning. `uncleanable` has the logs that failed, with the reason. `last_run_ms` is
+    the monotonic time of the last search. A caller that passes no `monotonic_ms` has one clock for both times.
     """
 
     def __init__(
@@ -120,28 +126,31 @@ class LogCleaner:
         self.max_dirty_ratio = 0.0
         self.last_run_ms = -1
         self._stopping = False
-        self._resting_until_ms = -1
+        # The pause after a search without a result, or after an error.
+        self._rest: Delay | None = None
 
     def reconfigure(self, config: CleanerConfig) -> None:
         """Changes the cleaner's configuration. The new rate applies at once, the rest to the next cleaning."""
         self.config = config
         self.throttle.bytes_per_second = config.io_max_bytes_per_second
-        self._resting_until_ms = -1
+        self._rest = None
 
     def stop(self) -> None:
         """Starts no more cleanings. Those in progress end after their slice."""
         self._stopping = True
 
-    def take(self, now_ms: int) -> CleaningWork | None:
+    def take(self, now_ms: int, monotonic_ms: int | None = None) -> CleaningWork | None:
         """Starts cleaning the dirtiest log. None if there is nothing to clean, and then for `backoff_ms`."""
-        if self._stopping or not self.config.enable or now_ms < self._resting_until_ms:
+        monotonic_ms = now_ms if monotonic_ms is None else monotonic_ms
+        if self._stopping or not self.config.enable or self._is_resting(now_ms, monotonic_ms):
             return None
         if len(self.in_progress) >= max(1, self.config.threads):
             return None
-        self.last_run_ms = now_ms
+        self.last_run_ms = monotonic_ms
         found = self._dirtiest(now_ms)
         if found is None:
-            self._resting_until_ms = now_ms + self.config.backoff_ms
+            self._rest = Delay(now_ms, self.config.backoff_ms)
+            self._is_resting(now_ms, monotonic_ms)  # starts the pause on the monotonic clock
             return None
         from kstore.log.cleaner.cleaning import Cleaning  # not needed at the start of most brokers
 
@@ -150,12 +159,17 @@ class LogCleaner:
             # Finish pending segment replacements, because the previous cleaning may have ended between SWAP and RENAME.
             log.finish_replacements()
         except KafkaStorageError:
-            self._resting_until_ms = now_ms + self.config.backoff_ms
+            self._rest = Delay(now_ms, self.config.backoff_ms)
             return None
         slice_size = self.throttle.slice_size(SLICE_SIZE)
-        work = CleaningWork(self, log, Cleaning(log, part, self.config, slice_size=slice_size, now_ms=now_ms))
+        work = CleaningWork(
+            self, log, Cleaning(log, part, self.config, slice_size=slice_size, now_ms=now_ms), monotonic_ms
+        )
         self.in_progress[log] = work
         return work
+
+    def _is_resting(self, now_ms: int, monotonic_ms: int) -> bool:
+        return self._rest is not None and not self._rest.is_over(now_ms, monotonic_ms)
 
     def _dirtiest(self, now_ms: int) -> tuple[PartitionLog, Cleanable] | None:
         self.uncleanable = {log: why for log, why in self.uncleanable.items() if self.is_here(log)}
@@ -233,14 +247,14 @@ class LogCleaner:
         if isinstance(error, SyncFailedError) and (self.is_here(log) or error.errno != ENOENT):
             # Written data may be lost, so the directory goes offline even if the cleaning is stale.
             log.log_dir.sync_error(f"cleaning {log.topic_partition}", error)
-            self._resting_until_ms = now_ms + self.config.backoff_ms
+            self._rest = Delay(now_ms, self.config.backoff_ms)
             return
         if self.is_stale(work):
             logger.info("%s: cleaning cancelled", log.topic_partition)
             return
         if error is None:
             log.first_dirty_offset = cleaning.end_offset
-            self._note_stats(cleaning, now_ms)
+            self._note_stats(cleaning, work.elapsed_ms)
             try:
                 # Apply retention now, because it has skipped this log during the cleaning.
                 log.delete_old_segments(now_ms, wait=False)
@@ -250,10 +264,10 @@ class LogCleaner:
                 logger.error("%s: retention failed: %s", log.topic_partition, failure)
         elif isinstance(error, MemoryError):
             logger.error("%s: cleaning failed, because there is not enough memory", log.topic_partition)
-            self._resting_until_ms = now_ms + self.config.backoff_ms
+            self._rest = Delay(now_ms, self.config.backoff_ms)
         elif isinstance(error, OSError):
             log.log_dir.io_error(f"cleaning {log.topic_partition}", error)
-            self._resting_until_ms = now_ms + self.config.backoff_ms
+            self._rest = Delay(now_ms, self.config.backoff_ms)
         else:
             self._set_aside(log, error)
 
@@ -274,7 +288,7 @@ class LogCleaner:
         else:
             logger.error("%s: not cleaned until the next start", log.topic_partition, exc_info=error)
 
-    def _note_stats(self, cleaning: "Cleaning", now_ms: int) -> None:
+    def _note_stats(self, cleaning: "Cleaning", elapsed_ms: int) -> None:
         stats = self.stats = CleaningStats(
             cleaning.topic_partition,
             cleaning.part.first_dirty_offset,
@@ -285,7 +299,7 @@ class LogCleaner:
             cleaning.records_read,
             cleaning.records_kept,
             cleaning.map_used,
-            max(0, now_ms - cleaning.now_ms),
+            elapsed_ms,
         )
         logger.info(
             "%s: cleaned offsets %d to %d: kept %d of %d records, %d of %d bytes, map %d%% full, %d ms%s",
@@ -303,12 +317,12 @@ class LogCleaner:
             else "",
         )
 
-    def run_due(self, now_ms: int) -> int:
+    def run_due(self, now_ms: int, monotonic_ms: int | None = None) -> int:
         """Cleans all logs that need it in this thread, without pauses, and returns their number. For tests."""
         count = 0
-        while (work := self.take(now_ms)) is not None:
+        while (work := self.take(now_ms, monotonic_ms)) is not None:
             while not work.done:
                 work.run()
-                work.complete(now_ms)
+                work.complete(now_ms, monotonic_ms)
             count += 1
         return count

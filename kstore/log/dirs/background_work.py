@@ -12,6 +12,7 @@ from kstore.errors import KafkaError, KafkaStorageError
 from kstore.log.partition.flush import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.page_cache_warmup import Warmup, warm_page_cache
+from kstore.log.storage.delay import Delay
 from kstore.log.storage.log_dir import DeletedFiles, LogDir
 from kstore.log.storage.offset_checkpoint import Replacement
 
@@ -105,7 +106,7 @@ class UnlinkWork:
         if self.error is not None and self.log_dir.postpone_deletion(
             f"deleting files of {self.files.directory.path}", self.error
         ):
-            self.log_dir.files_to_unlink.append(self.files._replace(due_ms=now_ms + RETRY_MS))
+            self.log_dir.files_to_unlink.append(self.files._replace(delay=Delay(now_ms, RETRY_MS)))
 
 
 class CheckpointWork:

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.page_cache_warmup import DetachedLogDir
+from kstore.log.storage.delay import Delay
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import LogDir
 
@@ -18,9 +19,9 @@ RETRY_MS = 10_000
 
 
 class DeletedDirectory(NamedTuple):
-    """The directory of a deleted partition, to be removed at `due_ms`."""
+    """The directory of a deleted partition, to be removed after `delay`."""
 
-    due_ms: int
+    delay: Delay
     log_dir: LogDir
     directory: Directory
 
@@ -41,20 +42,22 @@ class DeletedPartitions:
         log.log_dir = DetachedLogDir(log.log_dir.path)
 
     def add_directory(self, log_dir: LogDir, directory: Directory, now_ms: int) -> None:
-        self._waiting.append(DeletedDirectory(now_ms + self.delay_ms, log_dir, directory))
+        self._waiting.append(DeletedDirectory(Delay(now_ms, self.delay_ms), log_dir, directory))
 
-    def take_due(self, now_ms: int) -> "list[RemoveDirectoryWork]":
-        due = [deleted for deleted in self._waiting if deleted.due_ms <= now_ms]
+    def take_due(self, now_ms: int, monotonic_ms: int) -> "list[RemoveDirectoryWork]":
+        due = [deleted for deleted in self._waiting if deleted.delay.is_over(now_ms, monotonic_ms)]
         if due:
-            self._waiting = [deleted for deleted in self._waiting if deleted.due_ms > now_ms]
+            self._waiting = [deleted for deleted in self._waiting if not deleted.delay.is_over(now_ms, monotonic_ms)]
         return [RemoveDirectoryWork(self, deleted) for deleted in due]
 
     def end_delays(self, log_dir: LogDir) -> None:
         """Makes the removals in a log directory due."""
-        self._waiting = [each._replace(due_ms=0) if each.log_dir is log_dir else each for each in self._waiting]
+        for deleted in self._waiting:
+            if deleted.log_dir is log_dir:
+                deleted.delay.end()
 
     def retry(self, deleted: DeletedDirectory, now_ms: int) -> None:
-        self._waiting.append(deleted._replace(due_ms=now_ms + RETRY_MS))
+        self._waiting.append(deleted._replace(delay=Delay(now_ms, RETRY_MS)))
 
 
 class RemoveDirectoryWork:

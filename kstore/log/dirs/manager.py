@@ -14,7 +14,7 @@ from functools import partial
 from kstore.errors import KafkaError, KafkaStorageError, NotCachedError
 from kstore.log.cleaner.cleaner import LogCleaner
 from kstore.log.cleaner.config import CleanerConfig
-from kstore.log.config import LogConfig
+from kstore.log.config import LONG_MAX, LogConfig
 from kstore.log.dirs.background_work import (
     FlushWork,
     InitialSyncWork,
@@ -35,6 +35,7 @@ from kstore.log.storage.checkpoint_file import (
     RECOVERY_POINT_CHECKPOINT,
     replace_file,
 )
+from kstore.log.storage.delay import Delays
 from kstore.log.storage.disk_space import NO_SPACE, RESERVE_BYTES, RESERVE_BYTES_PER_PARTITION
 from kstore.log.storage.log_dir import CHECKPOINTS, LogDir
 from kstore.rate_limited_logger import RateLimitedLogger
@@ -91,6 +92,7 @@ class LogManager(LogTable):
         self.flushing: set[PartitionLog] = set()
         self._to_flush: deque[PartitionLog] = deque()
         self._flush_round_open = False
+        self._flush_delays: Delays[PartitionLog] = Delays()
         self._to_release: list[PartitionLog] = []
         self._rarely = RateLimitedLogger(logger)
         self._intervals = {
@@ -143,7 +145,7 @@ class LogManager(LogTable):
             work += self._changed(HIGH_WATERMARK_CHECKPOINT)
             work += self._changed(CLEANER_OFFSET_CHECKPOINT)
         work += start_offsets
-        work += self._deletions(now_ms)
+        work += self._deletions(now_ms, monotonic_ms)
         return work
 
     def _is_due(self, name: str, monotonic_ms: int) -> bool:
@@ -177,7 +179,8 @@ class LogManager(LogTable):
             if not log_dir.space.is_full:
                 continue
             work += self._delete_old_segments(self.logs_in(log_dir), now_ms)
-            log_dir.files_to_unlink[:] = [files._replace(due_ms=0) for files in log_dir.files_to_unlink]
+            for files in log_dir.files_to_unlink:
+                files.delay.end()
             self._deleted.end_delays(log_dir)
             if self._checkpoints.has_changed(log_dir, LOG_START_OFFSET_CHECKPOINT):
                 self._write_log_starts(log_dir)
@@ -251,12 +254,8 @@ class LogManager(LogTable):
                 self._to_flush.extendleft(self.logs[tp] for tp in log_dir.unflushed_partitions if tp in self.logs)
                 log_dir.unflushed_partitions.clear()
         if self._is_due("flush_ms", monotonic_ms) and any(log_dir.has_flush_interval for log_dir in self.dirs):
-            self._to_flush.extend(
-                log
-                for log in self.logs.values()
-                # A negative age means that the clock was set back. The log is then flushed at once.
-                if log.unflushed_messages and not 0 <= now_ms - log.last_flush_ms < log.config.flush_ms
-            )
+            self._flush_delays.begin_round()
+            self._to_flush.extend(log for log in self.logs.values() if self._is_flush_due(log, now_ms, monotonic_ms))
         work: list[Work] = []
         for _ in range(min(len(self._to_flush), self.FLUSHES_PER_TICK)):
             log = self._to_flush.popleft()
@@ -272,19 +271,29 @@ class LogManager(LogTable):
                 work.append(FlushWork(self.flushing, log, job))
         return work
 
+    def _is_flush_due(self, log: PartitionLog, now_ms: int, monotonic_ms: int) -> bool:
+        """True if `flush.ms` is over. After a clock was set back to before the last flush, that is at once."""
+        if not log.unflushed_messages or log.config.flush_ms == LONG_MAX:
+            return False
+        return now_ms < log.last_flush_ms or self._flush_delays.is_over(
+            log, began_ms=log.last_flush_ms, length_ms=log.config.flush_ms, now_ms=now_ms, monotonic_ms=monotonic_ms
+        )
+
     def _changed(self, name: str) -> list[Work]:
         """Work that replaces one checkpoint file, in the directories where its content has changed."""
         pieces = [self._checkpoints.begin_write(log_dir, name) for log_dir in self.live_dirs]
         return [piece for piece in pieces if piece is not None]
 
-    def _deletions(self, now_ms: int) -> list[Work]:
+    def _deletions(self, now_ms: int, monotonic_ms: int) -> list[Work]:
         work: list[Work] = []
         for log_dir in self.live_dirs:
-            due = [files for files in log_dir.files_to_unlink if files.due_ms <= now_ms]
+            due = [files for files in log_dir.files_to_unlink if files.delay.is_over(now_ms, monotonic_ms)]
             if due:
-                log_dir.files_to_unlink[:] = [files for files in log_dir.files_to_unlink if files.due_ms > now_ms]
+                log_dir.files_to_unlink[:] = [
+                    files for files in log_dir.files_to_unlink if not files.delay.is_over(now_ms, monotonic_ms)
+                ]
                 work += [UnlinkWork(log_dir, files) for files in due]
-        return work + self._deleted.take_due(now_ms)
+        return work + self._deleted.take_due(now_ms, monotonic_ms)
 
     def run_due(self, now_ms: int, monotonic_ms: int | None = None) -> int:
         """Does all work that is due in this thread, and returns how many pieces it was. For tests."""
@@ -294,7 +303,7 @@ class LogManager(LogTable):
                 piece.run()
                 piece.complete(now_ms)
             done += len(work)
-        return done + self.cleaner.run_due(now_ms)
+        return done + self.cleaner.run_due(now_ms, monotonic_ms)
 
     # --- stopping ---
 

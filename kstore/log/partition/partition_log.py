@@ -28,6 +28,7 @@ from kstore.log.storage.checkpoint_file import (
     LOG_START_OFFSET_CHECKPOINT,
     RECOVERY_POINT_CHECKPOINT,
 )
+from kstore.log.storage.delay import Delay
 from kstore.log.storage.directory import DELETED_SUFFIX, SWAP_SUFFIX, DiskDirectory, delete_dir_name
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
@@ -241,7 +242,7 @@ class PartitionLog(LogState):
         finally:
             if names:
                 self.log_dir.files_to_unlink.append(
-                    DeletedFiles(self.directory, names, now_ms + self.config.file_delete_delay_ms)
+                    DeletedFiles(self.directory, names, Delay(now_ms, self.config.file_delete_delay_ms))
                 )
 
     def _mark_deleted(self, name: str) -> bool:

@@ -20,6 +20,7 @@ from kstore.log.producers.producer_state import ProducerState
 from kstore.log.segment.damaged_end import keep_damaged_end, keep_segment
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.segments import Segments
+from kstore.log.storage.delay import Delay
 from kstore.log.storage.directory import DELETED_SUFFIX
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import CheckedHeaders, Header
@@ -252,8 +253,8 @@ class Recovery:
         # Sync the directory, so that after a power loss the old names do not appear beside segments written now.
         self.directory.sync()
         if names:
-            due_ms = self.now_ms + self.config.file_delete_delay_ms
-            self.log_dir.files_to_unlink.append(DeletedFiles(self.directory, names, due_ms))
+            delay = Delay(self.now_ms, self.config.file_delete_delay_ms)
+            self.log_dir.files_to_unlink.append(DeletedFiles(self.directory, names, delay))
 
 
 def _whole_batches(segment: Segment, checked: CheckedHeaders) -> Iterator[Header]:

@@ -1,2 +1,2 @@
 """Log directories and the files in them, in dependency order: files, checkpoint_file, directory, offset_checkpoint,
-disk_space, log_dir."""
+delay, disk_space, log_dir."""

@@ -20,6 +20,7 @@ from kstore.log.storage.checkpoint_file import (
     RECOVERY_POINT_CHECKPOINT,
     fsync_directory,
 )
+from kstore.log.storage.delay import Delay
 from kstore.log.storage.disk_space import NO_SPACE, DiskSpace
 from kstore.log.storage.files import Directory
 from kstore.log.storage.offset_checkpoint import OffsetCheckpoint
@@ -60,11 +61,15 @@ DISK_FAILURE_ERRNOS = (errno.EIO, errno.EROFS, errno.ENXIO, errno.ENODEV, errno.
 
 
 class DeletedFiles(NamedTuple):
-    """Renamed files that are to be unlinked at `due_ms`."""
+    """Renamed files that are to be unlinked after `delay`."""
 
     directory: Directory
     names: list[str]
-    due_ms: int
+    delay: Delay
+
+    @property
+    def due_ms(self) -> int:
+        return self.delay.due_ms
 
     def unlink(self) -> None:
         """Deletes the files. May run in any thread. Raises OSError."""

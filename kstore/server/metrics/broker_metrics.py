@@ -144,7 +144,7 @@ def cleaner(context: Context) -> Iterator[Metric]:
     yield gauge(
         f"{type_name}_max_dirty_percent", "How dirty the dirtiest compacted log is", 100 * found.max_dirty_ratio
     )
-    idle_ms = context.clock.now_ms() - found.last_run_ms if found.last_run_ms >= 0 else 0
+    idle_ms = context.clock.monotonic_ms() - found.last_run_ms if found.last_run_ms >= 0 else 0
     yield gauge(f"{type_name}_time_since_last_run_ms", "Since dirty logs were looked for", idle_ms)
     type_name = "kafka_log_logcleaner"
     yield gauge(

@@ -145,7 +145,7 @@ def test_metrics_describe_the_last_compaction(broker, client, ask):
         log.roll(now_ms=app.clock.now_ms())
         log.flush(now_ms=app.clock.now_ms())
         app.logs.cleaner.reconfigure(app.logs.cleaner.config)
-        return app.logs.cleaner.run_due(app.clock.now_ms())
+        return app.logs.cleaner.run_due(app.clock.now_ms(), app.clock.monotonic_ms())
 
     assert broker.call(clean) == 1
     assert ask("kafka_log_logcleaner_cleaner_recopy_percent") == 25
