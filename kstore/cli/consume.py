@@ -2,15 +2,16 @@
 
 import argparse
 import sys
+from array import array
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from kstore.cli.arguments import Commands, add_command, add_json, add_topic, integer
 from kstore.cli.connection import ClientConfig, Connection, add_connection
 from kstore.cli.errors import CommandError, UsageError
-from kstore.cli.offsets import RequestedOffset, chosen_partitions, parse_offset, start_offsets
+from kstore.cli.offsets import RequestedOffset, chosen_partitions, offsets_at, parse_offset, start_offsets
 from kstore.cli.output import one_line, print_json, timestamp_text
-from kstore.model import JsonObject
+from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, JsonObject
 
 if TYPE_CHECKING:
     from confluent_kafka import Consumer, Message, TopicPartition
@@ -24,6 +25,8 @@ kstore consume orders --group billing              as a member of a group, which
 """
 POLL_SECONDS = 0.2
 BATCH = 500
+# Each round of the search for the last records reads so many times more offsets.
+SEARCH_GROWTH = 4
 
 
 def add_commands(commands: Commands) -> None:
@@ -114,13 +117,50 @@ class Reading:
         connection = self._connection
         for topic in self._options.topics:
             self._partitions.update(chosen_partitions(connection, self._consumer, topic, self._options.partition))
-        offsets = start_offsets(connection, place, self._partitions)
-        self._consumer.assign(
-            [
-                connection.kafka.TopicPartition(topic, partition, offset)
-                for (topic, partition), offset in offsets.items()
-            ]
-        )
+        if place.kind == "offset" and place.number < 0:
+            self._assign(self._offsets_of_last(-place.number))
+        else:
+            self._assign(start_offsets(connection, place, self._partitions))
+
+    def _assign(self, offsets: dict[tuple[str, int], int]) -> None:
+        partition = self._connection.kafka.TopicPartition
+        self._consumer.assign([partition(topic, index, offset) for (topic, index), offset in offsets.items()])
+
+    def _offsets_of_last(self, count: int) -> dict[tuple[str, int], int]:
+        """The offsets of the last `count` records.
+
+        Markers, aborted records and compaction leave offsets without a record, so it reads further and further back.
+        """
+        first = offsets_at(self._connection, self._consumer, self._partitions, EARLIEST_TIMESTAMP)
+        ends = offsets_at(self._connection, self._consumer, self._partitions, LATEST_TIMESTAMP)
+        starts, missing = dict(first), dict.fromkeys(first, count)
+        ranges = {key: range(end - count, end) for key, end in ends.items() if end - count > first[key]}
+        while ranges:
+            for key, offsets in self._record_offsets(ranges).items():
+                searched = ranges.pop(key)
+                starts[key] = offsets[-missing[key]] if len(offsets) >= missing[key] else searched.start
+                missing[key] -= len(offsets)
+                if missing[key] > 0 and searched.start > first[key]:
+                    ranges[key] = range(max(first[key], searched.start - SEARCH_GROWTH * len(searched)), searched.start)
+        return starts
+
+    def _record_offsets(self, ranges: dict[tuple[str, int], range]) -> "dict[tuple[str, int], array[int]]":
+        """The offsets within `ranges` that have a record."""
+        found = {key: array("q") for key in ranges}
+        unfinished = set(ranges)
+        self._assign({key: offsets.start for key, offsets in ranges.items()})
+        while unfinished:
+            for message in self._poll(BATCH):
+                key = (message.topic(), message.partition())
+                if message.error() is not None:
+                    if self._is_end(message):
+                        unfinished.discard(key)
+                elif key in unfinished:
+                    if message.offset() in ranges[key]:
+                        found[key].append(message.offset())
+                    if message.offset() >= ranges[key].stop - 1:
+                        unfinished.discard(key)
+        return found
 
     def join(self) -> None:
         for topic in self._options.topics:
@@ -137,18 +177,21 @@ class Reading:
 
     def run(self) -> None:
         while not self._is_done():
-            most = BATCH if self._left is None else min(BATCH, self._left)
-            with self._connection.errors():
-                # Wait in poll() for one record, then take those that have arrived. consume() alone would wait for all
-                # requested records.
-                first = self._consumer.poll(POLL_SECONDS)
-                messages = [] if first is None else [first, *self._consumer.consume(most - 1, 0)]
+            messages = self._poll(BATCH if self._left is None else min(BATCH, self._left))
             for message in messages:
                 self._message(message)
             if messages:
                 sys.stdout.flush()
-            elif self._connection.is_refused:
-                self._connection.wait_for_broker(self._consumer)
+
+    def _poll(self, most: int) -> "list[Message]":
+        with self._connection.errors():
+            # Wait in poll() for one record, then take those that have arrived. consume() alone would wait for all
+            # requested records.
+            first = self._consumer.poll(POLL_SECONDS)
+            messages = [] if first is None else [first, *self._consumer.consume(most - 1, 0)]
+        if not messages and self._connection.is_refused:
+            self._connection.wait_for_broker(self._consumer)
+        return messages
 
     def _is_done(self) -> bool:
         if self._left == 0:
@@ -165,10 +208,18 @@ class Reading:
                 self._left -= 1
             if self._options.group:
                 self._consumer.store_offsets(message)
-        elif error.code() == self._connection.kafka.KafkaError._PARTITION_EOF:
+        elif self._is_end(message):
             self._at_end.add(where)
-        elif not self._connection.is_failover_error(error):  # the client retries those
-            raise CommandError(f"{message.topic() or self._options.topics[0]}: {self._connection.topic_error(error)}")
+
+    def _is_end(self, message: "Message") -> bool:
+        """True if the error of a message is the end of its partition, false if the client retries it. Raises
+        CommandError."""
+        error = message.error()
+        if error.code() == self._connection.kafka.KafkaError._PARTITION_EOF:
+            return True
+        if self._connection.is_failover_error(error):
+            return False
+        raise CommandError(f"{message.topic() or self._options.topics[0]}: {self._connection.topic_error(error)}")
 
 
 def printer(options: argparse.Namespace) -> "Callable[[Message], None]":

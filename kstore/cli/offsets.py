@@ -122,17 +122,19 @@ def start_offsets(
     """
     # With this isolation level the end of a partition lies behind its open transactions.
     with closing(connection.consumer({"group.id": "kstore-cli", "isolation.level": "read_uncommitted"})) as consumer:
-        first = _offsets_at(connection, consumer, partitions, EARLIEST_TIMESTAMP)
+        first = offsets_at(connection, consumer, partitions, EARLIEST_TIMESTAMP)
         if requested.kind == BEGINNING:
             return first
-        end = _offsets_at(connection, consumer, partitions, LATEST_TIMESTAMP)
-        at_time = _offsets_at(connection, consumer, partitions, requested.number) if requested.kind == "time" else {}
+        end = offsets_at(connection, consumer, partitions, LATEST_TIMESTAMP)
+        at_time = offsets_at(connection, consumer, partitions, requested.number) if requested.kind == "time" else {}
     return {key: _offset_in(Bounds(first[key], end[key]), requested, at_time.get(key, -1)) for key in partitions}
 
 
-def _offsets_at(
+def offsets_at(
     connection: Connection, consumer: "Consumer", partitions: Collection[tuple[str, int]], timestamp: int
 ) -> dict[tuple[str, int], int]:
+    """The offsets of a time, of EARLIEST_TIMESTAMP or of LATEST_TIMESTAMP, as the consumer sees them."""
+
     def ask() -> dict[tuple[str, int], int]:
         asked = [connection.kafka.TopicPartition(topic, partition, timestamp) for topic, partition in partitions]
         found = consumer.offsets_for_times(asked, timeout=connection.timeout)

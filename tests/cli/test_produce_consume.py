@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from confluent_kafka import Producer
 
 from kstore.cli.connection import Connection
 from kstore.cli.errors import UsageError
@@ -73,6 +74,26 @@ def test_whole_files_are_records(kstore: Kstore, bootstrap: str, topic: str, tmp
     first, second = kstore("consume", topic, "-e", "--json", "-b", bootstrap).rows
     assert "value_base64" in first
     assert (second["value"], second["headers"]) == ("", [{"key": "name", "value": "x=y"}])
+
+
+def test_last_records_are_counted_without_markers_and_aborted_records(
+    kstore: Kstore, bootstrap: str, topic: str
+) -> None:
+    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": topic})
+    producer.init_transactions(60)
+    for number in range(6):
+        producer.begin_transaction()
+        producer.produce(topic, str(number))
+        producer.flush(30)
+        if number < 5:
+            (producer.abort_transaction if number == 3 else producer.commit_transaction)(30)
+
+    def read(count: int) -> list[str]:
+        return kstore("consume", topic, "-e", "--from", -count, "-b", bootstrap).out.split()
+
+    # The last transaction is still open.
+    assert [read(1), read(3), read(9)] == [["4"], ["1", "2", "4"], ["0", "1", "2", "4"]]
+    producer.abort_transaction(30)
 
 
 def test_start_offset(kstore: Kstore, bootstrap: str, topic: str, type_in: TypeIn) -> None:
