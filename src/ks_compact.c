@@ -162,7 +162,9 @@ int64_t ks_judge_finish(struct ks_compaction *c, const uint8_t *header, int mark
     c->records_kept += judgement->kept;
     judgement->most += (int64_t)judgement->kept * KS_RECORD_GROWTH;
     if (judgement->kept == 0) {
-        judgement->verdict = ks_is_last_batch(c, header) ? KS_EMPTY : KS_DROP;
+        /* Without the last batch of a round, a reader would never reach the end offset (Cleaner.java). */
+        int ends_round = c->round_last_offset >= 0 && ks_batch_last_offset(header) == c->round_last_offset;
+        judgement->verdict = ends_round || ks_is_last_batch(c, header) ? KS_EMPTY : KS_DROP;
         return KS_OK;
     }
     judgement->verdict = judgement->kept == judgement->read ? KS_WHOLE : KS_REBUILD;
@@ -171,6 +173,8 @@ int64_t ks_judge_finish(struct ks_compaction *c, const uint8_t *header, int mark
         horizon = ks_add64(c->now_ms, c->delete_retention_ms);
         judgement->verdict = KS_REBUILD;
     }
+    if ((judgement->tombstones > 0 || marker_is_free) && horizon >= c->now_ms && horizon < c->next_horizon)
+        c->next_horizon = horizon;
     judgement->horizon = horizon;
     if (horizon >= 0)
         judgement->base_timestamp = horizon;

@@ -44,6 +44,8 @@ struct ks_compaction {
     const struct ks_transactions *transactions; /* NULL: none are known */
     int64_t now_ms;
     int64_t delete_retention_ms;
+    int64_t round_last_offset;        /* the header of the batch that ends here stays; -1: none */
+    int64_t next_horizon;             /* the earliest one to come of the tombstones and markers that stay */
     const struct ks_last_batch *last; /* rising in producer id */
     size_t last_count;
     uint8_t *keep; /* a bit for each record of a batch */

@@ -88,13 +88,15 @@ class Compactor:
         *,
         now_ms: int,
         delete_retention_ms: int,
+        round_last_offset: int = -1,
         last_batches: Iterable[tuple[int, int, int]] = (),
         transactions: OpenTransactions | None = None,
         room: int = ...,
     ) -> None:
         """Creates a compactor with an empty output.
 
-        `last_batches` has (producer id, last offset or -1, epoch) of all producers that may continue.
+        `last_batches` has (producer id, last offset or -1, epoch) of all producers that may continue. Their headers
+        stay, and so does that of the batch which ends at `round_last_offset`.
         """
 
     @property
@@ -103,6 +105,10 @@ class Compactor:
     def records_read(self) -> int: ...
     @property
     def records_kept(self) -> int: ...
+    @property
+    def next_horizon(self) -> int:
+        """The earliest delete horizon from `now_ms` on of a tombstone or marker that stays; 2**63 - 1 if none."""
+
     @property
     def records_without_key(self) -> int: ...
     @property

@@ -4,7 +4,7 @@ cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
 from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.stdint cimport INT32_MAX, int32_t, int64_t, uint8_t, uint64_t
+from libc.stdint cimport INT32_MAX, INT64_MAX, int32_t, int64_t, uint8_t, uint64_t
 from libc.stdlib cimport calloc, free, realloc
 from libc.string cimport memcpy
 
@@ -310,6 +310,7 @@ cdef class Compactor:
         *,
         int64_t now_ms,
         int64_t delete_retention_ms,
+        int64_t round_last_offset=-1,
         last_batches=(),
         OpenTransactions transactions=None,
         Py_ssize_t room=256 * 1024,
@@ -320,6 +321,8 @@ cdef class Compactor:
         self._c.map = &offset_map._map
         self._c.now_ms = now_ms
         self._c.delete_retention_ms = delete_retention_ms
+        self._c.round_last_offset = round_last_offset
+        self._c.next_horizon = INT64_MAX
         self.set_last_batches(sorted(last_batches))
         self._kept = <ks_kept *> calloc(KEPT_ROOM, sizeof(ks_kept))
         if self._kept == NULL:
@@ -373,6 +376,10 @@ cdef class Compactor:
     @property
     def records_kept(self):
         return self._c.records_kept
+
+    @property
+    def next_horizon(self):
+        return self._c.next_horizon
 
     @property
     def records_without_key(self):

@@ -238,6 +238,8 @@ cdef extern from "ks_compact.h" nogil:
         const ks_transactions *transactions
         int64_t now_ms
         int64_t delete_retention_ms
+        int64_t round_last_offset
+        int64_t next_horizon
         const ks_last_batch *last
         size_t last_count
         uint8_t *keep

@@ -20,10 +20,11 @@ from kstore.errors import (
     UnknownTopicOrPartitionError,
 )
 from kstore.log.cleaner.cleaner import CleaningWork
+from kstore.log.config import LONG_MAX
 from kstore.log.dirs.background_work import FlushWork, Work
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.append import LogAppendInfo
-from kstore.log.partition.partition_log import HIGH_WATERMARK, FetchData
+from kstore.log.partition.partition_log import HIGH_WATERMARK, FetchData, PartitionLog
 from kstore.log.segment.page_cache_warmup import warm_page_cache
 from kstore.model import TopicPartition
 from kstore.replica.effects import Effect
@@ -102,6 +103,14 @@ def append_to(
             actual=log.log_end_offset,
         )
     return partition.append_as_leader(data, 0, len(data), required_acks=1, now_ms=now_ms)
+
+
+def _has_time_limit(log: PartitionLog) -> bool:
+    config = log.config
+    is_limited = (config.delete and config.retention_ms >= 0) or (
+        config.compact and config.max_compaction_lag_ms < LONG_MAX
+    )
+    return is_limited and log.log_start_offset < log.log_end_offset
 
 
 class LocalHost(Guard):
@@ -255,6 +264,12 @@ class LocalHost(Guard):
         self._call_watchers(partition)
 
     # --- background ---
+
+    def watch_time_limits(self) -> None:
+        """Starts the background thread if stored records have a time limit, which must not wait for an append."""
+        with self.lock:
+            if self._background and self._maintenance is None and any(map(_has_time_limit, self.logs.logs.values())):
+                self._start_maintenance()
 
     def _start_maintenance(self) -> None:
         """Starts the background thread. If that fails, the next append tries it again."""

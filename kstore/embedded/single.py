@@ -68,6 +68,7 @@ def open_directory(directory: str, config: LogConfig, clock: Clock, *, backgroun
     host = LocalHost(f"the log in {directory}", logs, clock, background=background)
     host.partitions[partition.topic_partition] = partition
     host.run_due_work()  # starts the intervals of the background work
+    host.watch_time_limits()
     return host, partition
 
 

@@ -79,6 +79,7 @@ class StoreHost(LocalHost):
         self.partitions = self.replicas.partitions
         self.check_space()
         self.run_due_work()  # starts the intervals of the background work
+        self.watch_time_limits()
 
     def change(self, decide: Decision) -> ClusterImage:
         """Changes the metadata, and wakes the threads that wait for records of deleted partitions."""
@@ -92,6 +93,7 @@ class StoreHost(LocalHost):
             return image
 
         image = self.do(do)
+        self.watch_time_limits()
         self.check_space()
         if any(log_dir.space.is_full for log_dir in self.logs.dirs):
             # Free the space now, because the background thread starts only with an append.

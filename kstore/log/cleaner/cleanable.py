@@ -77,7 +77,8 @@ def cleanable(facts: LogFacts, *, min_lag_ms: int, max_lag_ms: int, now_ms: int)
     end_offset = whole[-1] if whole else facts.segments[0].base_offset
 
     first_times = [each.first_timestamp for each in dirty if each.first_timestamp > 0]
-    overdue = max_lag_ms < LONG_MAX and bool(first_times) and min(first_times) < now_ms - max_lag_ms
+    # A timestamp from the future says nothing of the age, so it does not put the compaction off.
+    overdue = max_lag_ms < LONG_MAX and any(not now_ms - max_lag_ms <= each <= now_ms for each in first_times)
     return Cleanable(
         dirty_offset,
         end_offset,

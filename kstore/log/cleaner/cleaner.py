@@ -119,6 +119,9 @@ class LogCleaner:
         self.throttle = Throttle(config.io_max_bytes_per_second)
         self.in_progress: dict[PartitionLog, CleaningWork] = {}
         self.uncleanable: dict[PartitionLog, str] = {}
+        # Log -> the time after which it is cleaned for its tombstones, however little is dirty. It is unknown until the
+        # first cleaning or look.
+        self._horizons: dict[PartitionLog, int] = {}
         # Logs with an unfinished copy in another directory are not cleaned. The copy could miss a tombstone that is
         # already deleted in the log.
         self._moving = moving
@@ -162,9 +165,9 @@ class LogCleaner:
             self._rest = Delay(now_ms, self.config.backoff_ms)
             return None
         slice_size = self.throttle.slice_size(SLICE_SIZE)
-        work = CleaningWork(
-            self, log, Cleaning(log, part, self.config, slice_size=slice_size, now_ms=now_ms), monotonic_ms
-        )
+        looks_first = log not in self._horizons and not part.should_clean(log.config.min_cleanable_dirty_ratio)
+        cleaning = Cleaning(log, part, self.config, slice_size=slice_size, now_ms=now_ms, looks_first=looks_first)
+        work = CleaningWork(self, log, cleaning, monotonic_ms)
         self.in_progress[log] = work
         return work
 
@@ -173,7 +176,9 @@ class LogCleaner:
 
     def _dirtiest(self, now_ms: int) -> tuple[PartitionLog, Cleanable] | None:
         self.uncleanable = {log: why for log, why in self.uncleanable.items() if self.is_here(log)}
+        self._horizons = {log: time_ms for log, time_ms in self._horizons.items() if self.is_here(log)}
         found: tuple[PartitionLog, Cleanable] | None = None
+        expiring: tuple[PartitionLog, Cleanable] | None = None
         self.max_dirty_ratio = 0.0
         for log in self.logs.values():
             if not log.config.compact or log in self.in_progress or log in self.uncleanable:
@@ -195,7 +200,14 @@ class LogCleaner:
                 found is None or part.ratio > found[1].ratio
             ):
                 found = (log, part)
-        return found
+            elif expiring is None and self._may_have_expired_tombstones(log, part, now_ms):
+                expiring = (log, part)
+        return found or expiring
+
+    def _may_have_expired_tombstones(self, log: PartitionLog, part: Cleanable, now_ms: int) -> bool:
+        """Kafka removes them only after more records are written, so an idle topic keeps its deleted keys for ever."""
+        has_clean_part = min(log.first_dirty_offset, part.end_offset) > log.log_start_offset
+        return has_clean_part and now_ms > self._horizons.get(log, -1)
 
     def cleanable_part(self, log: PartitionLog, now_ms: int) -> Cleanable:
         """The part of a log that can be cleaned now. Raises OSError, CorruptRecordError."""
@@ -252,8 +264,12 @@ class LogCleaner:
         if self.is_stale(work):
             logger.info("%s: cleaning cancelled", log.topic_partition)
             return
-        if error is None:
-            log.first_dirty_offset = cleaning.end_offset
+        if error is None and cleaning.has_only_looked:
+            self._horizons[log] = cleaning.next_horizon
+        elif error is None:
+            # Tombstones alone cause one cleaning per delete.retention.ms at most, because each copies the whole log.
+            self._horizons[log] = max(cleaning.next_horizon, cleaning.now_ms + cleaning.config.delete_retention_ms)
+            log.first_dirty_offset = max(cleaning.end_offset, cleaning.part.first_dirty_offset)
             self._note_stats(cleaning, work.elapsed_ms)
             try:
                 # Apply retention now, because it has skipped this log during the cleaning.

@@ -23,6 +23,7 @@ from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.cleaner.groups import SegmentSizes, group_segments
 from kstore.log.cleaner.steps import RENAME, SLICE, SWAP, WAIT, LogTruncatedError, SyncFailedError
 from kstore.log.cleaner.transactions import WalkedTransactions
+from kstore.log.config import LONG_MAX
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.transaction_index import AbortedTxn
@@ -39,6 +40,8 @@ from kstore.log.storage.files import RecordsFile
 from kstore.log.storage.log_dir import OUT_OF_DESCRIPTORS
 
 INT_MAX = 2**31 - 1
+# The bit in a batch's attributes (DefaultRecordBatch.java).
+DELETE_HORIZON = 0x40
 
 
 class Source(NamedTuple):
@@ -49,14 +52,30 @@ class Source(NamedTuple):
     end_offset: int
 
 
+def _may_expire(batch: RecordBatch) -> bool:
+    return batch.is_control or any(record.value is None for record in batch.records())
+
+
 class Cleaning:
     """Compacts one log step by step: call `next_slice` until it is done.
 
     The caller carries out the steps SWAP and RENAME. Then `new` is the new segment, and `old` has the base offsets of
     the segments that it replaces.
+
+    With `looks_first` it changes nothing, unless a tombstone or marker in the clean part is past its delete horizon.
+    At the end `next_horizon` is the earliest horizon to come, or LONG_MAX.
     """
 
-    def __init__(self, log: PartitionLog, part: Cleanable, config: CleanerConfig, *, slice_size: int, now_ms: int):
+    def __init__(
+        self,
+        log: PartitionLog,
+        part: Cleanable,
+        config: CleanerConfig,
+        *,
+        slice_size: int,
+        now_ms: int,
+        looks_first: bool = False,
+    ):
         """Takes a snapshot of the log's state. To be called in the thread that owns the log."""
         self._log = log
         self.truncations = log.truncations
@@ -77,6 +96,9 @@ class Cleaning:
         self._txn_indexes = [segment.txn_index.copy() for segment in log.segments if segment.txn_index.exists]
         self._last_batches = [(e.producer_id, e.last_offset, e.epoch) for e in log.producer_state.producers.values()]
 
+        self._looks_first = looks_first
+        self.has_only_looked = False
+        self.next_horizon = LONG_MAX
         self.end_offset = part.first_dirty_offset
         self.bytes_read = self.bytes_mapped = self.bytes_written = 0
         self.records_read = self.records_kept = self.records_without_key = 0
@@ -106,7 +128,14 @@ class Cleaning:
         return done
 
     def _run(self) -> Generator[str, None, None]:
+        if self._looks_first:
+            yield from self._find_horizon()
+            self.has_only_looked = self.next_horizon >= self.now_ms
+            if self.has_only_looked:
+                return
         offset_map = self._make_map()
+        if not self.part.dirty_bytes:
+            offset_map.latest_offset = min(self.part.first_dirty_offset, self.part.end_offset) - 1
         yield from self._fill(offset_map)
         self.end_offset = offset_map.latest_offset + 1
         self.map_used = len(offset_map) / offset_map.limit
@@ -116,6 +145,7 @@ class Cleaning:
             offset_map,
             now_ms=self.now_ms,
             delete_retention_ms=self.config.delete_retention_ms,
+            round_last_offset=self.part.end_offset - 1,
             last_batches=self._last_batches,
             transactions=walked.open,
             room=self.chunk_size,
@@ -124,7 +154,24 @@ class Cleaning:
             yield from self._rewrite(group, compactor, walked)
         self.records_read, self.records_kept = compactor.records_read, compactor.records_kept
         self.records_without_key = compactor.records_without_key
+        self.next_horizon = compactor.next_horizon
         self._sync(None, [])
+
+    def _find_horizon(self) -> Iterator[str]:
+        """Reads the batch headers of the clean part, and sets `next_horizon`."""
+        for source in self.sources:
+            if source.base_offset >= self.part.first_dirty_offset:
+                return
+            records = self._open(source)
+            for header in records.batch_headers(0, source.size):
+                batch = records.read_batch(header.position) if header.attributes & DELETE_HORIZON else None
+                # A batch keeps its horizon after its tombstones are removed.
+                if batch is not None and batch.base_timestamp < self.next_horizon and _may_expire(batch):
+                    self.next_horizon = batch.base_timestamp
+                self._since_slice += header.size_in_bytes
+                if self._since_slice >= self.slice_size:
+                    yield SLICE
+            records.close()
 
     # --- the map ---
 

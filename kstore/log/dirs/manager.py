@@ -22,6 +22,7 @@ from kstore.log.dirs.background_work import (
     UnlinkWork,
     Work,
 )
+from kstore.log.dirs.idle_segments import IdleSegments
 from kstore.log.dirs.incarnation import end_incarnation
 from kstore.log.dirs.load_dirs import CLEAN_SHUTDOWN_FILE, IsStray
 from kstore.log.dirs.log_table import LogTable
@@ -44,6 +45,8 @@ logger = logging.getLogger(__name__)
 
 # Interval in which files of old segments are closed. To open one again costs some microseconds.
 DESCRIPTOR_SWEEP_MS = 60_000
+# Interval in which the age of the active segments of compacted logs is checked.
+IDLE_SEGMENTS_MS = 1000
 # Interval of retention on a full disk.
 FULL_DISK_RETENTION_MS = 1000
 # Threads that flush the logs at a stop. They mostly wait, and simultaneous fsyncs share one write of the journal.
@@ -93,6 +96,7 @@ class LogManager(LogTable):
         self._to_flush: deque[PartitionLog] = deque()
         self._flush_round_open = False
         self._flush_delays: Delays[PartitionLog] = Delays()
+        self._idle_segments = IdleSegments()
         self._to_release: list[PartitionLog] = []
         self._rarely = RateLimitedLogger(logger)
         self._intervals = {
@@ -103,6 +107,7 @@ class LogManager(LogTable):
             "retention": retention_check_ms,
             "producers": producer_id_expiration_check_ms,
             "descriptors": DESCRIPTOR_SWEEP_MS,
+            "idle_segments": IDLE_SEGMENTS_MS,
             "full_disk": FULL_DISK_RETENTION_MS,
         }
         self._due: dict[str, int] = {}
@@ -124,6 +129,8 @@ class LogManager(LogTable):
             work += self._delete_old_segments(self.logs.values(), now_ms)
         if self._is_due("full_disk", monotonic_ms):
             work += self._free_space(now_ms)
+        if self._is_due("idle_segments", monotonic_ms) and self.cleaner.config.enable:
+            self._idle_segments.roll_due(self.logs.values(), now_ms, monotonic_ms)
         if self._is_due("descriptors", monotonic_ms):
             self._to_release = list(self.logs.values())
         self._release_descriptors()

@@ -39,6 +39,7 @@ class LogState(LogFields):
         "config",
         "directory",
         "first_dirty_offset",
+        "future_segments",
         "last_flush_ms",
         "recovered_from_crash",
         "recovery_point",
@@ -118,6 +119,8 @@ class LogState(LogFields):
         self.rewrite_lock = Lock()
         # Records below it are compacted; -1 if the log was never compacted. Changed by the cleaner and by truncation.
         self.first_dirty_offset = -1
+        # Base offsets of the segments in which the last run of retention found a timestamp from the future.
+        self.future_segments: tuple[int, ...] = ()
         self.recovered_from_crash = loaded.recovered_from_crash
 
         # Sets `config`, and `_rules` and `_flush_messages`, which are derived from it.

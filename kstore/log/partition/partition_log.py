@@ -18,7 +18,7 @@ from kstore.log.partition.loading import load
 from kstore.log.partition.log_reader import HIGH_WATERMARK, LOG_END, TXN_COMMITTED, FetchData
 from kstore.log.partition.log_state import LogState
 from kstore.log.partition.log_writer import UnexpectedAppendOffsetError
-from kstore.log.partition.retention import SegmentFacts, deletable_segments
+from kstore.log.partition.retention import SegmentFacts, deletable_segments, future_segments
 from kstore.log.producers.producer_replay import needs_snapshot, rebuild_producer_state, take_snapshot
 from kstore.log.segment.segment import Segment, create_segment
 from kstore.log.segment.segment_reader import TimestampAndOffset
@@ -178,13 +178,16 @@ class PartitionLog(LogState):
         config = self.config
         segments = list(self.segments)
         ends = [segment.base_offset for segment in segments[1:]] + [self.log_end_offset]
-        need_times = config.delete and config.retention_ms >= 0
+        need_times = (config.delete and config.retention_ms >= 0) or (
+            config.compact and config.min_compaction_lag_ms > 0
+        )
         try:
+            facts = [
+                SegmentFacts(s.base_offset, end, s.size, s.largest_timestamp(wait=wait) if need_times else now_ms)
+                for s, end in zip(segments, ends, strict=True)
+            ]
             verdict = deletable_segments(
-                [
-                    SegmentFacts(s.base_offset, end, s.size, s.largest_timestamp(wait=wait) if need_times else now_ms)
-                    for s, end in zip(segments, ends, strict=True)
-                ],
+                facts,
                 high_watermark=self.high_watermark,
                 log_start_offset=self.log_start_offset,
                 retention_bytes=config.retention_bytes,
@@ -198,6 +201,7 @@ class PartitionLog(LogState):
             raise
         except OSError as error:
             raise self.log_dir.io_error(f"looking for old segments of {self.topic_partition}", error) from error
+        self._note_future_segments(future_segments(facts[verdict.segments :], now_ms), now_ms)
         if not verdict.segments:
             return 0
         logger.info(
@@ -220,6 +224,22 @@ class PartitionLog(LogState):
             self.maybe_increment_log_start_offset(ends[sealed])
             self._remove_segments(segments[sealed:], now_ms)
         return verdict.segments
+
+    def _note_future_segments(self, found: list[SegmentFacts], now_ms: int) -> None:
+        """Warns once of each segment. None is deleted early, because the wrong clock may be the broker's."""
+        known = set(self.future_segments)
+        self.future_segments = tuple(segment.base_offset for segment in found)
+        if new := [segment for segment in found if segment.base_offset not in known]:
+            logger.warning(
+                "%s: timestamp from the future, segment=%d timestamp=%d ahead_s=%d segments=%d. Until then retention.ms"
+                " and min.compaction.lag.ms keep this segment and all later ones. DeleteRecords and retention.bytes"
+                " remove them, and message.timestamp.after.max.ms refuses such records",
+                self.topic_partition,
+                new[0].base_offset,
+                new[0].largest_timestamp,
+                (new[0].largest_timestamp - now_ms) // 1000,
+                len(found),
+            )
 
     def _remove_segments(self, segments: list[Segment], now_ms: int, *, keep_snapshot_at: int = -1) -> None:
         """Removes segments. Their files are renamed now and unlinked later, because readers may use them."""

@@ -7,6 +7,9 @@ passes it. The active segment may be deleted too; the log then rolls first.
 from collections.abc import Sequence
 from typing import NamedTuple
 
+# A timestamp that is further ahead of the broker's clock counts as one from the future.
+CLOCK_SKEW_MS = 60_000
+
 
 class SegmentFacts(NamedTuple):
     """The data of a segment that retention needs.
@@ -28,6 +31,11 @@ class Verdict(NamedTuple):
     by_log_start: int
     by_size: int
     by_time: int
+
+
+def future_segments(segments: Sequence[SegmentFacts], now_ms: int) -> list[SegmentFacts]:
+    """The segments with a timestamp from the future. Limits on the age keep them, and all segments after them."""
+    return [segment for segment in segments if segment.largest_timestamp > now_ms + CLOCK_SKEW_MS]
 
 
 def deletable_segments(

@@ -52,6 +52,7 @@ class SegmentFiles(SegmentFields):
         "roll_jitter_ms",
         "suffix",
         "txn_index",
+        "was_loaded",
     )
 
     def __init__(
@@ -78,6 +79,8 @@ class SegmentFiles(SegmentFields):
         self.max_index_bytes = max_index_bytes
         self.roll_jitter_ms = roll_jitter_ms
         self.created_ms = now_ms
+        # True if the segment is older than this process. `created_ms` is the time of the start then.
+        self.was_loaded = not writable
         self.bytes_since_index_entry = 0
         # True once the indexes were rebuilt. If they still do not fit the log, the log is damaged.
         self._rebuilt = False
