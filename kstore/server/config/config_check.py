@@ -10,10 +10,12 @@ from kstore.server.config.config_keys import (
     AUTHORIZER_KEYS,
     CLASS_KEYS,
     FOREIGN_SECURITY_KEYS,
+    SWALLOWED_LINE,
     base_name,
     broker_key,
     closest_key,
     find_broker_key,
+    has_swallowed_secret,
     is_plugin_key,
     is_security_key,
     reason_for,
@@ -61,6 +63,8 @@ def faults_in(properties: Sequence[Property]) -> list[str]:
             continue
         previous = find_broker_key(entry.key)
         fault = _fault_of(entry.key, entry.value, may_be_plugins=has_plugin)
+        if fault and has_swallowed_secret(entry.key, entry.value):
+            fault = f"{entry.key}: {SWALLOWED_LINE}"
         if "\0" in entry.value:
             fault = f"{entry.key}: has a character of value 0"
         if fault:

@@ -13,6 +13,7 @@ from kstore.config_def import ConfigKey
 from kstore.server.config.broker_keys import REASONS, SECTIONS
 
 MIB = 1024 * 1024
+SWALLOWED_LINE = "the value includes the next line, because its line ends with a backslash"
 
 # Limits of kstore for keys without a bound, or with a very high one, in Kafka. They protect the machine.
 OWN_DEFAULTS = {
@@ -122,9 +123,19 @@ def is_shown(name: str) -> bool:
     return name in AUTHORIZER_KEYS if key is None else not key.is_sensitive
 
 
+def has_swallowed_secret(name: str, value: str) -> bool:
+    """True if a backslash at the end of the line has joined the line of a secret to a value that is none."""
+    found = re.search(r"\.(?:password|secret|jaas\.config|key|chain|certificates) ?[=: ]", value)
+    return found is not None and is_shown(name) and not name.endswith(".rules")
+
+
+def may_hold_secret(name: str, value: str) -> bool:
+    return not is_shown(name) or has_swallowed_secret(name, value)
+
+
 def without_secrets(configs: Mapping[str, str]) -> dict[str, str]:
     """A broker's configuration for the log."""
-    return {name: text if is_shown(name) else "(hidden)" for name, text in configs.items()}
+    return {name: "(hidden)" if may_hold_secret(name, text) else text for name, text in configs.items()}
 
 
 def is_plugin_key(name: str) -> bool:

@@ -21,9 +21,11 @@ from kstore.server.config.authorizer_config import AuthorizerConfig, authorizer_
 from kstore.server.config.config_check import faults_in, notes_on
 from kstore.server.config.config_keys import (
     FOREIGN_SECURITY_KEYS,
+    SWALLOWED_LINE,
     base_name,
     broker_key,
     find_broker_key,
+    has_swallowed_secret,
     is_security_key,
     split_listener_prefix,
 )
@@ -267,8 +269,10 @@ class ServerConfig:
             return parser("")
 
     def _fault(self, name: str, message: str) -> None:
-        origins = [entry.origin for entry in self.properties if entry.key == name]
-        self._faults.append(f"{origins[-1] if origins else 'default'}: {name}: {message}")
+        entries = [entry for entry in self.properties if entry.key == name]
+        if entries and has_swallowed_secret(name, entries[-1].value):
+            message = SWALLOWED_LINE
+        self._faults.append(f"{entries[-1].origin if entries else 'default'}: {name}: {message}")
 
     def _set_identity(self) -> None:
         node_id, broker_id = self.value("node.id"), self.value("broker.id")

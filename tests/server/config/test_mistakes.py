@@ -135,3 +135,14 @@ def test_commands_warn_about_names_and_client_files(
     assert "'User:alice,bob' probably matches no client" in capsys.readouterr().err
     assert kstore(["users", "list", "-b", address, "--config", write(tmp_path, "ssl.key.password=gehéim")]) == 0
     assert "ssl.key.password: the value is UTF-8" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("first", ["log.dirs=data", "num.partitions=3"])
+@pytest.mark.parametrize("second", ["ssl.keystore.password=hunter2", 'sasl.jaas.config = A required token="hunter2";'])
+def test_secret_behind_a_backslash_is_not_printed(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], first: str, second: str
+) -> None:
+    main(["--check", write(tmp_path, first + "\\", second)])
+    printed = "".join(capsys.readouterr())
+    assert "the next line" in printed
+    assert "hunter2" not in printed

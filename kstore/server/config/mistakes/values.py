@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from kstore.log.topic_keys import BROKER_SYNONYMS
-from kstore.server.config.config_keys import base_name, is_shown
+from kstore.server.config.config_keys import base_name, is_shown, may_hold_secret
 from kstore.server.config.properties_file import Property
 
 OPENING_QUOTES, CLOSING_QUOTES = "\"'\u201c\u201e\u2018", "\"'\u201d\u201c\u2019"
@@ -24,7 +24,7 @@ def mistakes_in(properties: Sequence[Property]) -> list[str]:
             warnings.append(f"{earlier.origin}: {entry.key}: has no effect, because {entry.origin} sets it again")
         effective[entry.key] = entry
     for entry in effective.values():
-        shown = f"{entry.value.strip()!r} " if is_shown(entry.key) else "the value "
+        shown = "the value " if may_hold_secret(entry.key, entry.value) else f"{entry.value.strip()!r} "
         warnings += [f"{entry.origin}: {entry.key}: {shown}{mistake}" for mistake in _mistakes_of(entry)]
     return warnings + list(_hidden_synonyms(effective))
 
