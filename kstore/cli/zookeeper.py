@@ -2,15 +2,27 @@
 
 import asyncio
 import logging
+import os
+import sys
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 from kstore.cli.errors import CommandError
-from kstore.cluster.zk.security import NO_SECURITY, Security
+from kstore.cluster.zk.security import Security
 from kstore.cluster.zk.session import Session
 from kstore.errors import KstoreError
+from kstore.server.config.zookeeper_security import zookeeper_security
 
 Result = TypeVar("Result")
+
+
+def security_from_environment() -> Security:
+    """The TLS settings and the login in KAFKA_OPTS. Raises CommandError."""
+
+    def refuse(key: str, description: str) -> None:
+        raise CommandError(description if key == "zookeeper.connect" else f"{key}: {description}")
+
+    return zookeeper_security({}, os.environ, refuse, lambda warning: print(f"kstore: {warning}", file=sys.stderr))
 
 
 def in_session(
@@ -18,14 +30,16 @@ def in_session(
     connect: str,
     timeout: float,
     *,
-    security: Security = NO_SECURITY,
+    security: Security | None = None,
     makes_chroot: bool = False,
     source: str = "--zookeeper",
 ) -> Result:
     """Runs a coroutine function in a new ZooKeeper session and returns its result.
 
-    `source` is the option or key that gave `connect`. Raises CommandError.
+    `source` is the option or key that gave `connect`. KAFKA_OPTS gives the default of `security`, as in Kafka's tools.
+    Raises CommandError.
     """
+    chosen = security_from_environment() if security is None else security
 
     async def run() -> Result:
         session = Session(
@@ -34,7 +48,7 @@ def in_session(
             timeout_ms=int(timeout * 1000),
             connection_timeout_ms=int(timeout * 1000),
             changed=lambda _: None,
-            security=security,
+            security=chosen,
         )
         try:
             await session.start(makes_chroot=makes_chroot)

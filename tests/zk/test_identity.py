@@ -11,6 +11,7 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError
 
+from kstore.cli.main import main
 from tests.judge.certificates import Authority
 from tests.judge.java import QUICK_JVM, JudgeError, free_port
 from tests.judge.kafka import KafkaBroker, ZooKeeper
@@ -224,6 +225,17 @@ def test_brokers_with_tls_certificates(tmp_path: Path) -> None:
             assert acl_of(nobody, "/brokers/ids/2") == {("x509", "CN=broker", ALL), WORLD_READS}
             with pytest.raises(NoAuthError):
                 nobody.set("/controller_epoch", b"99")
+
+
+@pytest.mark.slow
+def test_command_takes_tls_from_kafka_opts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    authority = Authority(tmp_path / "tls")
+    stores = {"keyStore": authority.sign("admin"), "trustStore": authority.trust}
+    flags = [f"-Dzookeeper.ssl.{name}.location={file} -Dzookeeper.ssl.{name}.type=PEM" for name, file in stores.items()]
+    monkeypatch.setenv("KAFKA_OPTS", " ".join(["-Dzookeeper.client.secure=true", *flags]))
+    with TlsZooKeeper(tmp_path / "zookeeper", authority) as zookeeper, znodes(zookeeper.plain) as reader:
+        assert main(["users", "add", "alice", "--password", "secret", "--zookeeper", zookeeper.connect]) == 0
+        assert reader.exists("/config/users/alice")
 
 
 @pytest.mark.slow
