@@ -13,6 +13,8 @@ cd "$directory"
 # Ansible runs this script for several machines at the same time.
 exec 9> .lock
 flock 9
+# The directory lies beside the inventory, which may be in a repository.
+echo '*' > .gitignore
 
 new_key() { openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out "$1"; }
 

@@ -41,7 +41,8 @@
     group: zookeeper
     # The operator may have copied data here.
     recurse: "{{ zookeeper_present.rc != 0 }}"
-    mode: u+rwX
+    # The data of a secured cluster contains the credentials of its users.
+    mode: "{{ 'u+rwX,o-rwx' if cluster_is_secured | bool else 'u+rwX' }}"
 
 - name: Ask whether the member serves
   ansible.builtin.command: "{{ zookeeper_ask }} {{ machine_address }}"
