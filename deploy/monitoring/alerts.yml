@@ -101,6 +101,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: a log directory has failed"
 
+      - alert: LogDirectoryFull
+        expr: kstore_full_log_directories > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the disk of a log directory is full"
+
       - alert: PartitionsNotCompacted
         expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
         for: 5m

@@ -240,11 +240,16 @@ class MetadataLog:
         Raises KafkaStorageError if the write failed. The log is unchanged then.
         """
         assert self._writing is None, "one change of the metadata log at a time"
-        if any(isinstance(message, PartitionRecord) for message in messages):
+        if self._adds_partitions(messages):
             # New partitions get nothing of the reserve, because they need more space than their records.
             return self._append(messages, now_ms)
         with self.log_dir.space.loan(SMALL_LOAN_BYTES + LOAN_BYTES_PER_RECORD * len(messages)):
             return self._append(messages, now_ms)
+
+    def _adds_partitions(self, messages: Sequence[Message]) -> bool:
+        records = [message for message in messages if isinstance(message, PartitionRecord)]
+        known = {topic.id: topic.partitions for topic in self.image.topics.values()} if records else {}
+        return any(record.partition_id not in known.get(record.topic_id, ()) for record in records)
 
     def _append(self, messages: Sequence[Message], now_ms: int) -> MetadataWrite:
         self._lead()

@@ -31,6 +31,7 @@ from kstore.replica.effects import NO_EFFECTS, Effect
 from kstore.replica.fetch_session import FetchSession, RequestedPartition
 from kstore.replica.fetched_data import FetchedPartition, FollowerFetchResponse
 from kstore.replica.partition import Partition
+from kstore.replica.replica_state import NEVER_MS
 from kstore.replica.throttle import ReplicationQuotas, is_listed
 
 logger = logging.getLogger(__name__)
@@ -123,6 +124,9 @@ class Fetcher:
         self.failed_partitions: set[TopicPartition] = set()
         # Size of all records received.
         self.bytes_in = 0
+        self.last_response_ms = NEVER_MS
+        # Partitions on a full disk whose log start the request in flight reports.
+        self._start_reports: dict[TopicPartition, PartitionFetchState] = {}
         self._unflushed: dict[TopicPartition, Partition] = {}
         self._partitions = partitions
         self._quotas = quotas
@@ -148,6 +152,8 @@ class Fetcher:
         self.failed_partitions.discard(key)
         self._changed[key] = None
         self._added.add(key)
+        if partition.log.must_flush:
+            self._unflushed[key] = partition
 
     def remove(self, topic_partition: TopicPartition) -> None:
         self.fetch_states.pop(topic_partition, None)
@@ -198,6 +204,8 @@ class Fetcher:
                     forgotten.setdefault(old.topic_id, []).append(key.partition)
                 continue
             self._requested[key] = state
+            if state.reports_start:
+                self._start_reports[key] = state
             self._add_to_request(key, state, partition, topics, forgotten)
         if not session.partitions:
             # Reset the empty session. The leader may still have it, and the next full request closes it.
@@ -269,6 +277,7 @@ class Fetcher:
         self, response: FollowerFetchResponse, *, now_ms: int, monotonic_ms: int
     ) -> tuple[Effect, ...]:
         """Appends the records of the response, or truncates the logs."""
+        self.last_response_ms = monotonic_ms
         if response.error_code != NONE:
             self._on_fetch_error(response.error_code, monotonic_ms)
             return NO_EFFECTS
@@ -292,7 +301,16 @@ class Fetcher:
                     # Fetch it last next time, so that the size limit of a response starves no partition. Within a
                     # session the leader does this.
                     self.fetch_states[key] = self.fetch_states.pop(key)
+        self._end_start_reports()
         return effects
+
+    def _end_start_reports(self) -> None:
+        """Ends the reports of partitions that the response has left out, because the leader has nothing new."""
+        while self._start_reports:
+            key, state = self._start_reports.popitem()
+            if key not in self._changed:
+                state.reports_start = False
+                self._changed[key] = None
 
     def _on_fetch_error(self, error_code: int, monotonic_ms: int) -> None:
         self._session.on_error(error_code)
@@ -434,6 +452,7 @@ class Fetcher:
         self, starts: ListOffsetsResponse, ends: ListOffsetsResponse, *, now_ms: int, monotonic_ms: int
     ) -> None:
         """Fits each log to the bounds in the two responses, and fetches it again (rule follower-out-of-range)."""
+        self.last_response_ms = monotonic_ms
         first, last = _offsets_in(starts), _offsets_in(ends)
         for topic_partition, state in list(self.fetch_states.items()):
             partition = self._partitions(topic_partition)

@@ -69,3 +69,14 @@ def test_new_partition_avoids_a_full_directory(tmp_path: Path) -> None:
     logs = [manager.get_or_create(TopicPartition("orders", index), now_ms=NOW) for index in range(2)]
     assert [log.log_dir for log in logs] == [manager.dirs[1]] * 2
     manager.close(NOW)
+
+
+def test_partition_that_cannot_be_loaded_can_be_deleted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    expired_log(tmp_path, LogConfig())[0].close(NOW)
+    monkeypatch.setattr(PartitionLog, "open", refuse)
+    manager = LogManager([str(tmp_path)], LogConfig())
+    manager.load_all(NOW)
+    assert KEY in manager.offline
+    assert manager.delete(KEY, now_ms=NOW)
+    assert not list(tmp_path.glob("orders*"))
+    assert manager.close(NOW) == []

@@ -421,3 +421,25 @@ def test_damaged_records_from_leader_are_not_appended(one: Broker, two: Broker) 
     assert two.fetcher.fetch_request(broker_epoch=50, monotonic_ms=START) is None
     two.fetch(one, monotonic_ms=START + two.fetcher.limits.backoff_ms)
     assert two.log.log_end_offset == 1
+
+
+def test_full_follower_stops_fetching_when_it_has_reported_its_log_start(one: Broker, two: Broker) -> None:
+    one.lead(0, isr=(1,))
+    two.follow(one, 0)
+    two.log.log_dir.space.is_full = True
+    two.fetcher.fetch_states[KEY].reports_start = True
+    assert two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START) is not None
+    two.fetcher.on_fetch_response(FetchResponse(session_id=7), now_ms=NOW, monotonic_ms=START)
+    assert two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START) is None
+
+
+def test_records_are_flushed_before_a_new_leader_hears_of_them(one: Broker, two: Broker) -> None:
+    two.log.update_config(LogConfig(flush_messages=1))
+    one.lead(0, isr=(1, 2))
+    two.follow(one, 0)
+    one.append(b"a")
+    two.fetch(one)
+    two.fetcher.remove(KEY)
+    two.follow(one, 1)
+    assert two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START) is None
+    assert two.fetcher.take_unflushed() == [two.partition]

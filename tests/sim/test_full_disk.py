@@ -45,3 +45,13 @@ def test_last_in_sync_replica_leads_on_when_all_disks_are_full(seed: int) -> Non
 def test_handover_outlasts_a_change_of_the_controller() -> None:
     for _, isr in states_while_full(("b2",), Event(FULL_AT_S + 0.05, "depose", "b1"), seed=1):
         assert isr == {1, 3}
+
+
+@pytest.mark.parametrize("dead", [1, 2, 3])
+def test_full_brokers_do_not_leave_a_partition_to_a_dead_one(dead: int) -> None:
+    """The dead broker is in the ISR until its session expires."""
+    power_cut = Event(FULL_AT_S - 0.1, "power", f"b{dead}", FULL_FOR_S + 1)
+    full = tuple(name for name in ALL if name != f"b{dead}")
+    leader, isr = states_while_full(full, power_cut, seed=dead)[-1]
+    assert isr == {leader}
+    assert leader != dead

@@ -108,13 +108,14 @@ def test_cluster_action_is_enough_to_compare_logs_but_not_to_consume(start):
         def codes():
             return (
                 *error_codes(ask(controller, "ListOffsets", 7, replica_id=DEBUGGING_CONSUMER, topics=latest)),
+                *error_codes(ask(controller, "ListOffsets", 7, replica_id=2, topics=latest)),
                 controller.fetch("orders", BEYOND_LOG_END, last_fetched_epoch=0).error_code,
                 controller.fetch("orders", 0).error_code,
             )
 
-        assert codes() == (29, 29, 29)
+        assert codes() == (29, 29, 29, 29)
         create_acls(admin, [acl("alice", "ClusterAction Cluster kafka-cluster")])
-        assert codes() == (0, 0, 29)
+        assert codes() == (0, 0, 0, 29)
 
 
 def test_unreadable_user_stops_no_other_and_reads_add_no_watchers(start, znodes):

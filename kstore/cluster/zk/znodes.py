@@ -29,8 +29,8 @@ LOG_DIR_EVENTS = "/log_dir_event_notification"
 PRODUCER_IDS = "/latest_producer_id_block"
 BROKER_SEQUENCE_ID = "/brokers/seqid"
 CHANGE_PREFIX = "/config/changes/config_change_"
-# Only kstore has it: the broker that created it is leaving ISRs because of a full disk.
-HANDOVER = "/kstore_handover"
+# Only kstore has these: the queue of the brokers that leave ISRs because of a full disk.
+HANDOVER = "/kstore_handover_"
 
 # Each broker creates the missing ones of these (ZkData.PersistentZkPaths).
 PERSISTENT = (

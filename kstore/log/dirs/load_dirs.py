@@ -85,6 +85,8 @@ class LogDirLoader:
     ) -> None:
         self.logs: dict[TopicPartition, PartitionLog] = {}
         self.offline: dict[TopicPartition, str] = {}
+        # The offline partitions that a full disk has refused to load.
+        self.without_space: dict[TopicPartition, PartitionDir] = {}
         self.futures: dict[TopicPartition, PartitionLog] = {}
         self.clean: dict[str, bool] = {}
         self.deleted: list[tuple[LogDir, DiskDirectory]] = []
@@ -275,6 +277,8 @@ class LogDirLoader:
             return
         logger.error("%s: partition is offline: %s", key, error)
         self.offline[key] = str(error)
+        if isinstance(error, KafkaStorageError) and found.log_dir.failure is None and found.log_dir.space.is_short:
+            self.without_space[key] = found
         self._checkpoints.not_loaded.setdefault(found.log_dir.path, set()).add(key)
         self._claim(key, found.directory)
 

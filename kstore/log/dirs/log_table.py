@@ -14,7 +14,7 @@ from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.checkpoints import Checkpoints, logs_in
 from kstore.log.dirs.deleted_partitions import DeletedPartitions
-from kstore.log.dirs.load_dirs import IsStray, LogDirLoader
+from kstore.log.dirs.load_dirs import IsStray, LogDirLoader, PartitionDir
 from kstore.log.dirs.log_dirs import LogDirs
 from kstore.log.dirs.log_moves import LogMoves
 from kstore.log.dirs.space_check import large_loans
@@ -50,6 +50,8 @@ class LogTable:
         self.default_config = default_config
         self.logs: dict[TopicPartition, PartitionLog] = {}
         self.offline: dict[TopicPartition, str] = {}
+        # The offline partitions that a full disk has refused to load. Their files can be deleted.
+        self.without_space: dict[TopicPartition, PartitionDir] = {}
         self.producer_id_expiration_ms = producer_id_expiration_ms
         self.recovery_threads = recovery_threads or os.cpu_count() or 1
         self._deleted = DeletedPartitions(default_config.file_delete_delay_ms)
@@ -138,6 +140,7 @@ class LogTable:
             finally:
                 self.logs.update(load.logs)
                 self.offline.update(load.offline)
+                self.without_space.update(load.without_space)
                 self.moves.futures.update(load.futures)
                 self._clean.update(load.clean)
             for log_dir in self.live_dirs:
@@ -284,6 +287,12 @@ class LogTable:
             not_loaded.discard(topic_partition)
         self.moves.preferred.pop(topic_partition, None)
         self.moves.give_up(topic_partition, now_ms=now_ms)
+        if (found := self.without_space.pop(topic_partition, None)) is not None:
+            try:
+                found.directory.delete_self()
+            except OSError as error:
+                raise found.log_dir.fail(f"deleting {found.directory.path}", error) from error
+            return True
         log = self.logs.get(topic_partition)
         if log is None:
             return False

@@ -106,10 +106,10 @@ class ClusterMember:
         self.admin_znodes = AdminZnodes(self.session)
         self.controller = ControllerElection(context, self)
         self.first_metadata = FirstMetadata(context.loop, lambda: context.deliver.end_turn())
-        self.full_disk_handover = FullDiskHandover(context, self, self.session)
         self.controller_request_handler = ControllerRequestHandler(context, self)
         self.config_listener = ConfigListener(context, self, self.controller.watches.on_configs_changed)
         self.fetchers = ReplicaFetchers(context, self)
+        self.full_disk_handover = FullDiskHandover(context, self, self.session, self.fetchers)
         self.alter_partitions = AlterPartitionManager(context, self)
 
     # --- registration ---

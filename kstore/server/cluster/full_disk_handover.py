@@ -5,24 +5,26 @@ LeaderAndIsr request, and responds KAFKA_STORAGE_ERROR for these replicas. The c
 shrinks the ISRs. Then the broker reports the replicas as online again, because a Kafka controller deletes no topic that
 has an offline replica. They stay out of the ISR, because they do not fetch (replica/fetcher.py).
 
-The last member of an ISR is never reported. The disks of a cluster often fill together, so brokers take turns: each
-holds an ephemeral znode while it reports. Otherwise the last two members could leave at once, and a Kafka controller
-would not elect one when they are online again.
+A replica is reported only if another ISR member has been heard from since the disk became full, because a dead broker
+stays in its ISRs until its session expires. The disks of a cluster often fill together, so brokers take turns
+(cluster/zk/turns.py). Otherwise the last two members could leave at once, and a Kafka controller would not elect one
+when they are online again.
 """
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterable
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import NO_LEADER, PartitionImage
 from kstore.cluster.zk.log_dir_events import EVENT_PREFIX, log_dir_event_json
-from kstore.cluster.zk.session import Create, Delete, OperationFailed, Session
+from kstore.cluster.zk.session import Session
+from kstore.cluster.zk.turns import Turns
 from kstore.cluster.zk.znodes import HANDOVER
 from kstore.errors import NONE, CorruptMetadataError, KafkaStorageError, SessionLostError, StaleControllerEpochError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest
+from kstore.replica.fetcher import Fetcher
 from kstore.replica.partition import Partition
 from kstore.server.interfaces import ClusterBroker
 
@@ -34,20 +36,26 @@ log = logging.getLogger(__name__)
 POLL_S = 0.05
 # How long a broker waits for the controller before it reports again.
 CONTROLLER_WAIT_S = 2
-# How long a broker waits for one turn of another broker, which may have died with the znode.
-TURN_WAIT_S = 3
+# A longer turn is ended by the next broker, because its owner has probably died.
+MAX_TURN_MS = 3000
 
 
 class FullDiskHandover:
-    def __init__(self, context: "CoreContext", broker: ClusterBroker, session: Session) -> None:
+    def __init__(
+        self, context: "CoreContext", broker: ClusterBroker, session: Session, fetchers: Iterable[Fetcher]
+    ) -> None:
         self._context = context
         self._broker = broker
         self._session = session
+        self._fetchers = fetchers
+        self._turns = Turns(session, HANDOVER, max_turn_ms=MAX_TURN_MS)
+        # The full log directories, the time when the last of them became full, and the brokers heard from since then.
+        self._full_dirs: set[str] = set()
+        self._full_since_ms = 0
+        self._responsive: set[int] = set()
         self._is_running = False
         self._is_stopped = False
         self._has_turn = False
-        # True until the znode of this broker's turn is known to be deleted.
-        self._may_hold_znode = False
         # Replicas that were reported as offline at any time, and those of them that were not reported as online since.
         self._reported: set[TopicPartition] = set()
         self._offline: set[TopicPartition] = set()
@@ -56,10 +64,15 @@ class FullDiskHandover:
 
     def check(self, *, has_space_again: bool) -> None:
         """Starts a report to the controller if one is needed. To be called after each check of the disks."""
-        self._can_create_logs |= has_space_again and bool(self._context.replicas.without_log)
+        replicas = self._context.replicas
+        self._can_create_logs |= has_space_again and bool(replicas.without_log)
+        full_dirs = {log_dir.path for log_dir in replicas.logs.dirs if log_dir.space.is_full}
+        if full_dirs - self._full_dirs:
+            self._full_since_ms = self._context.clock.monotonic_ms()
+        self._full_dirs = full_dirs
         if self._is_running or self._is_stopped or not self._broker.is_registered:
             return
-        if self._can_create_logs or self._may_hold_znode or self._must_leave() or self._must_return():
+        if self._can_create_logs or self._turns.may_be_queued or self._leaving() or self._must_return():
             self._is_running = True
             self._context.start_task(self._run())
 
@@ -85,21 +98,32 @@ class FullDiskHandover:
     # --- what has to be reported ---
 
     def _should_leave(self, partition: Partition, leader_id: int, isr: Collection[int]) -> bool:
-        is_one_of_several = self._context.node_id in isr and len(isr) > 1
-        return partition.log.log_dir.space.is_full and leader_id != NO_LEADER and is_one_of_several
+        has_successor = self._context.node_id in isr and not self._responsive.isdisjoint(isr)
+        return partition.log.log_dir.space.is_full and leader_id != NO_LEADER and has_successor
 
-    def _must_leave(self) -> bool:
-        """True if a replica on a full disk is in an ISR that has other members."""
-        replicas = self._context.replicas
-        if not any(log_dir.space.is_full for log_dir in replicas.logs.dirs):
-            return False
-        for partition in replicas:
+    def _leaving(self) -> set[TopicPartition]:
+        """The replicas on a full disk that are in an ISR with a responsive broker."""
+        if not self._full_dirs:
+            self._responsive = set()
+            return set()
+        self._responsive = self._heard_from(self._full_since_ms)
+        leaving = set()
+        for partition in self._context.replicas:
             state = self._state(partition.topic_partition)
             if state is not None:
                 isr = state.isr if partition.leader is None else partition.leader.isr
                 if self._should_leave(partition, state.leader, isr):
-                    return True
-        return False
+                    leaving.add(partition.topic_partition)
+        return leaving
+
+    def _heard_from(self, earliest_ms: int) -> set[int]:
+        """The leaders that have responded, and the followers that have fetched twice, since `earliest_ms`."""
+        brokers = {fetcher.leader_id for fetcher in self._fetchers if fetcher.last_response_ms >= earliest_ms}
+        for partition in self._context.replicas:
+            if partition.leader is not None:
+                followers = partition.leader.followers.items()
+                brokers.update(broker for broker, state in followers if state.previous_fetch_ms >= earliest_ms)
+        return brokers
 
     def _must_return(self) -> bool:
         """True if the controller takes a reported replica for offline, or has stopped it, as Kafka's does."""
@@ -118,10 +142,10 @@ class FullDiskHandover:
 
     async def _run(self) -> None:
         try:
-            if self._must_leave():
+            if self._leaving():
                 await self._leave()
-            if self._may_hold_znode:
-                await self._end_turn()
+            if self._turns.may_be_queued:
+                await self._turns.leave()
             if not self._is_stopped and (self._can_create_logs or self._must_return()):
                 await self._notify_controller()
                 self._can_create_logs = False
@@ -132,39 +156,18 @@ class FullDiskHandover:
             self._is_running = False
 
     async def _leave(self) -> None:
-        await self._wait_for_turn()
-        if self._is_stopped or not self._must_leave():
+        while not self._is_stopped and not await self._turns.try_turn(self._context.clock.monotonic_ms()):
+            await asyncio.sleep(POLL_S)
+        leaving = self._leaving()
+        if self._is_stopped or not leaving:
             return
         log.warning("full disk: handing over leaders and leaving the ISRs, broker=%d", self._context.node_id)
         self._has_turn = True
         try:
             await self._notify_controller()
-            await self._wait_while(self._must_leave)
+            await self._wait_while(lambda: not leaving.isdisjoint(self._leaving()))
         finally:
             self._has_turn = False
-
-    async def _wait_for_turn(self) -> None:
-        """Creates the znode, unless one turn of another broker lasts longer than TURN_WAIT_S."""
-        loop = self._context.loop
-        other_turn, deadline = -1, loop.time() + TURN_WAIT_S
-        self._may_hold_znode = True
-        while not self._is_stopped and loop.time() < deadline:
-            found = await self._session.get(HANDOVER)
-            if found is None:
-                with suppress(SessionLostError):  # the next read shows the result
-                    if not isinstance(await self._session.multi([Create(HANDOVER, b"", True)]), OperationFailed):
-                        return
-            elif found.owner == self._session.id:
-                return
-            elif found.created != other_turn:
-                other_turn, deadline = found.created, loop.time() + TURN_WAIT_S
-            await asyncio.sleep(POLL_S)
-
-    async def _end_turn(self) -> None:
-        found = await self._session.get(HANDOVER)
-        if found is not None and found.owner == self._session.id:
-            await self._session.multi([Delete(HANDOVER)])
-        self._may_hold_znode = False
 
     async def _notify_controller(self) -> None:
         await self._session.create(EVENT_PREFIX, log_dir_event_json(self._context.node_id), sequential=True)

@@ -63,10 +63,10 @@ def handle(context: Context, request: Request) -> object:
         is_from_broker=may_be_from_broker(context, request),
         version=version,
     )
-    # Skip the topic ACLs for the controller, which compares logs with this request (rule last-replica-standing).
-    is_controller = asked.replica_id == DEBUGGING_CONSUMER and search.is_from_broker
+    # Skip the topic ACLs for followers, and for the controller, which compares logs (rule last-replica-standing).
+    is_broker = (asked.replica_id >= 0 or asked.replica_id == DEBUGGING_CONSUMER) and search.is_from_broker
     for topic in asked.topics:
-        denial = None if is_controller else context.authorizer.denial(request, DESCRIBE_TOPIC, topic.name)
+        denial = None if is_broker else context.authorizer.denial(request, DESCRIBE_TOPIC, topic.name)
         partitions = []
         for part in topic.partitions:
             answer = ListOffsetsResponse.ListOffsetsPartitionResponse(partition_index=part.partition_index)

@@ -43,8 +43,9 @@ def handle(context: Context, request: Request) -> object:
 def stop(context: Context, key: TopicPartition, state: StopReplicaRequest.StopReplicaPartitionState) -> int:
     """Stops one replica. Returns NONE also if this broker does not have it (rule stale-requests)."""
     replicas = context.replicas
-    # An offline replica may have files that cannot be deleted, unless a full disk has refused to create them.
-    may_have_files = key in replicas.logs.offline or len(replicas.logs.live_dirs) < len(replicas.logs.dirs)
+    # An offline replica may have files that cannot be deleted, unless only a full disk keeps it offline.
+    logs = replicas.logs
+    may_have_files = (key in logs.offline and key not in logs.without_space) or len(logs.live_dirs) < len(logs.dirs)
     if key in replicas.offline and state.delete_partition and may_have_files:
         return KafkaStorageError.code
     held = replicas.partitions.get(key)

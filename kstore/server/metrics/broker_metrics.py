@@ -126,6 +126,8 @@ def logs(context: Context) -> Iterator[Metric]:
     manager = context.replicas.logs
     failed = len(context.config.log_dirs) - len(manager.live_dirs)
     yield gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that have failed", failed)
+    full = sum(log_dir.space.is_full for log_dir in manager.live_dirs)
+    yield gauge("kstore_full_log_directories", "Log directories whose disk is full", full)
 
 
 def cleaner(context: Context) -> Iterator[Metric]:

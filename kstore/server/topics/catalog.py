@@ -187,12 +187,13 @@ class Topics(Catalog):
     async def start(self, decide: Decision) -> None:
         """Writes the records that `decide` returns, and applies the image to the replicas for the first time.
 
-        If the disk is too full for them, `resume` writes them later. Until then the logs can be read.
+        If the disk is too full for them, `resume` writes them later. Until then the logs can be read. Only
+        a metadata log from a backup cannot wait, because its leader epochs would replace the later ones of the logs.
         """
         try:
             await self._write(decide)
         except KafkaStorageError as error:
-            if self.metadata.failure is not None:
+            if self.metadata.failure is not None or self._has_later_epochs():
                 raise
             log.warning("recovered partitions accept no records until their leader epochs can be written: %s", error)
             self._postponed_start = decide
@@ -202,6 +203,16 @@ class Topics(Catalog):
                 if partition.log.recovered_from_crash:
                     partition.wait_for_epoch()
         await self._tell_directories()
+
+    def _has_later_epochs(self) -> bool:
+        """True if a log has a later leader epoch than the metadata."""
+        logs = self._replicas.logs.logs
+        return any(
+            partition.leader_epoch < found.latest_epoch
+            for topic in self.image.topics.values()
+            for index, partition in topic.partitions.items()
+            if (found := logs.get(TopicPartition(topic.name, index))) is not None
+        )
 
     async def resume(self, *, has_space_again: bool) -> None:
         """Repeats what a full disk has refused: the records of the start, and the creation of logs."""
