@@ -128,6 +128,8 @@ def logs(context: Context) -> Iterator[Metric]:
     yield gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that have failed", failed)
     full = sum(log_dir.space.is_full for log_dir in manager.live_dirs)
     yield gauge("kstore_full_log_directories", "Log directories whose disk is full", full)
+    future = sum(len(log.future_segments) for log in manager.logs.values())
+    yield gauge("kstore_future_timestamp_segments", "Segments with a timestamp from the future", future)
 
 
 def cleaner(context: Context) -> Iterator[Metric]:

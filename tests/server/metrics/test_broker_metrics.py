@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Iterable
+from typing import Any
 
 import pytest
 from prometheus_client.core import Metric
@@ -248,3 +249,19 @@ def test_bounds_of_histograms_rise(client, ask, broker):
     ]
     assert bounds == sorted(bounds)
     assert bounds[-1] == math.inf
+
+
+def test_segments_from_the_future_and_full_directories_are_counted(start_broker: Any) -> None:
+    broker = start_broker()
+    client = broker.connect()
+    client.create_topic("events")
+    client.produce("events", batch(b"from a wrong clock", timestamp=2**42))
+
+    def counts(app: Any) -> list[float]:
+        app.logs.logs["events", 0].delete_old_segments(app.clock.now_ms())
+        app.logs.dirs[0].space.is_full = True
+        found = {metric.name: metric for metric in collect(app.context, app.listeners)}
+        names = ("kstore_future_timestamp_segments", "kstore_full_log_directories")
+        return [found[name].samples[0].value for name in names]
+
+    assert broker.call(counts) == [1, 1]
