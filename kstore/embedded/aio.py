@@ -7,6 +7,7 @@ thread does flushes, reads from the disk, opening and closing. Tasks that flush 
 import asyncio
 import contextlib
 import os
+from asyncio.tasks import sleep
 from collections.abc import AsyncIterator, Callable, Iterable
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
@@ -135,7 +136,7 @@ class AsyncReadonlyLog:
             while (await _visible(find_committed, offset, end_offset := log.end_offset)).end_offset <= offset:
                 if watch is not None and watch.is_due(offset, end_offset):
                     return
-                await asyncio.sleep(pause_s)
+                await sleep(pause_s)
                 pause_s = min(2 * pause_s, LONGEST_SLEEP_S)
             return
         loop = asyncio.get_running_loop()
@@ -198,7 +199,7 @@ class AsyncReadonlyLog:
                 yield batch
                 offset = batch.next_offset
             size = min(2 * size, reader.LARGEST_PIECE)
-            await asyncio.sleep(0)  # let other tasks run
+            await sleep(0)  # let other tasks run
 
     async def _fetch(self, offset: int, max_bytes: int) -> FileSlice | bytes:
         """Reads from the page cache, or in a thread if the records are not there."""

@@ -9,6 +9,7 @@ import logging
 import os
 import threading
 import time
+from asyncio.tasks import sleep
 from collections import defaultdict
 from collections.abc import Callable, Coroutine, Mapping
 from concurrent.futures import Future
@@ -113,7 +114,7 @@ class BrokerHost(Guard):
             self._error = error
         self._stopped(self._error)
         # Run the calls that were made before.
-        self._loop.run_until_complete(asyncio.sleep(0))
+        self._loop.run_until_complete(sleep(0))
         self._loop.run_until_complete(self._loop.shutdown_default_executor())
         self._loop.close()
         if not hasattr(self, "app"):

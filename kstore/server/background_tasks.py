@@ -7,6 +7,7 @@ is due again is not started twice. A failed task is logged once, and runs again 
 import asyncio
 import contextlib
 import logging
+from asyncio.tasks import sleep
 from collections import deque
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -225,7 +226,7 @@ class Tasks:
         said = ""
         while not self._stopping:
             self._asleep[this] = None
-            await asyncio.sleep(interval_ms / 1000)
+            await sleep(interval_ms / 1000)
             self._asleep.pop(this, None)
             try:
                 await task()

@@ -7,6 +7,7 @@ change may have happened or not. kazoo's own retries are not used, because they 
 
 import asyncio
 import logging
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
@@ -181,9 +182,9 @@ class Session:
                 return await step()
             except SessionLostError:
                 deadline = deadline or self._loop.time() + self._connection_timeout_ms / 1000
-                await asyncio.sleep(RETRY_S)
+                await sleep(RETRY_S)
                 while not self.is_connected and self._loop.time() < deadline:
-                    await asyncio.sleep(RETRY_S)
+                    await sleep(RETRY_S)
                 if self._loop.time() >= deadline:
                     raise
 

@@ -8,6 +8,7 @@ copy stays in force, as in Kafka.
 import asyncio
 import logging
 from abc import ABC, abstractmethod
+from asyncio.tasks import sleep
 from collections.abc import Callable, Collection, Coroutine, Iterable
 from functools import partial
 from typing import Generic, TypeVar
@@ -90,7 +91,7 @@ class ZnodeMirror(ABC, Generic[Key, Value]):
                 except SessionLostError as error:
                     log.info("changes in %s not read yet: %s", ", ".join(self._directories), error)
                     self._is_due = True
-                    await asyncio.sleep(RETRY_S)
+                    await sleep(RETRY_S)
         finally:
             self._task = None
 

@@ -11,6 +11,7 @@ memory from the requests of other clients. A refusal is delayed, which slows dow
 
 import asyncio
 import socket
+from asyncio.tasks import sleep
 from collections import Counter
 from collections.abc import Callable
 from functools import partial
@@ -141,7 +142,7 @@ class Authenticator:
             return True
         arrival.place.release()
         self._on_failure(attempt, arrival.peer, reason)
-        await asyncio.sleep(self._delay_s)
+        await sleep(self._delay_s)
         return False
 
     def _on_handshake_end(self, arrival: _Arrival, task: asyncio.Task[bool]) -> None:

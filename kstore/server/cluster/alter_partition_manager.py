@@ -5,8 +5,8 @@ the response (rules maximal-isr and isr-proposal). The pauses between retries gr
 or may not know the current registration of this broker yet.
 """
 
-import asyncio
 import logging
+from asyncio.tasks import sleep
 from typing import TYPE_CHECKING
 
 from kstore.error_names import error_name
@@ -47,7 +47,7 @@ class AlterPartitionManager:
         try:
             while self._waiting and not self._broker.is_stopping:
                 # Yield once, so that proposals of the same turn of the event loop go into one request.
-                await asyncio.sleep(0)
+                await sleep(0)
                 proposals = {key: each for key, each in self._waiting.items() if self._is_current(each)}
                 self._waiting = {}
                 if not proposals:
@@ -60,7 +60,7 @@ class AlterPartitionManager:
                 if not self._has_undecided:
                     retry_ms = RETRY_MS
                 elif self._waiting:
-                    await asyncio.sleep(retry_ms / 1000)
+                    await sleep(retry_ms / 1000)
                     retry_ms = min(2 * retry_ms, MAX_RETRY_MS)
         finally:
             self._sending = False

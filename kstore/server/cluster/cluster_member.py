@@ -3,8 +3,8 @@
 The parts of a member are here too: the controller, the fetchers, and the handler of the controller's requests.
 """
 
-import asyncio
 import logging
+from asyncio.tasks import sleep
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -191,7 +191,7 @@ class ClusterMember:
                 if loop.time() > deadline:
                     raise
                 log.warning("registration failed, retrying: %s", error)
-                await asyncio.sleep(REGISTER_RETRY_S)
+                await sleep(REGISTER_RETRY_S)
             else:
                 if self.session.expirations != expirations:
                     # The registration expired with its session, and the next session has none.
@@ -212,7 +212,7 @@ class ClusterMember:
             if await self._request_shutdown():
                 return
             if left:
-                await asyncio.sleep(config.controlled_shutdown_retry_backoff_ms / 1000)
+                await sleep(config.controlled_shutdown_retry_backoff_ms / 1000)
         log.warning("controlled shutdown: given up, some partitions may be without a leader for a while")
 
     async def _request_shutdown(self) -> bool:
@@ -279,7 +279,7 @@ class ClusterMember:
             except (SessionLostError, CorruptMetadataError) as error:
                 # Retry here, because no other event would register this broker while the connection lasts.
                 log.warning("rejoining the cluster failed, retrying: %s", error)
-                await asyncio.sleep(REGISTER_RETRY_S)
+                await sleep(REGISTER_RETRY_S)
             else:
                 return
 
@@ -293,7 +293,7 @@ class ClusterMember:
                 await self._register()
             except ConfigError as error:
                 log.error("registration failed, retrying: %s", error)
-                await asyncio.sleep(REGISTER_RETRY_S)
+                await sleep(REGISTER_RETRY_S)
 
     # --- other brokers ---
 
@@ -362,7 +362,7 @@ class ClusterMember:
                     await self.session.create(EVENT_PREFIX, log_dir_event_json(self._context.node_id), sequential=True)
                 except SessionLostError as error:
                     log.warning("log directory failure not reported to the controller yet: %s", error)
-                    await asyncio.sleep(REGISTER_RETRY_S)
+                    await sleep(REGISTER_RETRY_S)
                 else:
                     return
 

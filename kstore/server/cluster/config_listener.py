@@ -7,6 +7,7 @@ ZkConfigManager.scala, ConfigHandler.scala, DynamicBrokerConfig.scala.
 
 import asyncio
 import logging
+from asyncio.tasks import sleep
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
 
@@ -83,7 +84,7 @@ class ConfigListener:
                     return await self.update()
                 except SessionLostError as error:
                     log.info("configuration changes not read yet: %s", error)
-                    await asyncio.sleep(RETRY_S)
+                    await sleep(RETRY_S)
 
         if not self._broker.is_stopping:
             self._context.start_task(update())
@@ -113,7 +114,7 @@ class ConfigListener:
     async def _read_missing(self) -> None:
         try:
             while self._missing and not self._broker.is_stopping:
-                await asyncio.sleep(RETRY_S)
+                await sleep(RETRY_S)
                 await self._read(list(self._missing))
         finally:
             self._reading = None

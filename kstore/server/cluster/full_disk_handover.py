@@ -11,8 +11,8 @@ stays in its ISRs until its session expires. The disks of a cluster often fill t
 when they are online again.
 """
 
-import asyncio
 import logging
+from asyncio.tasks import sleep
 from collections.abc import Callable, Collection, Iterable
 from typing import TYPE_CHECKING
 
@@ -157,7 +157,7 @@ class FullDiskHandover:
 
     async def _leave(self) -> None:
         while not self._is_stopped and not await self._turns.try_turn(self._context.clock.monotonic_ms()):
-            await asyncio.sleep(POLL_S)
+            await sleep(POLL_S)
         leaving = self._leaving()
         if self._is_stopped or not leaving:
             return
@@ -176,4 +176,4 @@ class FullDiskHandover:
         loop = self._context.loop
         deadline = loop.time() + CONTROLLER_WAIT_S
         while not self._is_stopped and is_pending() and loop.time() < deadline:
-            await asyncio.sleep(POLL_S)
+            await sleep(POLL_S)

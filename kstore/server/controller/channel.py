@@ -5,6 +5,7 @@ Kafka: RequestSendThread in ControllerChannelManager.scala.
 
 import asyncio
 import logging
+from asyncio.tasks import sleep
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
@@ -79,5 +80,5 @@ class Channel:
                 if str(error) != logged and not self._stopped:
                     logged = str(error)
                     log.info("broker %d: retrying a request of the controller: %s", self._broker_id, error)
-                await asyncio.sleep(RETRY_S)
+                await sleep(RETRY_S)
         return None

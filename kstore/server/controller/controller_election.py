@@ -5,6 +5,7 @@ Kafka: KafkaController.elect, onControllerFailover.
 
 import asyncio
 import logging
+from asyncio.tasks import sleep
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -101,10 +102,10 @@ class ControllerElection:
             plan = decisions.rebalance_leaders(config.leader_imbalance_per_broker_percentage)
             await self.executor.execute(plan)
 
-        await asyncio.sleep(FIRST_REBALANCE_S)
+        await sleep(FIRST_REBALANCE_S)
         while self.term.is_current(term):
             await self.term.run(rebalance, only_for=term)
-            await asyncio.sleep(config.leader_imbalance_check_interval_seconds)
+            await sleep(config.leader_imbalance_check_interval_seconds)
 
     def resign(self, reason: str) -> None:
         """Ends the term at once. Pending requests to brokers are dropped."""
@@ -147,7 +148,7 @@ class ControllerElection:
 
     def _check_later(self) -> None:
         async def later() -> None:
-            await asyncio.sleep(CHECK_AGAIN_S)
+            await sleep(CHECK_AGAIN_S)
             await self.check()
 
         if not self.term.is_stopping:

@@ -5,6 +5,7 @@ Also does what an event may need afterwards: unclean elections, comparisons of l
 
 import asyncio
 import logging
+from asyncio.tasks import sleep
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
@@ -143,7 +144,7 @@ class PlanExecutor:
             else:
                 if not decisions.has_silent_replicas():
                     return
-            await asyncio.sleep(pause_s)
+            await sleep(pause_s)
             pause_s = min(2 * pause_s, MAX_PAUSE_S)
 
     async def query_log_ends(self, queries: Mapping[TopicPartition, LogEndQuery]) -> LogEndReplies:

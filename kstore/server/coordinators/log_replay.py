@@ -8,6 +8,7 @@ are kept, because only the marker at their end tells whether they count (GroupMe
 import asyncio
 import logging
 import time
+from asyncio.tasks import sleep
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Protocol
@@ -130,7 +131,7 @@ async def load(shard: Replayable, partition: Partition, *, max_bytes: int, is_gi
     began = time.monotonic()
     for _, base_offset, producer_id, content in entries:
         if time.monotonic() - began > LONGEST_TURN_S:
-            await asyncio.sleep(0)
+            await sleep(0)
             began = time.monotonic()
         if is_given_up():
             break

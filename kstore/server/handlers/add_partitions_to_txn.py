@@ -8,7 +8,7 @@ A producer adds partitions to its transaction. From version 4 on other brokers a
 one, before they append a producer's first batch.
 """
 
-import asyncio
+from asyncio.tasks import sleep
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
@@ -111,7 +111,7 @@ class Additions:
             self._start(part)
             if number % TRANSACTIONS_PER_TURN == 0:
                 self._context.deliver.end_turn()
-                await asyncio.sleep(0)
+                await sleep(0)
         self._is_started = True
         if not self._outstanding:
             self.request.complete(self._response())

@@ -5,7 +5,7 @@ KIP-140, KIP-290 prefixes (1)
 Kafka: AclApis.handleDeleteAcls, DeleteAclsRequest.json
 """
 
-import asyncio
+from asyncio.tasks import sleep
 
 from kstore._native.connection import Request
 from kstore.cluster.access.acl import Acl
@@ -36,7 +36,7 @@ async def delete(context: Context, request: Request, asked: DeleteAclsRequest) -
             # With ZooKeeper, Kafka reports an ACL only for the first filter that matches it.
             matches.append(found if context.cluster is None else found - deleted)
             deleted |= found
-            await asyncio.sleep(0)  # let other requests run, because a filter may have to visit all ACLs
+            await sleep(0)  # let other requests run, because a filter may have to visit all ACLs
         failures = await store.remove(deleted)
     except KafkaError as error:
         refusal = DeleteAclsResponse.DeleteAclsFilterResult(error_code=error.code, error_message=str(error))

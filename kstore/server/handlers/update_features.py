@@ -7,8 +7,8 @@ Kafka: FeatureControlManager.updateFeatures, KafkaController.processFeatureUpdat
 All updates of a request are made, or none.
 """
 
-import asyncio
 import logging
+from asyncio.tasks import sleep
 
 from kstore._native.connection import Request
 from kstore.cluster.image import METADATA_VERSION, TRANSACTION_VERSION, ClusterImage
@@ -79,7 +79,7 @@ async def on_transaction_version(context: Context) -> None:
         # Write a snapshot to hide earlier levels of transaction.version. Kafka 3.9 refuses them too, but reads only
         # what follows the last snapshot.
         while context.metadata.is_writing_snapshot:
-            await asyncio.sleep(SNAPSHOT_CHECK_S)
+            await sleep(SNAPSHOT_CHECK_S)
         await write_snapshot(context.metadata, context.clock)
 
 

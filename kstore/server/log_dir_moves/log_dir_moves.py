@@ -5,6 +5,7 @@ Kafka: ReplicaAlterLogDirsManager.scala, ReplicaManager.alterReplicaLogDirs.
 
 import asyncio
 import logging
+from asyncio.tasks import sleep
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
@@ -65,9 +66,9 @@ class LogDirMoves:
                 await ReplicaMove(self._context, self.pace, key).run()
         except KafkaError as error:
             log.error("copying %s to another directory: %s", key, error)
-            await asyncio.sleep(TROUBLE_S)
+            await sleep(TROUBLE_S)
         except Exception:
             log.exception("copying %s to another directory", key)
-            await asyncio.sleep(TROUBLE_S)
+            await sleep(TROUBLE_S)
         finally:
             del self._copying[key]

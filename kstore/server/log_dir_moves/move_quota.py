@@ -2,6 +2,7 @@
 (`replica.alter.log.dirs.io.max.bytes.per.second`; KIP-113, ReplicationQuotaManager.scala)."""
 
 import asyncio
+from asyncio.tasks import sleep
 from typing import TYPE_CHECKING
 
 from kstore.replica.throttle import UNLIMITED, ReplicationQuota
@@ -39,7 +40,7 @@ class CopyPace:
             self.quota.rate = self._rate()  # the rate may be reconfigured meanwhile
             if not self.quota.is_exceeded(clock.monotonic_ms()):
                 return
-            await asyncio.sleep(RETRY_S)
+            await sleep(RETRY_S)
 
     def _rate(self) -> int:
         return self._context.config.replica_alter_log_dirs_io_max_bytes_per_second

@@ -11,6 +11,7 @@ event loop. A thread reads data that is not in the page cache.
 
 import asyncio
 import time
+from asyncio.tasks import sleep
 from typing import TYPE_CHECKING
 
 from kstore.errors import NotCachedError
@@ -79,7 +80,7 @@ class ReplicaMove:
         if time.monotonic() < self._turn_end or self._turn_bytes < min(2 * self._grown, MOST_IN_TURN):
             return
         before = source.size_in_bytes
-        await asyncio.sleep(0)
+        await sleep(0)
         self._grown = source.size_in_bytes - before
         self._turn_bytes = 0
         self._turn_end = time.monotonic() + TURN_S
@@ -202,7 +203,7 @@ class ReplicaMove:
             if not is_busy and await self._take_place(source, copy):
                 return True
         if is_busy:
-            await asyncio.sleep(RETRY_S)
+            await sleep(RETRY_S)
         else:
             self._tail = min(2 * self._tail, MOST_TAIL)
         return False

@@ -9,6 +9,7 @@ import contextlib
 import logging
 import time
 from abc import ABC, abstractmethod
+from asyncio.tasks import sleep
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
 
@@ -310,7 +311,7 @@ class Topics(Catalog):
         for _ in self._steps(before, after, starting=starting):
             if time.monotonic() - began > LONGEST_TURN_S:
                 self._deliver.end_turn()
-                await asyncio.sleep(0)
+                await sleep(0)
                 began = time.monotonic()
         if after.configs is not before.configs:
             self._reconfigure(before, after)

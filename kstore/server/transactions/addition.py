@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from asyncio.tasks import sleep
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Any
 
@@ -75,7 +76,7 @@ class Addition:
             if isinstance(self.error, NotCoordinatorError) and self._others is not None:
                 self.error = await self._ask(self._others)
             if isinstance(self.error, ConcurrentTransactionsError) and time.monotonic() < deadline:
-                await asyncio.sleep(self._config.add_partitions_to_txn_retry_backoff_ms / 1000)
+                await sleep(self._config.add_partitions_to_txn_retry_backoff_ms / 1000)
                 self._start()
             else:
                 self.is_done = True

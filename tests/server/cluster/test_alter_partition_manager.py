@@ -70,7 +70,7 @@ class Scene:
             if seconds:
                 self.pauses.append(seconds)
 
-        monkeypatch.setattr(isr_proposals, "asyncio", SimpleNamespace(sleep=sleep))
+        monkeypatch.setattr(isr_proposals, "sleep", sleep)
 
     async def ask(self, request: Any, _version: int, **_options: Any) -> Any:
         self.asked.append(request)

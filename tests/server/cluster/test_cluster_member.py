@@ -174,7 +174,7 @@ def test_controlled_shutdown_is_retried_as_configured(
         controlled_shutdown_retry_backoff_ms=1500,
     )
     monkeypatch.setattr(member, "ask_controller", ask)
-    monkeypatch.setattr("kstore.server.cluster.cluster_member.asyncio", SimpleNamespace(sleep=sleep))
+    monkeypatch.setattr("kstore.server.cluster.cluster_member.sleep", sleep)
     asyncio.run(member.controlled_shutdown())
     assert requests == [(3, 10)] * asked
     assert pauses == slept
