@@ -8,6 +8,7 @@ beginning, end        the first offset, and the one after the last record
 
 import argparse
 from collections.abc import Collection, Iterable
+from concurrent.futures import wait
 from contextlib import closing
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple
@@ -75,7 +76,14 @@ def list_offsets(
     request = {kafka.TopicPartition(topic, partition): spec for (topic, partition), spec in asked.items()}
     with connection.errors():
         futures = admin.list_offsets(request, request_timeout=connection.timeout)
-        return {(key.topic, key.partition): future.result() for key, future in futures.items()}
+        # If a leader is dead, librdkafka never ends the call, or returns OFFSET_INVALID without an error.
+        done = wait(futures.values(), connection.timeout + 1).done
+        results = {(key.topic, key.partition): future.result() for key, future in futures.items() if future in done}
+    missing = [key for key in asked if key not in results or results[key].offset == kafka.OFFSET_INVALID]
+    if missing:
+        names = ", ".join(f"{topic}-{partition}" for topic, partition in sorted(missing))
+        raise CommandError(f"no leader has sent the offsets of {names}")
+    return results
 
 
 def bounds(
