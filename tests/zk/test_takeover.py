@@ -13,7 +13,7 @@ import pytest
 from tests.fix_broker import Client, batch
 from tests.judge.java import JudgeError
 from tests.judge.kafka import ZooKeeper
-from tests.zk.admin_requests import znodes
+from tests.zk.admin_requests import json_at, znodes
 from tests.zk.members import Member, create_topic, eventually, kafka_member, kstore_member, wait_for_isr
 
 pytestmark = pytest.mark.kafka
@@ -73,6 +73,19 @@ def test_broker_with_a_copy_of_the_directory_is_refused(zookeeper_of_its_own: Zo
         assert (zk.get("/brokers/ids/1"), zk.get("/controller")) == before
 
 
+def test_broker_whose_directory_was_emptied_waits_for_the_old_session(
+    zookeeper_of_its_own: ZooKeeper, tmp_path: Path
+) -> None:
+    overrides = {"zookeeper.session.timeout.ms": "4000"}
+    with kstore_member(tmp_path, 1, zookeeper_of_its_own, overrides) as broker, znodes(zookeeper_of_its_own) as zk:
+        before = json_at(zk, "/brokers/ids/1")
+        broker.kill()
+        subprocess.run("rm -r ./*", shell=True, cwd=broker.log_directory, check=True)
+        broker.start()
+        assert json_at(zk, "/brokers/ids/1")["kstore_incarnation"] != before["kstore_incarnation"]
+        assert "took over" not in broker.log_text()
+
+
 @pytest.mark.slow
 def test_registration_outlasts_the_expiry_of_the_old_session(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
     broker, other = (kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2))
@@ -130,3 +143,16 @@ def test_commands_outlast_the_default_session_timeout(zookeeper_of_its_own: ZooK
         began = time.monotonic()
         outlast([one, two], two, restarts=False)
         assert time.monotonic() - began > 10, "the failover has to be longer than the default of --timeout"
+
+
+def test_commands_that_need_the_offsets_of_a_dead_leader_fail(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
+    overrides = DEFAULT_SESSION | {"offsets.topic.replication.factor": "1", "offsets.topic.num.partitions": "1"}
+    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own, overrides) for number in (1, 2))
+    with one, two:
+        create_topic([one], "__consumer_offsets", [[1]])
+        create_topic([one], "orders", [[2]])
+        two.kill()
+        for line in ("topics describe orders", "groups reset-offsets billing --topic orders --to end --execute"):
+            with command(*line.split(), "-b", one.bootstrap, "--timeout", "2") as process:
+                assert process.communicate(timeout=60) == ("", "kstore: no leader has sent the offsets of orders-0\n")
+                assert process.returncode == 1

@@ -74,9 +74,9 @@ class ClusterStore:
     ) -> int:
         """Registers the broker with an ephemeral znode and returns the broker epoch (rule broker-epoch).
 
-        `lock_ids` are the locks of this process. A registration with one of them is replaced, because its process is
-        dead (rule registration-takeover). Raises ConfigError if another process uses the id or one of the
-        addresses.
+        `lock_ids` are the locks of this process. A registration with one of them and with the same incarnation is
+        replaced, because its process is dead (rule registration-takeover). Raises ConfigError if another process uses
+        the id or one of the addresses.
         """
         for other in (await self.brokers()).values():
             shared = {(e.host, e.port) for e in endpoints} & {(e.host, e.port) for e in other.endpoints}
@@ -98,7 +98,7 @@ class ClusterStore:
                 continue
             if found.owner == self.session.id:
                 return found.created
-            if znodes.has_any_lock(found.data, lock_ids):
+            if znodes.is_predecessor(found.data, lock_ids, incarnation):
                 removals = await self._removals_of(path, found)
                 continue
             raise ConfigError(

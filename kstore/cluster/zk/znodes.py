@@ -162,13 +162,14 @@ def broker_json(
     return _dump(found)
 
 
-def has_any_lock(data: bytes, lock_ids: Sequence[str]) -> bool:
-    """True if a registration was written by a process that held one of these locks."""
+def is_predecessor(data: bytes, lock_ids: Sequence[str], incarnation: str) -> bool:
+    """True if a registration was written by a process that held one of these locks, and had the same records."""
     try:
-        held = parse(BROKER_IDS, data).get(LOCK_IDS)
+        found = parse(BROKER_IDS, data)
     except CorruptMetadataError:
         return False
-    return isinstance(held, list) and any(each in held for each in lock_ids)
+    held = found.get(LOCK_IDS)
+    return found.get(INCARNATION) == incarnation and isinstance(held, list) and any(each in held for each in lock_ids)
 
 
 def parse_broker(broker_id: int, data: bytes, *, epoch: int) -> BrokerImage:

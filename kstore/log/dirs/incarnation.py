@@ -4,7 +4,7 @@ The incarnation continues over clean shutdowns, and over crashes of the process,
 cache. A new one starts
 
 - after a crash of the machine,
-- if `log.dirs` has other directories than before,
+- if `log.dirs` has other directories than before, or an emptied one,
 - after a disk has failed,
 - if recovery had to remove whole batches behind damage.
 

@@ -25,7 +25,7 @@ from kstore.errors import (
     InvalidRequestError,
     SessionLostError,
 )
-from kstore.log.dirs.incarnation import continue_incarnation, read_boot_id, start_incarnation
+from kstore.log.dirs.incarnation import continue_incarnation, end_incarnation, read_boot_id, start_incarnation
 from kstore.log.dirs.manager import LogManager
 from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.model import TopicPartition
@@ -126,6 +126,8 @@ class ClusterMember:
                 f"{logs.live_dirs[0].path} belongs to cluster {logs.cluster_id}, and zookeeper.connect leads to"
                 f" {cluster_id}"
             )
+        if any(read_meta_properties(live.path) is None for live in logs.live_dirs):
+            end_incarnation(logs.dirs)  # `rm -r *` leaves the files whose names begin with a dot
         logs.write_owner(cluster_id, await self.session.with_retries(lambda: self._find_broker_id(logs)), version=0)
         self._lock_ids = logs.lock_ids(self._boot_id)
         self._incarnation = continue_incarnation(logs.dirs, self._boot_id)

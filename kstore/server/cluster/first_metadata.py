@@ -25,8 +25,9 @@ from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
 
 # After this time a held request is given up and its connection closed, so that the client asks another broker.
 HOLD_S = 5
-# A new Kafka controller sends the brokers first, and the topics with its next request.
-TOPICS_FOLLOW_S = 1
+# A new Kafka controller sends the brokers first, and the topics with its next request. If that does not come in this
+# time, all topics were deleted since the registration.
+TOPICS_FOLLOW_S = 20
 
 WITHOUT_METADATA = frozenset(
     (

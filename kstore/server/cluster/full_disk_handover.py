@@ -38,6 +38,8 @@ POLL_S = 0.05
 CONTROLLER_WAIT_S = 2
 # A longer turn is ended by the next broker, because its owner has probably died.
 MAX_TURN_MS = 3000
+# A broker that is silent for this time beyond two fetches may be dead.
+SILENCE_MS = 2500
 
 
 class FullDiskHandover:
@@ -49,7 +51,7 @@ class FullDiskHandover:
         self._session = session
         self._fetchers = fetchers
         self._turns = Turns(session, HANDOVER, max_turn_ms=MAX_TURN_MS)
-        # The full log directories, the time when the last of them became full, and the brokers heard from since then.
+        # The full log directories, the time when the last of them became full, and the brokers heard from lately.
         self._full_dirs: set[str] = set()
         self._full_since_ms = 0
         self._responsive: set[int] = set()
@@ -106,7 +108,8 @@ class FullDiskHandover:
         if not self._full_dirs:
             self._responsive = set()
             return set()
-        self._responsive = self._heard_from(self._full_since_ms)
+        recent_ms = 2 * self._context.config.replica_fetch_wait_max_ms + SILENCE_MS
+        self._responsive = self._heard_from(max(self._full_since_ms, self._context.clock.monotonic_ms() - recent_ms))
         leaving = set()
         for partition in self._context.replicas:
             state = self._state(partition.topic_partition)
