@@ -90,16 +90,16 @@ def test_status_of_a_healthy_cluster(ask: Callable[..., Ran], cluster: Cluster, 
 def test_broker_epochs_are_read_from_zookeeper(ask: Callable[..., Ran], cluster: Cluster) -> None:
     wait_for_order(ask)
     connect = cluster.zookeeper.connect
-    before = {
-        row["broker"]: row["epoch"] for row in brokers_of(ask("cluster", "status", "--json", "--zookeeper", connect))
-    }
-    assert sorted(before) == list(IDS)
+
+    def epochs() -> dict[int, int | None]:
+        rows = brokers_of(ask("cluster", "status", "--json", "--zookeeper", connect))
+        return {row["broker"]: row["epoch"] for row in rows}
+
+    before = eventually(epochs, wanted=lambda found: sorted(found) == list(IDS) and all(found.values()))
     with cluster.without(2, end="stop"):
         pass
     wait_for_order(ask)
-    after = {
-        row["broker"]: row["epoch"] for row in brokers_of(ask("cluster", "status", "--json", "--zookeeper", connect))
-    }
+    after = eventually(epochs, wanted=lambda found: sorted(found) == list(IDS) and all(found.values()))
     assert (after[1], after[3]) == (before[1], before[3])
     assert after[2] > before[2]
     assert "EPOCH" in ask("cluster", "status", "--zookeeper", connect).out

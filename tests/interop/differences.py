@@ -65,6 +65,12 @@ DELIBERATE: list[Deliberate] = [
         " start (DeleteRecords) and wait for its deletion; kstore goes on to the next one.",
         where_kafka_says=-1,
     ),
+    Deliberate(
+        "DescribeProducers",
+        r"\.topics\[[^]]*\]\.partitions\[[^]]*\]\.active_producers\[[^]]*\]\.last_timestamp",
+        "Kafka gives the timestamp of the producer's last batch; kstore gives the time of its append, by which the"
+        " producer expires.",
+    ),
 ]
 
 

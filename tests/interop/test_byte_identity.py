@@ -120,11 +120,14 @@ def answers(answer: dict[str, Any]) -> dict[str, dict[str, Any]]:
 
 
 def producer_snapshot(file: Path) -> set[tuple[int, ...]]:
-    """The entries of a .snapshot (ProducerStateManager.java): their order is a hash table's."""
+    """The entries of a .snapshot (ProducerStateManager.java): their order is a hash table's.
+
+    The timestamp is left out, because kstore stores its own time there, and Kafka that of the producer's last batch.
+    """
     data = file.read_bytes()
     version, _, count = struct.unpack_from(">hIi", data)
     assert version == 1
-    entry = struct.Struct(">qhiqiqiq")
+    entry = struct.Struct(">qhiqi8xiq")
     assert len(data) == 10 + count * entry.size
     return {entry.unpack_from(data, 10 + i * entry.size) for i in range(count)}
 

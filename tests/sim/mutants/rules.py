@@ -316,7 +316,7 @@ MUTANTS = (
         "last-replica-standing/2",
         "one that is away and may be the only holder is not waited for",
         "cluster.last_replica_standing:must_wait_for_silent_replicas",
-        "return 0 < suspects < min(min_isr, len(partition.replicas))",
+        "return is_restored(partition) or 0 < suspects < min(min_isr, len(partition.replicas))",
         "return False",
     ),
     Mutant(
