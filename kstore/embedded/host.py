@@ -132,6 +132,7 @@ class LocalHost(Guard):
         self._background = background
         self._maintenance: MaintenanceThread | None = None
         self._has_warned = False
+        self._has_appended = False
         # Called at the end of `close`.
         self.on_closed: Callable[[], object] = lambda: None
 
@@ -149,6 +150,7 @@ class LocalHost(Guard):
                 self._arrived.notify_all()
             if self._watchers:
                 self._call_watchers(partition)
+            self._has_appended = True
             if self._background and self._maintenance is None:
                 self._start_maintenance()
         if must_flush:
@@ -284,18 +286,22 @@ class LocalHost(Guard):
                     "%s: no background thread for flushes and retention: %s", self.name, error
                 )
 
-    def tend(self) -> None:
+    def tend(self, *, is_background: bool = False) -> None:
         """Does the work that is due: flush.ms, retention, compaction, deletions, checkpoints.
 
-        The slow parts run without the lock.
+        The slow parts run without the lock. Before the first append the background thread compacts only logs with a
+        time limit, because the directory may be a broker's, whose `log.cleaner.*` are not known here.
         """
+        is_limited = is_background and not self._has_appended
         with self._tending:
             self.check_space()
             self._do_due_work()
             while True:
                 with self.lock:
                     self.check()
-                    cleaning = self.logs.cleaner.take(self.clock.now_ms(), self.clock.monotonic_ms())
+                    cleaning = self.logs.cleaner.take(
+                        self.clock.now_ms(), self.clock.monotonic_ms(), only_with_max_lag=is_limited
+                    )
                 if cleaning is None:
                     return
                 self._clean(cleaning)
@@ -426,7 +432,7 @@ class MaintenanceThread(threading.Thread):
             if host is None or host.refusal is not None:
                 return
             try:
-                host.tend()
+                host.tend(is_background=True)
             except Exception:
                 if host.refusal is None:
                     logging.getLogger(__name__).exception("%s: background work failed", host.name)

@@ -96,7 +96,7 @@ class StoreHost(LocalHost):
         self.watch_time_limits()
         self.check_space()
         if any(log_dir.space.is_full for log_dir in self.logs.dirs):
-            # Free the space now, because the background thread starts only with an append.
+            # Free the space now, because the background thread may not run.
             self.do(self.logs.free_space_soon)
             self.run_due_work()
         return image

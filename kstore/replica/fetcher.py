@@ -338,8 +338,8 @@ class Fetcher:
                     self._retry_later(partition, state, monotonic_ms)
                 else:
                     self.mark_failed(key)
-            except (KafkaError, AssertionError) as error:
-                logger.error("%s: replication stopped: %s", key, error)
+            except Exception as error:  # one partition must not stop the others
+                logger.error("%s: replication stopped: %s", key, error, exc_info=not isinstance(error, KafkaError))
                 self.mark_failed(key)
         elif data.error_code == OffsetOutOfRangeError.code:
             state.needs_bounds = True

@@ -12,6 +12,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 
+from kstore.isolation import isolated
 from kstore.log.cleaner.cleaner import CleaningWork
 from kstore.log.dirs.background_work import FlushWork, RetentionWork, Work
 from kstore.log.dirs.incarnation import end_incarnation
@@ -105,9 +106,10 @@ class Tasks:
             if self._stopping:
                 return  # Logs are flushed when they are closed, and the next start finds what is left to delete.
             for work in await self._context.loop.run_in_executor(None, self._run_some, waiting):
-                work.complete(clock.now_ms())
-                if isinstance(work, FlushWork):
-                    self._tell_of_flush(work)
+                with isolated("completing %s", type(work).__name__):
+                    work.complete(clock.now_ms())
+                    if isinstance(work, FlushWork):
+                        self._tell_of_flush(work)
         for path, topic_partitions in replicas.logs.take_failed_dirs().items():
             self._context.deliver(replicas.take_offline(topic_partitions, f"log directory {path} has failed"))
             if self._context.cluster is not None:
@@ -141,11 +143,12 @@ class Tasks:
         end_ms = clock.monotonic_ms() + RUN_MS
         while waiting and (not done or clock.monotonic_ms() < end_ms):
             work = waiting.popleft()
-            if isinstance(work, FlushWork):
-                self._context.flusher.run_measured(work)
-            else:
-                work.run()
-            done.append(work)
+            with isolated("running %s", type(work).__name__):
+                if isinstance(work, FlushWork):
+                    self._context.flusher.run_measured(work)
+                else:
+                    work.run()
+                done.append(work)
         return done
 
     async def _retain(self) -> None:
@@ -153,11 +156,9 @@ class Tasks:
         try:
             while self._retentions and not self._stopping:
                 work = self._retentions.pop(next(iter(self._retentions)))
-                await self._context.loop.run_in_executor(self._context.cold_reads, work.run)
-                try:
+                with isolated("%s: retention", work.log.topic_partition):
+                    await self._context.loop.run_in_executor(self._context.cold_reads, work.run)
                     work.complete(self._context.clock.now_ms())
-                except Exception:
-                    log.exception("retention of %s failed", work.log.topic_partition)
         finally:
             self._retaining = None
 
@@ -215,7 +216,8 @@ class Tasks:
     async def shrink_isrs(self) -> None:
         """Proposes to remove lagging replicas from the ISR."""
         for partition in list(self._context.replicas):
-            self._context.deliver(partition.maybe_shrink_isr(self._context.clock.monotonic_ms()))
+            with isolated("%s: checking the ISR", partition.topic_partition):
+                self._context.deliver(partition.maybe_shrink_isr(self._context.clock.monotonic_ms()))
         if self._context.cluster is not None:
             self._context.cluster.fetchers.match_config()
         self._context.deliver.end_turn()

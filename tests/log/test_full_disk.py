@@ -78,5 +78,6 @@ def test_partition_that_cannot_be_loaded_can_be_deleted(tmp_path: Path, monkeypa
     manager.load_all(NOW)
     assert KEY in manager.offline
     assert manager.delete(KEY, now_ms=NOW)
+    manager.run_due(NOW + 3_600_000)
     assert not list(tmp_path.glob("orders*"))
     assert manager.close(NOW) == []

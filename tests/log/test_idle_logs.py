@@ -4,6 +4,7 @@ import logging
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -144,3 +145,32 @@ def test_record_from_the_future_is_named_once_and_kept(idle: Idle, caplog: pytes
     log.maybe_increment_log_start_offset(2)
     idle.pass_seconds(1)
     assert (log.log_start_offset, log.future_segments) == (3, ())
+
+
+def test_store_that_is_only_read_compacts_only_topics_with_a_time_limit(tmp_path: Path) -> None:
+    clock = ManualClock(NOW)
+    with kstore.LogStore.open(tmp_path, clock=clock, background=False) as store:
+        store.create("a-free", cleanup_policy="compact", segment_ms=1000)
+        store.create("limited", cleanup_policy="compact", max_compaction_lag_ms=1000 * LAG_S)
+        for name in ("a-free", "limited"):
+            store.log(name).append(b"erase me", key=b"k")
+            store.log(name).append(None, key=b"k")
+    with kstore.LogStore.open(tmp_path, clock=clock) as store:
+        clock.advance(seconds=2 * LAG_S)
+        wait_for("the compaction", lambda: len(list(store.log("limited").read())) == 1)
+        assert len(list(store.log("a-free").read())) == 2
+
+
+def test_one_search_serves_the_tombstones_of_all_logs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    manager = LogManager([str(tmp_path)], LogConfig(cleanup_policy=("compact",)))
+    logs = [manager.get_or_create(TopicPartition("users", number), now_ms=NOW) for number in range(20)]
+    for log in logs:
+        write(log, [(b"k", b"v")], timestamp=NOW)
+        log.roll(now_ms=NOW)
+        log.flush(now_ms=NOW)
+        log.first_dirty_offset = 1
+    looks = mock.Mock(wraps=manager.cleaner.cleanable_part)
+    monkeypatch.setattr(manager.cleaner, "cleanable_part", looks)
+    assert manager.cleaner.run_due(NOW) == len(logs)
+    assert looks.call_count == 3 * len(logs)
+    assert manager.close(NOW) == []

@@ -6,6 +6,7 @@ damaged log is not cleaned until the next start (LogCleaner.scala, LogCleanerMan
 """
 
 import logging
+from collections import deque
 from collections.abc import Container, Mapping
 from errno import ENOENT
 from typing import TYPE_CHECKING, NamedTuple
@@ -122,6 +123,8 @@ class LogCleaner:
         # Log -> the time after which it is cleaned for its tombstones, however little is dirty. It is unknown until the
         # first cleaning or look.
         self._horizons: dict[PartitionLog, int] = {}
+        # The logs in which the last search has suspected expired tombstones. One search serves all of them.
+        self._expiring: deque[PartitionLog] = deque()
         # Logs with an unfinished copy in another directory are not cleaned. The copy could miss a tombstone that is
         # already deleted in the log.
         self._moving = moving
@@ -142,15 +145,22 @@ class LogCleaner:
         """Starts no more cleanings. Those in progress end after their slice."""
         self._stopping = True
 
-    def take(self, now_ms: int, monotonic_ms: int | None = None) -> CleaningWork | None:
-        """Starts cleaning the dirtiest log. None if there is nothing to clean, and then for `backoff_ms`."""
+    def take(
+        self, now_ms: int, monotonic_ms: int | None = None, *, only_with_max_lag: bool = False
+    ) -> CleaningWork | None:
+        """Starts cleaning the dirtiest log. None if there is nothing to clean, and then for `backoff_ms`.
+
+        With `only_with_max_lag`, logs without a `max.compaction.lag.ms` are left alone.
+        """
         monotonic_ms = now_ms if monotonic_ms is None else monotonic_ms
         if self._stopping or not self.config.enable or self._is_resting(now_ms, monotonic_ms):
             return None
         if len(self.in_progress) >= max(1, self.config.threads):
             return None
-        self.last_run_ms = monotonic_ms
-        found = self._dirtiest(now_ms)
+        found = self._next_expiring(now_ms) if monotonic_ms - self.last_run_ms < self.config.backoff_ms else None
+        if found is None:
+            self.last_run_ms = monotonic_ms
+            found = self._dirtiest(now_ms, only_with_max_lag=only_with_max_lag) or self._next_expiring(now_ms)
         if found is None:
             self._rest = Delay(now_ms, self.config.backoff_ms)
             self._is_resting(now_ms, monotonic_ms)  # starts the pause on the monotonic clock
@@ -174,35 +184,49 @@ class LogCleaner:
     def _is_resting(self, now_ms: int, monotonic_ms: int) -> bool:
         return self._rest is not None and not self._rest.is_over(now_ms, monotonic_ms)
 
-    def _dirtiest(self, now_ms: int) -> tuple[PartitionLog, Cleanable] | None:
+    def _dirtiest(self, now_ms: int, *, only_with_max_lag: bool) -> tuple[PartitionLog, Cleanable] | None:
+        """Searches all logs. It also fills `_expiring`."""
         self.uncleanable = {log: why for log, why in self.uncleanable.items() if self.is_here(log)}
         self._horizons = {log: time_ms for log, time_ms in self._horizons.items() if self.is_here(log)}
+        self._expiring.clear()
         found: tuple[PartitionLog, Cleanable] | None = None
-        expiring: tuple[PartitionLog, Cleanable] | None = None
         self.max_dirty_ratio = 0.0
         for log in self.logs.values():
-            if not log.config.compact or log in self.in_progress or log in self.uncleanable:
+            if only_with_max_lag and log.config.max_compaction_lag_ms == LONG_MAX:
                 continue
-            if log.topic_partition in self._moving:
-                continue
-            if log.log_dir.failure is not None:
-                continue
-            try:
-                part = self.cleanable_part(log, now_ms)
-            except OSError as error:
-                log.log_dir.io_error(f"checking whether to clean {log.topic_partition}", error)
-                continue
-            except KafkaError as error:
-                self._set_aside(log, error)
+            if (part := self._part_if_free(log, now_ms)) is None:
                 continue
             self.max_dirty_ratio = max(self.max_dirty_ratio, part.ratio)
-            if part.should_clean(log.config.min_cleanable_dirty_ratio) and (
-                found is None or part.ratio > found[1].ratio
-            ):
-                found = (log, part)
-            elif expiring is None and self._may_have_expired_tombstones(log, part, now_ms):
-                expiring = (log, part)
-        return found or expiring
+            if part.should_clean(log.config.min_cleanable_dirty_ratio):
+                if found is None or part.ratio > found[1].ratio:
+                    found = (log, part)
+            elif self._may_have_expired_tombstones(log, part, now_ms):
+                self._expiring.append(log)
+        if found is not None:
+            self._expiring.clear()  # dirty logs go first
+        return found
+
+    def _next_expiring(self, now_ms: int) -> tuple[PartitionLog, Cleanable] | None:
+        while self._expiring:
+            log = self._expiring.popleft()
+            part = self._part_if_free(log, now_ms) if self.is_here(log) else None
+            if part is not None and self._may_have_expired_tombstones(log, part, now_ms):
+                return log, part
+        return None
+
+    def _part_if_free(self, log: PartitionLog, now_ms: int) -> Cleanable | None:
+        """The cleanable part of a compacted log, or None if the log cannot be cleaned now."""
+        if not log.config.compact or log in self.in_progress or log in self.uncleanable:
+            return None
+        if log.topic_partition in self._moving or log.log_dir.failure is not None:
+            return None
+        try:
+            return self.cleanable_part(log, now_ms)
+        except OSError as error:
+            log.log_dir.io_error(f"checking whether to clean {log.topic_partition}", error)
+        except Exception as error:  # one log must not stop the compaction of others
+            self._set_aside(log, error)
+        return None
 
     def _may_have_expired_tombstones(self, log: PartitionLog, part: Cleanable, now_ms: int) -> bool:
         """Kafka removes them only after more records are written, so an idle topic keeps its deleted keys for ever."""
@@ -264,13 +288,13 @@ class LogCleaner:
         if self.is_stale(work):
             logger.info("%s: cleaning cancelled", log.topic_partition)
             return
-        if error is None and cleaning.has_only_looked:
+        if error is None:
             self._horizons[log] = cleaning.next_horizon
-        elif error is None:
-            # Tombstones alone cause one cleaning per delete.retention.ms at most, because each copies the whole log.
-            self._horizons[log] = max(cleaning.next_horizon, cleaning.now_ms + cleaning.config.delete_retention_ms)
-            log.first_dirty_offset = max(cleaning.end_offset, cleaning.part.first_dirty_offset)
-            self._note_stats(cleaning, work.elapsed_ms)
+            if not cleaning.has_only_looked:
+                # Tombstones alone cause one cleaning per delete.retention.ms at most, because each copies the log.
+                self._horizons[log] = max(cleaning.next_horizon, cleaning.now_ms + cleaning.config.delete_retention_ms)
+                log.first_dirty_offset = max(cleaning.end_offset, cleaning.part.first_dirty_offset)
+                self._note_stats(cleaning, work.elapsed_ms)
             try:
                 # Apply retention now, because it has skipped this log during the cleaning.
                 log.delete_old_segments(now_ms, wait=False)

@@ -13,6 +13,7 @@ ones, and an old segment would overlap the new one (Cleaner.doClean, LocalLog.re
 """
 
 from collections.abc import Generator, Iterator
+from mmap import PAGESIZE
 from typing import NamedTuple
 
 from kstore._native.batch import LOG_OVERHEAD, RecordBatch
@@ -168,7 +169,7 @@ class Cleaning:
                 # A batch keeps its horizon after its tombstones are removed.
                 if batch is not None and batch.base_timestamp < self.next_horizon and _may_expire(batch):
                     self.next_horizon = batch.base_timestamp
-                self._since_slice += header.size_in_bytes
+                self._since_slice += min(header.size_in_bytes, PAGESIZE) if batch is None else header.size_in_bytes
                 if self._since_slice >= self.slice_size:
                     yield SLICE
             records.close()

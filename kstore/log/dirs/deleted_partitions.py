@@ -9,13 +9,37 @@ from typing import NamedTuple
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.page_cache_warmup import DetachedLogDir
 from kstore.log.storage.delay import Delay
+from kstore.log.storage.directory import delete_dir_name
+from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import LogDir
+from kstore.model import TopicPartition
 
 logger = logging.getLogger(__name__)
 
 # Delay before a failed removal is tried again.
 RETRY_MS = 10_000
+
+
+def rename_for_delete(log_dir: LogDir, directory: Directory, topic_partition: TopicPartition) -> bool:
+    """Gives the directory its `-delete` name. From then on the partition does not exist, even if its files do.
+
+    A disk without space for the longer name loses the directory at once. The result is false then. Raises
+    KafkaStorageError.
+    """
+    log_dir.check()
+    try:
+        try:
+            with log_dir.space.loan():
+                directory.rename_self(delete_dir_name(topic_partition))
+        except OSError as error:
+            if error.errno not in NO_SPACE:
+                raise
+            directory.delete_self()
+            return False
+    except OSError as error:
+        raise log_dir.fail(f"renaming the directory of {topic_partition}", error) from error
+    return True
 
 
 class DeletedDirectory(NamedTuple):

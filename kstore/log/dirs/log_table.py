@@ -13,7 +13,7 @@ from contextlib import suppress
 from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.checkpoints import Checkpoints, logs_in
-from kstore.log.dirs.deleted_partitions import DeletedPartitions
+from kstore.log.dirs.deleted_partitions import DeletedPartitions, rename_for_delete
 from kstore.log.dirs.load_dirs import IsStray, LogDirLoader, PartitionDir
 from kstore.log.dirs.log_dirs import LogDirs
 from kstore.log.dirs.log_moves import LogMoves
@@ -288,17 +288,15 @@ class LogTable:
         self.moves.preferred.pop(topic_partition, None)
         self.moves.give_up(topic_partition, now_ms=now_ms)
         if (found := self.without_space.pop(topic_partition, None)) is not None:
-            try:
-                found.directory.delete_self()
-            except OSError as error:
-                raise found.log_dir.fail(f"deleting {found.directory.path}", error) from error
+            if rename_for_delete(found.log_dir, found.directory, topic_partition):
+                self._deleted.add_directory(found.log_dir, found.directory, now_ms)
             return True
         log = self.logs.get(topic_partition)
         if log is None:
             return False
         del self.logs[topic_partition]
         try:
-            has_files = log.rename_for_delete()
+            has_files = rename_for_delete(log.log_dir, log.directory, topic_partition)
         finally:
             for segment in log.segments:
                 segment.drop_handles()

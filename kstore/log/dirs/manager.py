@@ -12,6 +12,7 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 
 from kstore.errors import KafkaError, KafkaStorageError, NotCachedError
+from kstore.isolation import isolated
 from kstore.log.cleaner.cleaner import LogCleaner
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.config import LONG_MAX, LogConfig
@@ -124,7 +125,8 @@ class LogManager(LogTable):
             self._due = {name: monotonic_ms + interval for name, interval in self._intervals.items()}
         if self._is_due("producers", monotonic_ms):
             for log in self.logs.values():
-                log.remove_expired_producers(now_ms)
+                with isolated("%s: expiring producers", log.topic_partition):
+                    log.remove_expired_producers(now_ms)
         if self._is_due("retention", monotonic_ms):
             work += self._delete_old_segments(self.logs.values(), now_ms)
         if self._is_due("full_disk", monotonic_ms):
@@ -210,12 +212,13 @@ class LogManager(LogTable):
         for log in list(logs):
             if not self._may_delete(log):
                 continue
-            try:
-                log.delete_old_segments(now_ms, wait=False)
-            except NotCachedError as error:
-                work.append(RetentionWork(log, error.warmup, self._may_delete))
-            except KafkaError as error:  # damage in one log must not stop the retention of others
-                self._rarely.log("retention", logging.ERROR, "%s: retention failed: %s", log.topic_partition, error)
+            with isolated("%s: retention", log.topic_partition):
+                try:
+                    log.delete_old_segments(now_ms, wait=False)
+                except NotCachedError as error:
+                    work.append(RetentionWork(log, error.warmup, self._may_delete))
+                except KafkaError as error:  # damage in one log must not stop the retention of others
+                    self._rarely.log("retention", logging.ERROR, "%s: retention failed: %s", log.topic_partition, error)
         return work
 
     def _may_delete(self, log: PartitionLog) -> bool:
@@ -236,7 +239,8 @@ class LogManager(LogTable):
         for _ in range(min(count, len(self._to_release))):
             log = self._to_release.pop()
             if self.logs.get(log.topic_partition) is log:
-                log.release_descriptors()
+                with isolated("%s: closing unused files", log.topic_partition):
+                    log.release_descriptors()
 
     def _initial_syncs(self) -> list[Work]:
         """Syncs the files of new partitions, so that their first appends do not wait for it."""
@@ -245,13 +249,12 @@ class LogManager(LogTable):
             created, log_dir.unsynced_partitions = log_dir.unsynced_partitions, []
             for topic_partition in created:
                 log = self.logs.get(topic_partition)
-                try:
-                    job = None if log is None else log.begin_initial_sync()
-                except KafkaStorageError as error:
-                    self._rarely.log("prepare", logging.ERROR, "%s", error)
-                    continue
-                if log is not None and job is not None:
-                    work.append(InitialSyncWork(log, job))
+                with isolated("%s: first sync", topic_partition):
+                    try:
+                        if log is not None and (job := log.begin_initial_sync()) is not None:
+                            work.append(InitialSyncWork(log, job))
+                    except KafkaStorageError as error:
+                        self._rarely.log("prepare", logging.ERROR, "%s", error)
         return work
 
     def _flushes(self, now_ms: int, monotonic_ms: int) -> list[Work]:
@@ -268,14 +271,13 @@ class LogManager(LogTable):
             log = self._to_flush.popleft()
             if log in self.flushing or self.logs.get(log.topic_partition) is not log:
                 continue
-            try:
-                job = log.begin_flush()
-            except KafkaStorageError as error:
-                self._rarely.log("flush", logging.ERROR, "%s: flush failed: %s", log.topic_partition, error)
-                continue
-            if job is not None:
-                self.flushing.add(log)
-                work.append(FlushWork(self.flushing, log, job))
+            with isolated("%s: flush", log.topic_partition):
+                try:
+                    if (job := log.begin_flush()) is not None:
+                        self.flushing.add(log)
+                        work.append(FlushWork(self.flushing, log, job))
+                except KafkaStorageError as error:
+                    self._rarely.log("flush", logging.ERROR, "%s: flush failed: %s", log.topic_partition, error)
         return work
 
     def _is_flush_due(self, log: PartitionLog, now_ms: int, monotonic_ms: int) -> bool:

@@ -29,7 +29,7 @@ from kstore.log.storage.checkpoint_file import (
     RECOVERY_POINT_CHECKPOINT,
 )
 from kstore.log.storage.delay import Delay
-from kstore.log.storage.directory import DELETED_SUFFIX, SWAP_SUFFIX, DiskDirectory, delete_dir_name
+from kstore.log.storage.directory import DELETED_SUFFIX, SWAP_SUFFIX, DiskDirectory
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import DeletedFiles, LogDir
@@ -570,25 +570,6 @@ class PartitionLog(LogState):
         """Closes the files. Only index entries that are still in memory are written."""
         for segment in self.segments:
             segment.close_handles()
-
-    def rename_for_delete(self) -> bool:
-        """Gives the directory its `-delete` name. From then on the partition does not exist, even if its files do.
-
-        A disk without space for the longer name loses the directory at once. The result is false then.
-        """
-        self.log_dir.check()
-        try:
-            try:
-                with self.log_dir.space.loan():
-                    self.directory.rename_self(delete_dir_name(self.topic_partition))
-            except OSError as error:
-                if error.errno not in NO_SPACE:
-                    raise
-                self.directory.delete_self()
-                return False
-        except OSError as error:
-            raise self.log_dir.fail(f"renaming the directory of {self.topic_partition}", error) from error
-        return True
 
 
 def _read_timestamps(log: LogState) -> None:

@@ -134,10 +134,8 @@ def _read_end_from(segment: SegmentFiles, position: int) -> tuple[int, int]:
 def first_batch_timestamp(segment: SegmentFiles) -> int:
     """The max timestamp of the first batch, or -1 if the segment is empty."""
     if segment._rolling_timestamp == NOT_LOADED:
-        segment._rolling_timestamp = NO_TIMESTAMP
-        for header in segment.records.batch_headers(0, segment.size):
-            segment._rolling_timestamp = header.max_timestamp
-            break
+        header = next(iter(segment.records.batch_headers(0, segment.size)), None)
+        segment._rolling_timestamp = NO_TIMESTAMP if header is None else header.max_timestamp
     return segment._rolling_timestamp
 
 

@@ -7,6 +7,7 @@ import pytest
 
 from kstore.errors import CorruptRecordError
 from kstore.log.config import LogConfig
+from kstore.log.dirs.deleted_partitions import rename_for_delete
 from kstore.log.partition.append import COORDINATOR
 from kstore.log.partition.partition_log import HIGH_WATERMARK, PartitionLog
 from kstore.log.producers.producer_replay import SMALL_LOG_BYTES
@@ -416,7 +417,7 @@ def test_deleted_partition_is_renamed_first(tmp_path: Path) -> None:
     log = open_log(tmp_path / "topic-0")
     fill(log, 2)
     reader = log.read(0, max_bytes=1)
-    log.rename_for_delete()
+    rename_for_delete(log.log_dir, log.directory, log.topic_partition)
     (name,) = os.listdir(tmp_path)
     assert name.startswith("topic-0.")
     assert name.endswith("-delete")
