@@ -6,6 +6,8 @@ import pytest
 
 import kstore
 from kstore.clock import ManualClock
+from kstore.cluster.metadata_log import MetadataLog
+from kstore.errors import KafkaStorageError
 from tests.fix_broker import batch
 from tests.judge.java import wait_until
 from tests.server.handlers.test_produce import producer
@@ -84,6 +86,21 @@ def test_restored_metadata_log_lowers_no_leader_epoch_and_no_coordinator_epoch(m
     assert machine.leader_epoch() > epoch == 3
     commit(machine.client, b"after")
     wait_until(lambda: committed_values(machine.client) == [b"before", b"after"], timeout=20, what="both commits")
+
+
+def test_restored_metadata_log_that_cannot_be_written_stops_the_start(machine, monkeypatch):
+    def refuse(*_arguments, **_options):
+        raise KafkaStorageError("No space left on device")
+
+    machine.back_up()
+    machine.crash()
+    assert machine.client.produce("orders", batch(b"in epoch 1")).error_code == 0
+    with monkeypatch.context() as full_disk:
+        full_disk.setattr(MetadataLog, "append", refuse)
+        with pytest.raises(KafkaStorageError, match="No space"):
+            machine.restore(METADATA_LOG)
+    machine.start()
+    assert machine.leader_epoch() == 2
 
 
 def test_restored_metadata_log_keeps_the_records_of_newer_topics(machine):
