@@ -44,7 +44,7 @@ class Target:
         }
 
     def copy_debian_header(self, interpreter: Interpreter, work: Path) -> Path:
-        """Where the compiler finds Debian's pyconfig.h, which is in a directory named after the architecture.
+        """Returns an include directory with Debian's pyconfig.h in a subdirectory named after the architecture.
 
         Its content is right for both, because they have the same sizes of types and the same glibc.
         """

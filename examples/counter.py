@@ -47,7 +47,7 @@ class Counters:
             try:
                 self._log.append(b"%d" % change, key=name.encode(), expected_offset=self.offset)
             except kstore.OffsetConflictError:
-                continue  # somebody else was first: decide again
+                continue  # another writer was first: decide again
             self.catch_up()
             return self.counts[name]
 

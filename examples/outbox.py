@@ -1,10 +1,10 @@
-"""An outbox: orders go into a database, and out of it to whoever wants to hear of them, none lost and none made up.
+"""An outbox: orders go into a database, and their events go on to a log. No event is lost or made up.
 
     python examples/outbox.py outbox.db orders-log
 
 The order and its event are one transaction of SQLite. A relay takes events in their order and appends them to a log.
-It may die at any moment: what is in the log already it finds by the number of the event, which travels as a header, so
-an event is appended once however often the relay begins again.
+It may die at any moment. Each record has the number of its event in a header, so the relay finds the events that are
+in the log already, and appends each event once however often it restarts.
 """
 
 import json

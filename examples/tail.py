@@ -1,4 +1,4 @@
-"""tail -f for a log, whoever writes it: a Log, a store, a kstore broker, a Kafka. Nothing is locked or changed.
+"""tail -f for a log that a Log, a store, a kstore broker or Kafka writes. Nothing is locked or changed.
 
 python examples/tail.py events                      a directory of Log.open
 python examples/tail.py /var/lib/kafka/orders-0     a partition of a Kafka that is running now

@@ -2,14 +2,14 @@
  * their size: memory is needed for a piece, not for the whole.
  *
  * The walk remembers where in a record a piece ended. Records that lie whole in a piece are read at one go;
- * of those that do not, only the few bytes of a split number are kept.
+ * for a record that spans pieces, only the few bytes of a split number are kept.
  */
 #ifndef KS_CHECK_H
 #define KS_CHECK_H
 
 #include "ks_record.h"
 
-/* What the header promises about all records of a batch. */
+/* The fields of a batch header that its records must agree with. */
 struct ks_records_promise {
     int64_t base_timestamp;
     int32_t count;
@@ -26,7 +26,7 @@ enum ks_record_fault {
     KS_RECORD_TRAILING_BYTES /* more bytes than records */
 };
 
-/* What the next byte belongs to. */
+/* The field that the next byte belongs to. */
 enum ks_check_state {
     KS_AT_LENGTH,
     KS_AT_ATTRIBUTES,
@@ -45,7 +45,7 @@ struct ks_records_walk {
     struct ks_records_promise promise;
     int64_t size; /* bytes seen */
 
-    /* What the records turned out to be. */
+    /* The results of the walk over the records. */
     int64_t min_timestamp;
     int64_t max_timestamp;
     int32_t max_timestamp_offset_delta; /* of the first record that has the largest timestamp */

@@ -13,7 +13,7 @@ static int16_t attributes_of(const uint8_t *header) {
 
 enum look { MINE, ABORTED, CALLERS };
 
-/* What has to be known of a batch beside what is in it. */
+/* Decides whether a batch is compacted here, belongs to an aborted transaction, or is left to the caller. */
 static enum look look_at(const uint8_t *header, const struct ks_transactions *transactions) {
     int16_t attributes = attributes_of(header);
     if ((attributes & (KS_CODEC_MASK | KS_TRANSACTIONAL | KS_CONTROL)) == 0)

@@ -61,14 +61,14 @@ struct ks_compaction {
     int64_t records_without_key;
 };
 
-/* What a walk over batches stopped at. */
+/* The reason why a walk over batches stopped. */
 enum ks_compact_stop {
     KS_COMPACT_END = 0,   /* no whole batch is left */
     KS_COMPACT_OTHER = 1, /* a batch that the caller must look at: control, transactional or compressed */
     KS_COMPACT_FULL = 2   /* no room in the output (or in the map) */
 };
 
-/* What becomes of a batch. */
+/* The action that compaction takes on a batch. */
 enum ks_compact_verdict { KS_DROP, KS_EMPTY, KS_WHOLE, KS_REBUILD };
 
 struct ks_judgement {

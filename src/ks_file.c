@@ -162,7 +162,7 @@ int64_t ks_file_read(int fd, uint8_t *data, size_t size, int64_t position, bool 
     return (int64_t)done;
 }
 
-/* What sendfile does, through memory. */
+/* Replaces sendfile with a copy through a buffer. */
 static ssize_t copy_to_socket(int socket, int fd, off_t position, size_t size) {
     uint8_t buffer[64 * 1024];
     ssize_t n = pread(fd, buffer, size < sizeof buffer ? size : sizeof buffer, position);
@@ -184,7 +184,7 @@ int64_t ks_file_send(int socket, int fd, int64_t position, int64_t size) {
         } else if (errno == EAGAIN) {
             break;
         } else if (errno != EINTR) {
-            /* What has gone must be counted; the error comes again with the next call. */
+            /* Report the bytes that were sent; the next call gets the error again. */
             return sent > 0 ? sent : -errno;
         }
     }

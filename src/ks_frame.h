@@ -7,8 +7,7 @@
 
 enum { KS_FRAME_OVERHEAD = 4 };
 
-/* What the next frame says of its length, which may be anything; at least KS_FRAME_OVERHEAD bytes are there.
- */
+/* The unchecked length field of the next frame. `p` must have at least KS_FRAME_OVERHEAD bytes. */
 static inline int32_t ks_frame_claim(const uint8_t *p) {
     return ks_load32(p);
 }

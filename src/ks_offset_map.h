@@ -3,9 +3,9 @@
  *   | hash of the key, 16 bytes | offset + 1 i64 |          0 in the last field: a free slot
  *
  * As Kafka's map (SkimpyOffsetMap.java) it keeps a hash of 128 bits for the key and takes equal hashes for
- * equal keys. The hash is SipHash-2-4 under a key that nobody knows, for MD5, which Kafka takes, is made to
- * collide in a moment: two keys of a hostile producer would be one. It is also five times as fast. Slots are
- * probed one after the other: the next ones lie in the same cache line.
+ * equal keys. The hash is SipHash-2-4 with a secret key, because collisions of Kafka's MD5 are easy to
+ * make: two keys of a hostile producer would count as one. SipHash is also five times as fast. Slots are
+ * probed one after the other, because the next ones lie in the same cache line.
  */
 #ifndef KS_OFFSET_MAP_H
 #define KS_OFFSET_MAP_H

@@ -9,13 +9,13 @@
 
 #include "ks_batch.h"
 
-/* Where a batch lies, counted from the start of the chunk. */
+/* The position and size of a batch. The position counts from the start of the chunk. */
 struct ks_extent {
     uint32_t position;
     uint32_t size;
 };
 
-/* What stopped a scan. */
+/* The progress of a scan, and the reason why it stopped. */
 struct ks_scan_result {
     size_t count;    /* extents filled */
     size_t consumed; /* bytes of whole batches */
