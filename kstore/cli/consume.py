@@ -185,8 +185,8 @@ class Reading:
 
     def _poll(self, most: int) -> "list[Message]":
         with self._connection.errors():
-            # Wait in poll() for one record, then take those that have arrived. consume() alone would wait for all
-            # requested records.
+            # Wait in poll() for one record, then take the records that have arrived. consume() alone would wait for
+            # all requested records.
             first = self._consumer.poll(POLL_SECONDS)
             messages = [] if first is None else [first, *self._consumer.consume(most - 1, 0)]
         if not messages and self._connection.is_refused:

@@ -417,7 +417,7 @@ class Fetcher:
                 state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
 
     def on_request_cancelled(self) -> None:
-        """Resets the session after the request in flight was cancelled to let the next one fetch added partitions."""
+        """Resets the session, so the next request is a full fetch. A request is cancelled when partitions are added."""
         self._session.on_error()
 
     def _delay_requested(self, monotonic_ms: int) -> None:

@@ -246,7 +246,7 @@ class App:
         self.logs.cleaner.reconfigure(cleaner_config(config))
 
     async def _lead(self) -> None:
-        """Becomes the leader of all partitions. Those that may have lost their tail get a new leader epoch."""
+        """Becomes the leader of all partitions. A partition that may have lost its tail gets a new leader epoch."""
         await self.topics.start(self.topics.first_records)
 
     def _advertised(self) -> dict[str, Endpoint]:

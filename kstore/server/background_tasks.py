@@ -122,7 +122,7 @@ class Tasks:
             self._stop("every log directory has failed")
 
     async def check_space(self) -> None:
-        """Finds full disks, and those that have space again. It is a task of its own, because flushes may take long."""
+        """Finds disks that are full or have space again. It is a task of its own, because flushes may take long."""
         context = self._context
         has_space_again = False
         for check in space_checks(context):

@@ -34,7 +34,7 @@ MIN_MARGIN_BYTES, MAX_MARGIN_BYTES = 2 * MIB, 32 * MIB
 
 
 class FileSystemSize:
-    """`available` bytes are for any user, `free` ones include those that only root may use."""
+    """`available` bytes are for any user, `free` bytes also include the space that only root may use."""
 
     __slots__ = ("available", "free", "total")
 

@@ -170,7 +170,7 @@ class ControllerRequestHandler:
         alive.update(image.brokers)
         if failed := before.brokers.keys() - image.brokers.keys():
             self.on_brokers_failed(failed)
-            # A follower that was about to join an ISR no longer holds back the high watermark.
+            # A failed follower that was about to join an ISR no longer holds back the high watermark.
             for partition in list(context.replicas.partitions.values()):
                 if partition.leader is not None:
                     context.deliver(partition.leader.advance_high_watermark())

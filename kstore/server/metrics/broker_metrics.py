@@ -1,9 +1,9 @@
 """Metrics of a broker, with the names that Kafka's metrics get from the Prometheus JMX exporter.
 
 kafka.server:type=BrokerTopicMetrics,name=BytesInPerSec,topic=t becomes
-kafka_server_brokertopicmetrics_bytesin_total{topic="t"}. The sample without a topic counts all topics. Where Kafka has
-quantiles of the last minutes, kstore has a histogram in seconds, because rates and quantiles over any time and several
-brokers can be computed from it.
+kafka_server_brokertopicmetrics_bytesin_total{topic="t"}. The sample without a topic counts all topics. kstore has a
+histogram in seconds in place of Kafka's quantiles of the last minutes, because rates and quantiles over any time and
+several brokers can be computed from it.
 
 To be called on the event loop, which owns the counters. Long lists are only copied there, and formatted while the
 result is iterated.
@@ -62,7 +62,7 @@ def traffic(context: Context) -> Iterator[Metric]:
     all_topics = context.traffic.all_topics()
     for name, text, value in TRAFFIC:
         family = CounterMetricFamily(f"kafka_server_brokertopicmetrics_{name}", text, labels=["topic"])
-        # As Kafka's: the sample of all topics has no label.
+        # As in Kafka, the sample of all topics has no label.
         family.add_metric([], value(all_topics))
         for topic, counted in context.traffic.items():
             family.add_metric([topic], value(counted))

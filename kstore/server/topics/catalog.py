@@ -320,7 +320,7 @@ class Topics(Catalog):
         self._deliver.end_turn()
 
     def _steps(self, before: ClusterImage, after: ClusterImage, *, starting: bool) -> Iterator[None]:
-        """Deletes removed partitions, and leads those that are new or have a new epoch. Yields after each partition.
+        """Deletes removed partitions, and leads each partition that is new or has a new epoch. Yields after each one.
 
         At the start no partition counts as new, because a missing log may be in a directory that is offline.
         """
