@@ -1,8 +1,8 @@
-"""Disks that fail while brokers use them: made to (failing_disk.c), or small and so soon full (tmpfs or ext4).
+"""Disks that fail while brokers use them: by injected errors (failing_disk.c), or by filling up (small tmpfs or ext4).
 
 disk = Disk(directory)
 KstoreServer(..., environment=environment_of([disk]))
-disk.fail(errno.EIO)      # what would change anything on it fails from now on
+disk.fail(errno.EIO)      # every call that would change the disk fails from now on
 disk.mend()
 """
 
@@ -39,12 +39,12 @@ def why_disks_cannot_fail() -> str | None:
 
 
 def environment_of(disks: Iterable[Disk]) -> dict[str, str]:
-    """What a process is given whose disks may fail."""
+    """The environment variables that let these disks fail in a process."""
     return {"LD_PRELOAD": str(library()), "FAILING_DISKS": ":".join(str(disk.directory) for disk in disks)}
 
 
 def library() -> Path:
-    """failing_disk.c, compiled again only when it is newer."""
+    """The path of the compiled failing_disk.c. It is compiled again only when the source is newer."""
     compiled = cache_directory() / "failing_disk.so"
     if compiled.exists() and compiled.stat().st_mtime > SOURCE.stat().st_mtime:
         return compiled

@@ -94,7 +94,8 @@ def test_a_follower_that_is_cut_off_from_its_leader_leaves_the_isr_and_comes_bac
     with Story(cluster, TOPIC, partitions=1) as story:
         state = cluster.state(TOPIC)
         assert state is not None
-        # Not who controls: the leader asks him. The follower's session lives on: it is the leader who notices.
+        # The follower must not be the controller, because the leader asks the controller to shrink the ISR.
+        # The follower keeps its ZooKeeper session, so only the leader notices the fault.
         follower = min(state.isr - {state.leader, cluster.controller()})
         with happening(Cut(broker(follower), broker(state.leader)), cluster):
             eventually(
@@ -174,7 +175,7 @@ def test_a_directory_that_fails_costs_only_its_own_replicas(
 @pytest.mark.skipif(why_no_small_disk() is not None, reason=str(why_no_small_disk()))
 @pytest.mark.parametrize("leads", [False, True], ids=["follows", "leads"])
 def test_a_broker_whose_disk_is_full_goes_on_when_there_is_room_again(tmp_path: Path, leads: bool) -> None:
-    """It hands over what it leads and leaves the ISRs, and the clients go on meanwhile."""
+    """The broker hands over its leaderships and leaves the ISRs. The clients go on meanwhile."""
     cluster = Cluster(tmp_path, overrides={"log.index.size.max.bytes": "65536"})
     directory = cluster.brokers[3].disks[0].directory
     replicas = [[3, 1, 2]] if leads else [[1, 2, 3], [2, 3, 1], [1, 3, 2]]
@@ -239,7 +240,7 @@ def consume(consumer: Consumer, count: int) -> list[bytes]:
 
 
 def lose_tail(directory: Path, *, end: int) -> None:
-    """As a machine that goes down with its page cache: the log ends before `end`."""
+    """Truncates the log before offset `end`, as a machine crash does that loses the page cache."""
     (file,) = directory.glob("*.log")
     kept = sum(batch.size_in_bytes for batch in log_file.batches(directory) if batch.last_offset < end)
     with file.open("r+b") as log:
@@ -336,7 +337,7 @@ def test_what_a_member_had_that_was_killed_others_get(cluster: Cluster) -> None:
     with Story(cluster, TOPIC, load=load) as story:
         (member,) = members
         eventually(lambda: member.assigned, wanted=lambda found: found == {0, 1, 2}, what="it has all")
-        # It commits nothing: what it has read is to be read again.
+        # kcat commits no offsets, so the remaining member has to read its records again.
         words = ["-b", cluster.bootstrap, "-X", "session.timeout.ms=6000", "-X", "enable.auto.commit=false"]
         with subprocess.Popen(
             ["kcat", *words, "-q", "-G", "readers", TOPIC], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
@@ -447,7 +448,7 @@ def test_nobody_notices_that_a_member_of_zookeepers_ensemble_is_killed(start_clu
     assert story.report.longest_gap_s < 5
 
 
-# --- what each broker says of the groups' topic at the end ---
+# --- the replicas of the offsets topic ---
 
 
 def test_committed_offsets_are_the_same_on_all_replicas_after_a_rolling_kill(

@@ -69,7 +69,7 @@ class ZooKeeper(ServerProcess):
         self.wait_until_ready(timeout)
 
     def spawn_only(self) -> None:
-        """Without waiting: a member of an ensemble serves when there is a majority."""
+        """Starts the process without waiting, because a member of an ensemble serves only when a majority runs."""
         data = self.directory / "data"
         data.mkdir(parents=True, exist_ok=True)
         settings = (
@@ -147,14 +147,14 @@ class KafkaBroker(ServerProcess):
             try:
                 self.wait_for_answer(MetadataProbe(self.port), timeout)
             except JudgeError as error:
-                # Kafka's start does not survive the end of a session, and on a busy machine short ones end.
+                # Kafka's start fails if its ZooKeeper session expires, and short sessions do on a busy machine.
                 if attempt == 2 or "Session expired" not in str(error):
                     raise
             else:
                 return
 
     def prepare(self) -> None:
-        """Configuration, and a format of a directory that is fresh: what comes before the first start."""
+        """Writes the configuration, and formats a fresh directory in KRaft mode."""
         self.log_directory.mkdir(parents=True, exist_ok=True)
         self.run_directory.mkdir(parents=True, exist_ok=True)
         found = read_properties(self.log_directory / "meta.properties")
@@ -165,7 +165,7 @@ class KafkaBroker(ServerProcess):
             self._format()
 
     def spawn_only(self) -> None:
-        """Starts the process without waiting for its readiness, for who measures that."""
+        """Starts the process without waiting for its readiness, so that a caller can measure the start."""
         self.prepare()
         command = java_command(self.version, heap=self.heap, log_level=self.log_level, flags=self.jvm_flags)
         environment = None if self.environment is None else {**os.environ, **self.environment}

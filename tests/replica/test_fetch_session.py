@@ -1,4 +1,4 @@
-"""A follower's fetches in a session: each names only what has changed, and what goes wrong begins another."""
+"""Fetch sessions of a follower: a request names only changed partitions, and a failed request starts a new session."""
 
 from pathlib import Path
 from typing import Any
@@ -119,7 +119,7 @@ def test_lost_session_is_replaced_at_once_but_not_in_a_loop(fetcher: Fetcher, co
     answer(fetcher, session_id=0, error_code=code)
     request = ask(fetcher)
     assert (request.session_id, request.session_epoch, named(request)) == (closes, 0, [0, 1, 2])
-    # Not in a circle.
+    # After a second error in a row, the follower waits for the backoff.
     answer(fetcher, session_id=0, error_code=code)
     assert ask(fetcher) is None
     assert named(ask(fetcher, START + fetcher.limits.backoff_ms)) == [0, 1, 2]
@@ -159,7 +159,7 @@ def test_moved_log_start_is_reported_to_leader(fetcher: Fetcher, partitions: Any
 
 def test_failed_partition_is_no_longer_fetched_but_others_are(fetcher: Fetcher, partitions: Any) -> None:
     ask(fetcher)
-    partitions[KEYS[0]].log.log_end_offset = 5  # somebody else has written there
+    partitions[KEYS[0]].log.log_end_offset = 5  # the log end no longer matches the fetch offset
     answer(fetcher, part(0, high_watermark=9), part(1, high_watermark=0))
     assert fetcher.failed_partitions == {KEYS[0]}
     assert fetcher.fetch_states.keys() == {KEYS[1], KEYS[2]}
@@ -192,8 +192,8 @@ def test_damaged_records_and_full_disk_are_retried_but_failed_disk_is_not(
 def test_fetch_offset_follows_log_end_after_failed_append(
     fetcher: Fetcher, partitions: Any, monkeypatch: pytest.MonkeyPatch, error: Exception
 ) -> None:
-    """An empty log that began anew where the leader's first batch does (rule log-start-inside-batch), and then failed
-    to take it, was asked for from its old end: what came then was not for it, and the partition was given up."""
+    """An empty log moves to the leader's first batch (rule log-start-inside-batch), even if the append then fails.
+    The next fetch must start at the new log end, or its response would not fit and the partition would fail."""
     log = partitions[KEYS[0]].log
 
     def append(*_arguments: Any, **_options: Any) -> None:
@@ -219,7 +219,7 @@ def test_throttled_replica_is_left_out_unless_in_sync(fetcher: Fetcher, partitio
     partitions[KEYS[0]].log.update_config(LogConfig(follower_replication_throttled_replicas=("0:2", "0:3")))
     quotas.follower.record(1000, START)
     assert named(ask(fetcher)) == [1, 2]
-    # In sync it is never held back.
+    # A replica that is in sync is never throttled.
     fetcher.fetch_states[KEYS[0]].lag = 0
     assert named(ask(fetcher)) == [0, 1, 2]
     answer(fetcher, part(0, high_watermark=5))

@@ -1,7 +1,7 @@
-"""The disks of the brokers: directories in memory whose unflushed ends a power loss takes, and that can fail.
+"""The disks of the simulated brokers: directories in memory that can fail, fill up, or lose unsynced data.
 
-What of a segment or its transaction index was not synced may be gone: all of it, a part, none. A file that was replaced
-without a sync may be the old one again. A disk that has failed refuses every write and sync with EIO. A full
+A power loss takes all, some or none of the unsynced end of a segment or transaction index. A file that was replaced
+without a sync may get its old content back. A disk that has failed refuses every write and sync with EIO. A full
 disk refuses records.
 """
 
@@ -24,9 +24,9 @@ class Disks:
 
     def __init__(self, root: str) -> None:
         self.root = root
-        # Path -> bytes that are on the disk whatever happens.
+        # Path -> number of bytes that survive a power loss.
         self.synced: dict[str, int] = {}
-        # Path -> what the file said before it was replaced without a sync.
+        # Path -> content of the file before it was replaced without a sync.
         self.replaced: dict[str, bytes | None] = {}
         self.failed: set[str] = set()
         self.full: set[str] = set()
@@ -35,7 +35,7 @@ class Disks:
         return os.path.join(self.root, name, f"d{number}")
 
     def check(self, path: str) -> None:
-        """Raises OSError where the disk has failed."""
+        """Raises OSError if the disk has failed."""
         for failed in self.failed:
             if path.startswith(failed):
                 raise OSError(errno.EIO, "injected: the disk has failed", path)
@@ -44,9 +44,9 @@ class Disks:
         return any(path.startswith(full) for full in self.full)
 
     def lose_power(self, name: str, choose: random.Random) -> int:
-        """What was not synced of a broker's logs is lost, or not. How many bytes went."""
+        """Discards a random part of the unsynced data of a broker's logs. Returns the number of lost bytes."""
         lost = 0
-        # How much of all: a whole second of writes at once, or only what was last.
+        # All files keep the same share of their unsynced bytes: none, all, or a random part.
         share = choose.choice((0.0, 0.0, 1.0, choose.random()))
         for directory, _, files in sorted(os.walk(os.path.join(self.root, name))):
             for file in sorted(files):
@@ -69,7 +69,7 @@ class Disks:
         return lost
 
     def forget(self, name: str) -> None:
-        """After a start of the machine all that is there is on the disk."""
+        """Marks the broker's files as synced, because all data that is left after a reboot is on the disk."""
         prefix = os.path.join(self.root, name) + os.sep
         for path in [path for path in self.replaced if path.startswith(prefix)]:
             del self.replaced[path]
@@ -88,7 +88,7 @@ disks: Disks | None = None
 
 
 class SimRecords(FileRecords):
-    """A segment's file that knows what of it is synced."""
+    """A segment file that records how many of its bytes are synced."""
 
     def append(self, buffer: Any, position: int = 0, size: int = -1) -> int:
         if disks is not None and disks.failed:
@@ -110,7 +110,7 @@ class SimRecords(FileRecords):
         assert disks is not None
         path = str(self.path)
         disks.check(path)
-        # What is appended while a sync goes on is none of its business; here nothing can be.
+        # The sync covers the whole file, because no append can run during a simulated sync.
         disks.synced[path] = self.size_in_bytes
 
 
@@ -122,7 +122,7 @@ def measure(space: DiskSpace, _reserve_bytes: int) -> bool:
 
 
 def patched_methods() -> dict[str, Callable[..., Any]]:
-    """Methods of DiskDirectory as a simulation has them."""
+    """Replacements for methods of DiskDirectory. They raise on a failed disk, and record syncs for `lose_power`."""
     replace_file, rename, create = DiskDirectory.replace_file, DiskDirectory.rename, DiskDirectory.create
     truncate_file = DiskDirectory.truncate_file
 
@@ -135,7 +135,7 @@ def patched_methods() -> dict[str, Callable[..., Any]]:
                 disks.replaced.pop(path, None)
             elif path not in disks.replaced:
                 disks.replaced[path] = self.read_file(name)
-        # Nothing is synced in truth: the model says what is.
+        # No real sync is needed, because `Disks` decides which data survives.
         replace_file(self, name, content, sync=False)
 
     def sim_rename(self: DiskDirectory, name: str, new_name: str) -> bool:

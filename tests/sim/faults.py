@@ -1,4 +1,4 @@
-"""What goes wrong, done to the world; and how it is mended."""
+"""Injects the faults of a plan into the simulated cluster, and mends each fault when its time is over."""
 
 from collections import Counter
 from collections.abc import Callable
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from tests.sim.world import World
 
 
-# A topic that comes and goes; nothing is promised of what is in it.
+# A topic that faults create and delete. No guarantee covers its records.
 FLEETING = "fleeting"
 # These faults leave all brokers reachable.
 NO_OUTAGE = {"set clock", "make topic", "delete topic", "delete records", "reassign", "elect preferred"}
@@ -24,7 +24,7 @@ class Faults:
     def __init__(self, world: "World") -> None:
         self._world = world
         self.counts: Counter[str] = Counter()
-        # What is out of order now, and how it is mended.
+        # Number of an active fault -> the function that mends it.
         self._open: dict[int, Callable[[], None]] = {}
         self._number = 0
         self._disks_failed = False
@@ -110,11 +110,11 @@ class Faults:
 
     @property
     def calm_s(self) -> float:
-        """How long nothing has been out of order."""
+        """The seconds since the last fault began or ended; 0 while a fault is active."""
         return 0.0 if self._open else self._world.loop.now - self._changed_at
 
     def excuses(self, error: BaseException) -> bool:
-        """Whether an error that was logged is what such a fault must bring."""
+        """Whether a logged error is an expected result of an injected disk failure."""
         return self._disks_failed and isinstance(error, OSError | KafkaStorageError)
 
     # --- processes ---
@@ -149,7 +149,7 @@ class Faults:
         return f"{who.name} is lost with its disks, and comes back empty, after {event.for_s} s"
 
     def _may_lose(self, who: SimBroker) -> bool:
-        """No more than min.insync.replicas - 1 brokers."""
+        """Whether this broker may lose data. At most min.insync.replicas - 1 brokers may lack data at a time."""
         return not self._world.judge.in_debt - {who.name}
 
     def _pause(self, event: Event, who: SimBroker) -> str | None:
@@ -178,7 +178,7 @@ class Faults:
 
         def start() -> None:
             if who.process is process and who.is_alive:
-                # It takes too long: a supervisor does not wait for ever.
+                # The stop takes too long, so the broker is killed, as a supervisor would do.
                 who.kill()
             who.start()
 
@@ -209,7 +209,7 @@ class Faults:
         return f"nothing passes from {one} to {other}{' and back' if both else ''}, for {for_s} s"
 
     def _isolate(self, event: Event, who: SimBroker) -> str | None:
-        """From the other brokers; clients and ZooKeeper reach it."""
+        """Cuts a broker off from the other brokers. Clients and ZooKeeper still reach it."""
         for other in self._world.broker_names:
             if other != who.name:
                 self._cut_between(who.name, other, event.for_s, both=True)
@@ -291,7 +291,7 @@ class Faults:
         return f"{who.name} loses its connection with ZooKeeper"
 
     def _depose(self, event: Event, who: SimBroker) -> str | None:
-        """Somebody deletes /controller, as operators do."""
+        """Deletes /controller, as an operator does to force an election."""
         zookeeper = self._world.zookeeper
         if "/controller" not in zookeeper.nodes:
             return None
@@ -345,16 +345,16 @@ class Faults:
         return "a topic is deleted"
 
     def _delete_records(self, event: Event, who: SimBroker) -> str | None:
-        """Of what was committed, but for the last ones."""
+        """Deletes the committed records of the first partition, except for the last 20."""
         key = self._world.keys[0]
         self._world.admin.delete_records(key, keeps=20)
         return f"records of {key} are deleted"
 
     def _reassign(self, event: Event, who: SimBroker) -> str | None:
-        """To other brokers, or in another order."""
+        """Reassigns the first partition to other brokers, or changes the order of its replicas."""
         key = self._world.keys[0]
         numbers = [broker.id for broker in self._world.brokers]
-        # What stands first is by chance, and of the plan.
+        # The time of the event selects the first replica, so the choice is random but fixed by the plan.
         turn = int(event.at_s * 100) % len(numbers)
         replicas = (numbers[turn:] + numbers[:turn])[:3]
         self._world.admin.reassign(key, replicas)

@@ -1,17 +1,19 @@
-"""What a seed asks for: the cluster, its clients, and what goes wrong when. A plan is values, so that it can be made
-smaller."""
+"""The plan of a seed: the cluster, its clients, and the faults with their times.
+
+A plan consists of plain values, so that a failing plan can be reduced.
+"""
 
 import random
 from typing import NamedTuple
 
 QUIET_AT_S = 100.0
 END_S = 120.0
-# How long a cluster has, after the faults have stopped, to be whole again.
+# The cluster must recover within this time after the faults have stopped.
 PATIENCE_S = 50.0
 
 
 class Event(NamedTuple):
-    """`who` is a broker's name, or a part that some broker plays then: leader, follower, controller."""
+    """`who` is a broker's name, or its role at the time of the event: leader, follower or controller."""
 
     at_s: float
     kind: str
@@ -41,7 +43,7 @@ class Plan(NamedTuple):
     events: tuple[Event, ...]
     quiet_at_s: float = QUIET_AT_S
     end_s: float = END_S
-    # How one broker goes away when all is quiet: the others go on, and take acks=all.
+    # A last fault that removes one broker from the quiet cluster. The others must still accept acks=all.
     closing: str = ""
     transactional_ids: int = 0
     has_slow_producers: bool = False
@@ -77,7 +79,10 @@ PARTS = ("leader", "leader", "follower", "follower", "controller")
 
 
 def full_disks(seed: int, names: list[str]) -> list[Event]:
-    """In a fifth of the seeds some disks fill at about the same time. Their own chance leaves the rest of a plan."""
+    """In a fifth of the seeds some disks fill at about the same time.
+
+    These events have their own random generator, so that they do not change the rest of the plan.
+    """
     choose = random.Random(f"full disks {seed}")
     if choose.random() >= 0.2:
         return []
@@ -94,7 +99,7 @@ def plan_of(seed: int, kinds: frozenset[str] | None = None) -> Plan:
     brokers = choose.choice((3, 3, 3, 3, 4, 5))
     names = [f"b{number}" for number in range(1, brokers + 1)]
     wanted = [each for each in KINDS if kinds is None or each[0] in kinds]
-    # Some seeds know few kinds of faults, and those more often.
+    # Half of the seeds use only a few kinds of faults, so each kind occurs more often.
     if choose.random() < 0.5:
         wanted = choose.sample(wanted, min(len(wanted), choose.randint(2, 4)))
     weights = [each[1] for each in wanted]
@@ -111,7 +116,7 @@ def plan_of(seed: int, kinds: frozenset[str] | None = None) -> Plan:
         elif kind == "slow":
             amount = choose.choice((0.02, 0.2, 1.0))
         events.append(Event(at_s, kind, who, for_s, choose.choice(names), amount))
-    # What happens at about the same time is what hurts.
+    # Move some faults close together, because overlapping faults are the most dangerous.
     if events and choose.random() < 0.6:
         first = choose.choice(events)
         events = [
@@ -134,7 +139,7 @@ def plan_of(seed: int, kinds: frozenset[str] | None = None) -> Plan:
         choose.choice((1, 2)),
         tuple(sorted(events)),
         closing=choose.choice(("", "", "kill", "pause", "isolate")),
-        # With its own chance, so that the rest of each plan is as it was before there were transactions.
+        # These values have their own random generators, so that they do not change the rest of the plan.
         transactional_ids=random.Random(f"transactions {seed}").choice((0, 0, 1, 2)),
         has_slow_producers=random.Random(f"slow producers {seed}").random() < 0.5,
     )

@@ -1,4 +1,4 @@
-"""What a simulation has in place of the system: chance, time, threads, ZooKeeper, sockets, disks."""
+"""Replaces the system during a simulation: random numbers, time, threads, ZooKeeper, sockets and disks."""
 
 import gc
 import logging
@@ -27,17 +27,17 @@ TMPFS = "/dev/shm"
 
 
 def room() -> str:
-    """Where a process keeps the directories of its simulations."""
+    """The directory in which this process keeps the files of its simulations."""
     base = TMPFS if os.path.isdir(TMPFS) else os.environ.get("TMPDIR", "/tmp")
     return os.path.join(base, f"kstore-sim-{os.getuid()}-{os.getpid()}")
 
 
 def fsync_no_directory(_directory: str) -> None:
-    """Nothing is synced in truth."""
+    """Does nothing, because a simulation needs no real sync."""
 
 
 def touching(loop: SimLoop, method: Callable[..., Any], log_of: Callable[[Any], Any]) -> Callable[..., Any]:
-    """The method, and a note that its log is to be looked at."""
+    """Wraps a method so that each call marks its log for the next check."""
 
     def touched(self: Any, *arguments: Any, **options: Any) -> Any:
         loop.touched[log_of(self)] = None
@@ -105,7 +105,7 @@ def simulated(
             logger.propagate = False
             stack.callback(setattr, logger, "propagate", levels[1])
             stack.callback(logger.setLevel, levels[0])
-        # Rubbish is collected between two simulations: never in the middle of one.
+        # Garbage is collected only between two simulations.
         gc.disable()
         if was_collecting:
             stack.callback(gc.enable)

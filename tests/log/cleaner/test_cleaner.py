@@ -1,4 +1,4 @@
-"""What cleaning does to a log (cases of LogCleanerTest, LogCleanerLagIntegrationTest and the manager's)."""
+"""Compaction of a log (cases of LogCleanerTest, LogCleanerLagIntegrationTest and LogCleanerManagerTest)."""
 
 import os
 import threading
@@ -84,7 +84,7 @@ def test_batches_keep_their_place_and_their_other_records(log: PartitionLog) -> 
 
 
 def test_compaction_removes_records_without_a_key(make_log: MakeLog) -> None:
-    """They were written before the topic was compacted."""
+    """A compacted log can have records without a key if they were written under the delete policy."""
     log = make_log(**COMPACT._replace(cleanup_policy=("delete",))._asdict())
     write(log, [(None, b"x"), (b"k", b"y"), (None, b"z")])
     roll(log)
@@ -153,7 +153,7 @@ def test_tombstone_is_removed_after_delete_retention_ms(log: PartitionLog) -> No
         return items_of(log)
 
     assert again(NOW + DAY - 1)[0] == (1, b"k", None)
-    assert batches_of(log)[0].base_timestamp == NOW + DAY  # the first cleaning counts
+    assert batches_of(log)[0].base_timestamp == NOW + DAY  # the first cleaning sets the delete horizon
     assert again(NOW + DAY) == [(4, b"other", b"2")]
 
 
@@ -251,7 +251,7 @@ def test_markers_are_removed_after_their_data_and_retention(log: PartitionLog) -
         roll(log)
         return found
 
-    assert cleaned(NOW) == [(1, False), (3, False), (4, False)]  # their data was there until now
+    assert cleaned(NOW) == [(1, False), (3, False), (4, False)]  # no horizon: the markers still had records
     assert cleaned(NOW) == [(1, True), (3, True), (5, False)]
     assert cleaned(NOW + DAY - 1) == [(1, True), (3, True), (6, False)]
     assert cleaned(NOW + DAY) == [(7, False)]
@@ -306,7 +306,7 @@ def test_small_segments_become_one(make_log: MakeLog) -> None:
     assert [s.base_offset for s in log.segments] == [0, 2, 4, 6, 8]
     clean(log)
     clean(log)
-    # Each time what is left of neighbours is joined.
+    # Each cleaning merges neighbouring segments that earlier cleanings have made small enough.
     write(log, [(b"other", b"1"), (b"other", b"2")])
     roll(log)
     clean(log)
@@ -430,7 +430,7 @@ def test_young_records_are_left(make_log: MakeLog) -> None:
     assert clean(log, now_ms=NOW + 1000).stats is not None
 
 
-# --- what comes between ---
+# --- events during a cleaning ---
 
 
 def begun(log: PartitionLog, *, events: int = 0) -> tuple[LogCleaner, object]:
@@ -478,8 +478,8 @@ def test_cut_between_the_work_and_its_completion(log: PartitionLog) -> None:
 @pytest.mark.parametrize("is_known", [False, True], ids=["before the owner knows", "when the owner has it in place"])
 @pytest.mark.parametrize("is_dropped", [False, True], ids=["at once", "when the cleaning is dropped"])
 def test_truncated_records_do_not_return_with_a_cleaned_segment(is_known: bool, is_dropped: bool) -> None:
-    """A segment that was ready to be put in place was completed by the start after a crash: what had been cut was there
-    again, and what was appended and flushed behind the cut was gone."""
+    """A truncation removes the .swap files. Otherwise the start after a crash would complete the swap, which restores
+    the truncated records and loses the records that were flushed after the truncation."""
     log = MemoryLog.create(TP, COMPACT, now_ms=NOW)
     fill(log)
     roll(log)
@@ -537,7 +537,7 @@ def test_truncation_waits_while_a_cleaned_segment_is_put_in_place(log: Partition
 
 
 def test_cleaning_that_is_broken_off_behind_the_exchange_does_not_harm_the_next(log: PartitionLog) -> None:
-    """It left its segment under another name, and the next cleaning took the directory offline for want of the file."""
+    """The segment must keep its final name, or the next cleaning misses the file and takes the directory offline."""
     fill(log)
     roll(log)
     _, work = begun(log)

@@ -1,4 +1,4 @@
-"""What a broker tells of itself: numbers that follow what was done to it."""
+"""The metrics of a broker follow its requests and the state of its logs."""
 
 import math
 from collections.abc import Iterable
