@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.setup.check_text import NOT_YET_PLAIN, bare_error_codes, must_be_plain, rule_numbers, vague_subjects
+from tests.setup.check_text import bare_error_codes, must_be_plain, rule_numbers, vague_subjects
 
 
 @pytest.mark.parametrize(
@@ -48,6 +48,8 @@ def test_comments_and_docstrings_name_their_subject(suffix: str, text: str, line
     assert sorted(line for line, _ in vague_subjects(text, suffix)) == lines
 
 
-def test_subjects_are_checked_in_the_product_the_tests_and_the_benchmarks() -> None:
-    assert all(must_be_plain(Path(name)) for name in ("kstore/new.py", "tests/sim/new.py", "benchmarks/new.c"))
-    assert not any(must_be_plain(Path(name)) for name in ("src/new.c", *NOT_YET_PLAIN))
+@pytest.mark.parametrize(
+    "name", ["kstore/new.py", "src/new.c", "tests/sim/new.py", "benchmarks/new.c", "examples/new.py", "deploy/new.py"]
+)
+def test_subjects_are_checked_in_every_source_directory(name: str) -> None:
+    assert must_be_plain(Path(name))

@@ -26,26 +26,7 @@ VAGUE_START = re.compile(r"\b(What|Of|Where)(?=\s)")
 QUOTED_CODE = re.compile(r"`[^`\n]*`")
 C_COMMENT = re.compile(r"/\*.*?\*/", re.DOTALL)
 STATEMENT_BOUNDARIES = {tokenize.NEWLINE, tokenize.INDENT, tokenize.DEDENT}
-PLAIN_DIRECTORIES = ("benchmarks", "kstore", "tests")
-# These files still have vague subjects. Remove a file from the list when it is rewritten, and add none.
-NOT_YET_PLAIN = {
-    "kstore/cli/consume.py",
-    "kstore/log/storage/disk_space.py",
-    "kstore/server/app.py",
-    "kstore/server/background_tasks.py",
-    "kstore/server/metrics/broker_metrics.py",
-    "kstore/server/topics/catalog.py",
-    "tests/chaos/disk.py",
-    "tests/chaos/test_scenarios.py",
-    "tests/judge/kafka.py",
-    "tests/log/cleaner/test_cleaner.py",
-    "tests/replica/test_fetch_session.py",
-    "tests/server/metrics/test_broker_metrics.py",
-    "tests/sim/disk.py",
-    "tests/sim/faults.py",
-    "tests/sim/plan.py",
-    "tests/sim/surroundings.py",
-}
+PLAIN_DIRECTORIES = ("benchmarks", "deploy", "examples", "kstore", "src", "tests")
 
 
 def rule_numbers(text: str) -> Iterator[tuple[int, str]]:
@@ -101,7 +82,7 @@ def vague_subjects(text: str, suffix: str) -> Iterator[tuple[int, str]]:
 
 
 def must_be_plain(path: Path) -> bool:
-    return path.parts[0] in PLAIN_DIRECTORIES and path.as_posix() not in NOT_YET_PLAIN
+    return path.parts[0] in PLAIN_DIRECTORIES
 
 
 def main() -> int:
