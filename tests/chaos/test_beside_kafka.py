@@ -128,7 +128,7 @@ def assert_all_agree(cluster: Cluster, tools: KafkaTools) -> None:
 
 
 @pytest.mark.parametrize("controller", [KSTORE, KAFKA])
-def test_brokers_of_both_kinds_lead_die_and_control_and_hold_the_same(
+def test_kafka_and_kstore_replicas_stay_equal_through_leader_changes_and_kills(
     start_cluster: StartCluster, tools_39: KafkaTools, tmp_path: Path, controller: str
 ) -> None:
     cluster = start_cluster(kinds=[KSTORE, KAFKA, KSTORE])

@@ -69,7 +69,7 @@ def test_a_record_that_is_read_elsewhere_than_it_was_acknowledged_is_misplaced()
     assert kinds(history([poll((0, "a"), (1, "x"), (2, "b"))], sent)) == ["inconsistent-offsets", "misplaced"]
 
 
-def test_what_was_never_acknowledged_may_be_there_or_not() -> None:
+def test_unacknowledged_record_may_be_present_or_missing() -> None:
     sent = [*sends("a"), *sends("x", "y", producer="q", outcome=UNKNOWN)]
     assert kinds(history([poll((0, "a"), (1, "y"))], sent)) == []
 

@@ -60,7 +60,7 @@ TARGETS: dict[str, Target] = {"leader": leader_of(TOPIC), "controller": controll
 
 @pytest.mark.parametrize("target", TARGETS)
 @pytest.mark.parametrize("fault", REPLICATION_FAULTS)
-def test_what_was_acknowledged_outlives_its_leader_and_the_controller(
+def test_acknowledged_records_survive_failure_of_leader_or_controller(
     cluster: Cluster, fault: str, target: str
 ) -> None:
     codec = {"compression.type": "gzip"} if target == "leader" else {}
@@ -326,7 +326,7 @@ def test_static_members_that_are_bounced_make_no_other_rebalance(cluster: Cluste
             assert assignments() == before
 
 
-def test_what_a_member_had_that_was_killed_others_get(cluster: Cluster) -> None:
+def test_partitions_of_a_killed_member_go_to_the_other_member(cluster: Cluster) -> None:
     cluster.create_groups_topic()
     members: list[GroupReader] = []
 
@@ -433,7 +433,7 @@ def test_a_compacted_topic_keeps_the_latest_of_each_key_while_brokers_are_bounce
 # --- ZooKeeper as an ensemble ---
 
 
-def test_nobody_notices_that_a_member_of_zookeepers_ensemble_is_killed(start_cluster: StartCluster) -> None:
+def test_killing_one_zookeeper_server_changes_no_leader_or_controller(start_cluster: StartCluster) -> None:
     cluster = start_cluster(zookeepers=3)
     cluster.create_groups_topic()
     with Story(cluster, TOPIC, load=full_load) as story:

@@ -47,7 +47,7 @@ def test_repeated_proposal_succeeds() -> None:
         (IsrProposal(1, 7, 4, {1: -1, 2: -1, 3: 90}), IneligibleReplicaError),
     ],
 )
-def test_what_is_refused(proposal: IsrProposal, error: type[KafkaError]) -> None:
+def test_stale_or_invalid_isr_proposal_is_refused(proposal: IsrProposal, error: type[KafkaError]) -> None:
     with pytest.raises(error):
         decide(proposal)
 

@@ -111,7 +111,7 @@ def broken(name: str, error: int, told: dict[str, Any], found: dict[str, Any]) -
 
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize(("name", "error"), CASES, ids=[f"{n}-{errno.errorcode.get(e, 'short')}" for n, e in CASES])
-def test_whatever_call_fails_nothing_acknowledged_is_lost(victim: Victim, name: str, error: int) -> None:
+def test_failed_system_call_loses_no_acknowledged_record(victim: Victim, name: str, error: int) -> None:
     kinds = FAILURES[name][0]
     whole = victim.run(kinds, 0, error)
     assert list(broken(name, error, **whole)) == []

@@ -102,7 +102,7 @@ def check_all(directory: Path, acknowledged: Acknowledged) -> None:
     manager.close_handles()
 
 
-def test_what_was_acknowledged_survives_kill_9(tmp_path: Path) -> None:
+def test_acknowledged_records_survive_kill_9(tmp_path: Path) -> None:
     chance = random.Random(ROUNDS)
     acknowledged: Acknowledged = {}
     directory = tmp_path

@@ -61,7 +61,7 @@ def life(log: MemoryLog) -> tuple[list[int], int]:
 
 @pytest.mark.parametrize("code", [errno.EIO, errno.ENOSPC, errno.EMFILE])
 @pytest.mark.parametrize("and_all_after", [False, True])
-def test_whatever_operation_fails_nothing_acknowledged_is_lost(code: int, and_all_after: bool) -> None:
+def test_failed_file_operation_loses_no_acknowledged_record(code: int, and_all_after: bool) -> None:
     counted = FailNth(0, 0)
     log = MemoryLog.create(TP, CONFIG, now_ms=NOW)
     log.memory.fault = counted

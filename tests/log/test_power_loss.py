@@ -138,7 +138,7 @@ def shortened(batches: int, name: str, size: int) -> MemoryDirectory:
     return log.memory
 
 
-def test_what_is_missing_below_the_log_start_takes_nothing_above_it_along() -> None:
+def test_hole_below_the_log_start_loses_no_record_above_it() -> None:
     directory = shortened(15, "00000000000000000000.log", 2 * SIZE)
     log = opened(directory, LogConfig(segment_bytes=6 * SIZE), 7, 0)
     assert [segment.base_offset for segment in log.segments] == [6, 12]
@@ -256,7 +256,7 @@ class Life:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_whatever_a_power_loss_leaves_is_a_log_with_all_that_was_confirmed(seed: int) -> None:
+def test_power_loss_at_any_moment_keeps_all_confirmed_records(seed: int) -> None:
     life = Life(seed)
     life.run(30)
     assert any(moment.confirmed for moment in life.moments)
@@ -365,7 +365,7 @@ class Deletions:
 
 
 @pytest.mark.parametrize("seed", range(60))
-def test_a_log_of_which_segments_were_deleted_has_no_hole_and_all_that_was_confirmed_above_its_start(seed: int) -> None:
+def test_power_loss_after_segment_deletion_keeps_confirmed_records_without_a_hole(seed: int) -> None:
     """A deleted segment may never have been flushed, although the recovery point has passed it."""
     life = Deletions(seed)
     for _ in range(50):

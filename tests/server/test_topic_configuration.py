@@ -306,7 +306,7 @@ def test_min_insync_replicas_applies_to_acks_all(topic):
 
 
 @shows("flush.messages")
-def test_so_many_records_are_on_the_disk_before_they_are_acknowledged(topic):
+def test_flush_messages_flushes_every_nth_record_before_it_is_acknowledged(topic):
     topic.produce(b"a")
     assert topic.log(lambda log: log.recovery_point) == 0
     topic.set("flush.messages", "2")

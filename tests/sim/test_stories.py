@@ -37,7 +37,7 @@ def test_a_new_controller_notices_a_leader_that_came_back_while_there_was_none(s
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3, 4])
-def test_a_broker_that_came_back_does_not_obey_what_was_meant_for_its_earlier_life(seed: int) -> None:
+def test_restarted_broker_refuses_requests_for_its_earlier_registration(seed: int) -> None:
     """The old session has not expired, so a newly elected controller does not know that the broker has restarted.
 
     The broker must refuse its requests. Otherwise it would lead in the old epoch without its lost tail.
@@ -77,7 +77,7 @@ POWER_CUTS = [Event(at_s, "power", broker, 1.0) for at_s in (20.0, 50.0) for bro
 
 
 @pytest.mark.parametrize("seed", [1, 3, 4])
-def test_what_is_flushed_before_it_is_acknowledged_survives_the_end_of_all_machines(
+def test_records_flushed_before_acknowledgement_survive_power_loss_of_all_brokers(
     monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
     """This needs flush.messages=1. Without it, each of these seeds loses acknowledged records, as Kafka would."""

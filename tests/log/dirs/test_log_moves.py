@@ -275,7 +275,7 @@ def fail_at(monkeypatch: pytest.MonkeyPatch, call: int, number: int) -> list[str
 
 
 @pytest.mark.parametrize("number", [errno.EIO, errno.ENOSPC, errno.EMFILE], ids=["EIO", "ENOSPC", "EMFILE"])
-def test_whichever_call_fails_at_the_end_there_is_one_replica_with_all_records(
+def test_failed_call_during_a_move_leaves_one_replica_with_all_records(
     tmp_path: Path, managers: MakeManager, number: int
 ) -> None:
     """This holds in the same process and after a restart. The move is retried unless a directory has failed."""

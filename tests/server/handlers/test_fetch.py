@@ -530,7 +530,7 @@ def test_fetch_of_a_diverged_follower_does_not_count(broker, client, monkeypatch
     assert broker.call(held) == {2: 2}
 
 
-def test_a_follower_has_fetched_once_however_long_its_fetch_has_waited(broker, client, monkeypatch):
+def test_waiting_fetch_of_a_follower_counts_only_once(broker, client, monkeypatch):
     """The follower has not caught up with records that arrived while its fetch waited (rule fetch-counts-once)."""
     filled(client, "once")
     with_follower(broker, monkeypatch, "once")

@@ -649,7 +649,7 @@ def consumer_is_told(leader: Leader, number: int, offset: int) -> int:
     return found
 
 
-def test_a_paused_leader_does_not_send_a_consumer_back_that_the_next_one_has_served(leader: Leader) -> None:
+def test_paused_leader_does_not_answer_offset_out_of_range(leader: Leader) -> None:
     """The new leader may have served that offset, and the error would make the consumer reset its position."""
     follower = settled(leader, 2)
     leader.append(7)

@@ -382,7 +382,7 @@ def test_acks_all_waits_on_in_a_new_epoch_of_the_same_leader(broker, client):
     assert client.receive().responses[0].partition_responses[0].error_code == NONE
 
 
-def test_acks_all_hears_of_another_leader(broker, client):
+def test_waiting_acks_all_request_fails_after_a_leader_change(broker, client):
     client.create_topic("new.leader")
     with_follower(broker, "new.leader")
     client.send(produce_request({("new.leader", 0): GOOD}, acks=-1, timeout_ms=20_000), 9)
@@ -418,14 +418,14 @@ def test_a_follower_returns_not_leader_with_the_current_leader(broker, client):
     )
 
 
-def test_too_few_replicas_in_sync_are_told_before_anything_is_stored(broker, client):
+def test_acks_all_fails_before_append_if_the_isr_is_below_the_minimum(broker, client):
     client.create_topic("too.few", min_insync_replicas="2")
     with_follower(broker, "too.few", isr=(1,))
     assert client.produce("too.few", GOOD).error_code == NOT_ENOUGH_REPLICAS
     assert client.produce("too.few", GOOD, acks=1).base_offset == 0
 
 
-def test_replicas_that_leave_before_the_answer_are_told_and_the_record_stays(broker, client):
+def test_acks_all_fails_after_append_if_the_isr_shrinks_below_the_minimum(broker, client):
     """The record is not acknowledged, so it may be read or be lost."""
     client.create_topic("too.few.by.now", min_insync_replicas="2")
     with_follower(broker, "too.few.by.now")
@@ -496,7 +496,7 @@ def test_a_batch_committed_during_its_flush_is_acknowledged_after_the_flush(brok
     assert client.receive().responses[0].partition_responses[0].error_code == NONE
 
 
-def test_nothing_is_seen_before_it_is_flushed_where_a_flush_is_asked_for(broker, client, held_flush):
+def test_record_that_requires_a_flush_is_not_visible_before_the_flush(broker, client, held_flush):
     client.create_topic("held.seen", flush_messages="2")
     assert client.produce("held.seen", batch(b"first")).error_code == NONE
     client.send(produce_request({("held.seen", 0): batch(b"second")}, acks=1), 9)

@@ -58,7 +58,7 @@ def test_many_producers_that_wait_for_the_disk_are_all_answered(start_broker: St
     assert broker.call(lambda app: app.context.replicas.get("t", 0).log.recovery_point) == 400
 
 
-def test_what_a_follower_holds_is_durable_when_its_flush_is_over(start_broker: StartBroker) -> None:
+def test_records_of_a_follower_are_durable_after_its_flush(start_broker: StartBroker) -> None:
     broker = start_broker()
     broker.connect().create_topic("t")
 
