@@ -1,6 +1,6 @@
 """The faults of Kafka's own system tests (tests/kafkatest/tests), one scenario each.
 
-Not here: those of transactions, quotas and security, which kstore does not have yet.
+The scenarios of transactions, quotas and security are not in this file.
 """
 
 import json
