@@ -191,5 +191,5 @@ class Complaints(logging.Handler):
         self._take = take
 
     def emit(self, record: logging.LogRecord) -> None:
-        if record.exc_info is not None and record.exc_info[1] is not None:
+        if record.exc_info and record.exc_info[1] is not None:
             self._take(record.getMessage(), record.exc_info[1])

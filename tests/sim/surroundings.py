@@ -32,10 +32,6 @@ def room() -> str:
     return os.path.join(base, f"kstore-sim-{os.getuid()}-{os.getpid()}")
 
 
-def fsync_no_directory(_directory: str) -> None:
-    """Does nothing, because a simulation needs no real sync."""
-
-
 def touching(loop: SimLoop, method: Callable[..., Any], log_of: Callable[[Any], Any]) -> Callable[..., Any]:
     """Wraps a method so that each call marks its log for the next check."""
 

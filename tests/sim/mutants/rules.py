@@ -175,7 +175,7 @@ MUTANTS = (
     ),
     Mutant(
         "maximal-isr/1",
-        "the high watermark does not wait for who is about to join",
+        "the high watermark does not wait for a replica that is about to join",
         "replica.leader:Leader._isr_ends_below",
         "if other < end and (replica in maximal or self._is_about_to_join(replica, other, leader_end))",
         "if other < end and replica in maximal",
@@ -212,14 +212,14 @@ MUTANTS = (
     ),
     Mutant(
         "isr-expansion/1",
-        "who has not reached the high watermark may join",
+        "a replica that has not reached the high watermark may join",
         "replica.leader:Leader._maybe_expand_isr",
         "if end_offset < self.log.high_watermark or end_offset < self.epoch_start_offset:",
         "if end_offset < self.epoch_start_offset:",
     ),
     Mutant(
         "isr-expansion/2",
-        "who has not reached the epoch's start may join",
+        "a replica that has not reached the epoch's start may join",
         "replica.leader:Leader._maybe_expand_isr",
         "if end_offset < self.log.high_watermark or end_offset < self.epoch_start_offset:",
         "if end_offset < self.log.high_watermark:",
@@ -227,7 +227,7 @@ MUTANTS = (
     ),
     Mutant(
         "isr-expansion/3",
-        "who is not alive may join",
+        "a replica that is not alive may join",
         "replica.leader:Leader._maybe_expand_isr",
         "or replica_id in state.isr or replica_id not in self.alive:",
         "or replica_id in state.isr:",
@@ -235,14 +235,14 @@ MUTANTS = (
     ),
     Mutant(
         "maximal-isr/2",
-        "who is about to join does not count for the high watermark",
+        "a replica that is about to join does not count for the high watermark",
         "replica.isr:PendingExpand.maximal",
         "return self.isr | {self.joining}",
         "return self.isr",
     ),
     Mutant(
         "maximal-isr/3",
-        "who is about to leave does not count for the high watermark",
+        "a replica that is about to leave does not count for the high watermark",
         "replica.isr:PendingShrink.maximal",
         "return self.isr",
         "return self.isr - self.lagging",
@@ -278,14 +278,14 @@ MUTANTS = (
     ),
     Mutant(
         "lag-by-time",
-        "who has lagged for too long stays in sync",
+        "a replica that has lagged for too long stays in sync",
         "replica.leader:Leader.maybe_shrink_isr",
         "if not lagging:",
         "if True:",
     ),
     Mutant(
         "isr-expansion/4",
-        "the controller takes who is not alive, or shuts down, into the ISR",
+        "the controller takes a broker that is not alive, or shuts down, into the ISR",
         "cluster.alter_partition:decide_isr",
         "if replica not in current.isr and (broker is None or replica in shutting_down):",
         "if False:",
@@ -314,7 +314,7 @@ MUTANTS = (
     ),
     Mutant(
         "last-replica-standing/2",
-        "one that is away and may be the only holder is not waited for",
+        "the controller does not wait for a stopped replica that may have the only copy",
         "cluster.last_replica_standing:must_wait_for_silent_replicas",
         "return is_restored(partition) or 0 < suspects < min(min_isr, len(partition.replicas))",
         "return False",
@@ -437,7 +437,7 @@ MUTANTS = (
     ),
     Mutant(
         "broker-epoch/4",
-        "a new controller does not notice who has restarted while there was none",
+        "a new controller does not notice a broker that has restarted while there was none",
         "cluster.controller_decisions:ControllerDecisions._restarted_since_write",
         "if replica in brokers and brokers[replica].epoch > partition.mzxid >= 0",
         "if False",
