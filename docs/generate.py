@@ -94,14 +94,11 @@ def supported_broker_keys() -> str:
 
 def broker_keys_without_effect() -> str:
     others = (SUPPORTED, CLUSTER_ONLY, REFUSED)
-    return table(
-        ("key", "default", "reason"),
-        (
-            (f"`{key.name}`", shown_default(key), REASONS[key.effect])
-            for key in broker_keys()
-            if key.effect not in others and key.name not in REFUSED_IN_CLUSTER
-        ),
-    )
+    by_reason: dict[str, list[str]] = {}
+    for key in broker_keys():
+        if key.effect not in others and key.name not in REFUSED_IN_CLUSTER:
+            by_reason.setdefault(REASONS[key.effect], []).append(f"`{key.name}`")
+    return table(("reason", "keys"), ((reason, ", ".join(names)) for reason, names in by_reason.items()))
 
 
 def refused_broker_keys() -> str:
