@@ -12,12 +12,16 @@ from typing import Any, NamedTuple, TypeAlias
 JsonObject: TypeAlias = dict[str, Any]
 
 ZERO_UUID = bytes(16)
+LONG_MAX = 2**63 - 1
+METADATA_TOPIC = "__cluster_metadata"
 
 NO_PRODUCER_ID = -1
 NO_PRODUCER_EPOCH = -1
 NO_SEQUENCE = -1
 NO_PARTITION_LEADER_EPOCH = -1
 NO_TIMESTAMP = -1
+# The leader of a partition that has none (LeaderConstants.java).
+NO_LEADER = -1
 
 # Special timestamps of ListOffsets (ListOffsetsRequest.java; KIP-734, KIP-1005).
 LATEST_TIMESTAMP = -1

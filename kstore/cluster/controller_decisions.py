@@ -18,7 +18,7 @@ from typing import NamedTuple
 from kstore.cluster.alter_partition import IsrProposal, decide_isr
 from kstore.cluster.broker_requests import BrokerRequest, BrokerRequestBatch
 from kstore.cluster.election import elect_in_sync, elect_preferred, elect_unclean, next_state, remove_follower
-from kstore.cluster.image import NO_LEADER, BrokerImage, ClusterImage, PartitionImage, TopicImage
+from kstore.cluster.image import BrokerImage, ClusterImage, PartitionImage, TopicImage
 from kstore.cluster.last_replica_standing import (
     IsrIntegrity,
     LogEnd,
@@ -52,7 +52,7 @@ from kstore.errors import (
     StaleBrokerEpochError,
     UnknownTopicOrPartitionError,
 )
-from kstore.model import TopicPartition
+from kstore.model import NO_LEADER, TopicPartition
 
 log = logging.getLogger(__name__)
 

@@ -8,7 +8,8 @@ Kafka: Election.scala, PartitionLeaderElectionAlgorithms in PartitionStateMachin
 
 from collections.abc import Container
 
-from kstore.cluster.image import NO_LEADER, PartitionImage
+from kstore.cluster.image import PartitionImage
+from kstore.model import NO_LEADER
 
 RECOVERED, RECOVERING = 0, 1
 

@@ -18,8 +18,6 @@ METADATA_VERSION = "metadata.version"
 # Level 1 allows version 1 of the records of transactions, level 2 gives each transaction an epoch (KIP-890).
 TRANSACTION_VERSION = "transaction.version"
 
-# The leader of a partition that has none (LeaderConstants.java).
-NO_LEADER = -1
 
 # Ids of security protocols in requests (SecurityProtocol.java).
 PROTOCOL_IDS = {"PLAINTEXT": 0, "SSL": 1, "SASL_PLAINTEXT": 2, "SASL_SSL": 3}

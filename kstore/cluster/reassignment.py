@@ -9,14 +9,14 @@ Kafka: KafkaController.onPartitionReassignment, ControllerContext.ReplicaAssignm
 
 from collections.abc import Container, Iterable
 
-from kstore.cluster.image import NO_LEADER, PartitionImage
+from kstore.cluster.image import PartitionImage
 from kstore.errors import (
     InvalidReplicaAssignmentError,
     KafkaError,
     NoReassignmentInProgressError,
     UnknownTopicOrPartitionError,
 )
-from kstore.model import TopicPartition
+from kstore.model import NO_LEADER, TopicPartition
 
 
 def is_reassigning(partition: PartitionImage) -> bool:

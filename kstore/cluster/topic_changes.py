@@ -11,7 +11,7 @@ from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage, TopicImage
 from kstore.cluster.reassignment import is_reassigning
 from kstore.cluster.records import DIRECTORIES_FROM
 from kstore.cluster.replica_assignment import Rotation, assign_replicas, start_after
-from kstore.cluster.topic_names import INTERNAL_TOPICS, METADATA_TOPIC, TakenNames, validate_topic_name
+from kstore.cluster.topic_names import INTERNAL_TOPICS, TakenNames, validate_topic_name
 from kstore.errors import (
     InvalidPartitionsError,
     InvalidReplicaAssignmentError,
@@ -22,7 +22,7 @@ from kstore.errors import (
     ReassignmentInProgressError,
     TopicAlreadyExistsError,
 )
-from kstore.model import TopicPartition, random_uuid
+from kstore.model import METADATA_TOPIC, TopicPartition, random_uuid
 from kstore.protocol.messages.metadata_records import (
     ConfigRecord,
     PartitionChangeRecord,

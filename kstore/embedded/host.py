@@ -20,13 +20,12 @@ from kstore.errors import (
     UnknownTopicOrPartitionError,
 )
 from kstore.log.cleaner.cleaner import CleaningWork
-from kstore.log.config import LONG_MAX
 from kstore.log.dirs.background_work import FlushWork, Work
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.append import LogAppendInfo
 from kstore.log.partition.partition_log import HIGH_WATERMARK, FetchData, PartitionLog
 from kstore.log.segment.page_cache_warmup import warm_page_cache
-from kstore.model import TopicPartition
+from kstore.model import LONG_MAX, TopicPartition
 from kstore.replica.effects import Effect
 from kstore.replica.partition import Partition
 

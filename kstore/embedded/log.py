@@ -29,8 +29,9 @@ from kstore.embedded.readonly import ReadonlyLog, open_readonly
 from kstore.embedded.single import open_single
 from kstore.embedded.truncation_watch import OwnTruncations, TruncationWatch
 from kstore.errors import ClosedError
-from kstore.log.config import LONG_MAX, PRODUCER_COMPRESSION
+from kstore.log.config import PRODUCER_COMPRESSION
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.model import LONG_MAX
 from kstore.replica.partition import Partition
 
 if TYPE_CHECKING:

@@ -46,10 +46,9 @@ from kstore.log.storage.directory import (
     parse_partition_dir_name,
     partition_dir_name,
 )
-from kstore.model import TopicPartition
+from kstore.model import LONG_MAX, TopicPartition
 
 SET_ASIDE = (DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, STRAY_DIR_SUFFIX)
-LONG_MAX = 2**63 - 1
 
 # Minimum and maximum delay between two checks for new records.
 SHORTEST_SLEEP_S = 0.001

@@ -8,10 +8,11 @@ A `LogConfig` is a value: a change makes a new one, and `PartitionLog.update_con
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from kstore.model import LONG_MAX
+
 if TYPE_CHECKING:
     from kstore.config_def import ConfigValue
 
-LONG_MAX = 2**63 - 1
 
 CREATE_TIME = 0
 LOG_APPEND_TIME = 1

@@ -10,7 +10,6 @@ from collections.abc import Callable, Mapping
 from kstore.config_def import ConfigKey, ConfigValue
 from kstore.errors import InvalidConfigError
 
-SINGLE = "replication"
 TIERS = "tiers"
 MAGIC = "magic"
 

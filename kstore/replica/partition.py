@@ -28,7 +28,7 @@ from kstore.log.partition.partition_log import (
     PartitionLog,
     TimestampAndOffset,
 )
-from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID, TopicPartition
+from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, NO_LEADER, ZERO_UUID, TopicPartition
 from kstore.replica.effects import (
     NO_EFFECTS,
     Effect,
@@ -50,7 +50,6 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-NO_LEADER = -1
 # Replica ids of clients that are no replicas: consumers, and debugging tools that read from any replica
 # (FetchRequest.java).
 CONSUMER = -1

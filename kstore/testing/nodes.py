@@ -8,12 +8,12 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
-from kstore.cluster.image import NO_LEADER, ClusterImage, PartitionImage
+from kstore.cluster.image import ClusterImage, PartitionImage
 from kstore.cluster.topic_names import TRANSACTIONS_TOPIC
 from kstore.embedded.closing import close_all
 from kstore.embedded.store import find_topic
 from kstore.errors import ClosedError, LeaderNotAvailableError, UnknownTopicOrPartitionError
-from kstore.model import TopicPartition
+from kstore.model import NO_LEADER, TopicPartition
 from kstore.replica.partition import Partition
 from kstore.testing.node import NewDispatcher, Node
 from kstore.testing.waiting import CLIENT_TIMEOUT_S, poll, wait_for

@@ -10,10 +10,9 @@ from typing import Any, NamedTuple
 from kstore._native.record import ABORT_MARKER, COMMIT_MARKER, Record, parse_control_record
 from kstore._native.wire import Struct
 from kstore.errors import CorruptRecordError, KafkaError, UnsupportedVersionError
-from kstore.model import JsonObject, uuid_to_text
+from kstore.model import METADATA_TOPIC, JsonObject, uuid_to_text
 from kstore.protocol.schema import Field, Message, MessageStruct, within
 
-METADATA_TOPIC = "__cluster_metadata"
 MARKERS = {ABORT_MARKER: "ABORT", COMMIT_MARKER: "COMMIT"}
 
 

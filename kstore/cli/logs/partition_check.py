@@ -29,7 +29,7 @@ from kstore.cli.output import Progress
 from kstore.errors import CorruptRecordError
 from kstore.log.producers.producer_entry import ProducerEntry
 from kstore.log.producers.producer_snapshots import decode_snapshot
-from kstore.log.storage.checkpoint_file import INT_MAX, LONG_MAX, parse_entries, parse_numbers
+from kstore.log.storage.checkpoint_file import INT_MAX, parse_entries, parse_numbers
 from kstore.log.storage.directory import (
     CLEANED_SUFFIX,
     DAMAGED_SUFFIX,
@@ -40,7 +40,7 @@ from kstore.log.storage.directory import (
     file_name,
     parse_partition_metadata,
 )
-from kstore.model import uuid_to_text
+from kstore.model import LONG_MAX, uuid_to_text
 
 T = TypeVar("T")
 

@@ -12,8 +12,8 @@ from kstore.errors import CorruptRecordError
 from kstore.log.dirs.meta_properties import parse_properties
 from kstore.log.producers.producer_snapshots import decode_snapshot
 from kstore.log.segment.transaction_index import ENTRY as TXN_ENTRY
-from kstore.log.storage.checkpoint_file import INT_MAX, LONG_MAX, parse_entries, parse_numbers
-from kstore.model import JsonObject
+from kstore.log.storage.checkpoint_file import INT_MAX, parse_entries, parse_numbers
+from kstore.model import LONG_MAX, JsonObject
 
 OFFSET_ENTRY = struct.Struct(">ii")
 TIME_ENTRY = struct.Struct(">qi")

@@ -5,12 +5,13 @@ acknowledged records, and partitions would refuse the markers of transaction coo
 that has fallen behind since. And the next block of producer ids was given out already.
 """
 
-from kstore.cluster.image import NO_LEADER, PartitionImage
+from kstore.cluster.image import PartitionImage
 from kstore.cluster.last_replica_standing import RESTORED
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.session import Session
 from kstore.cluster.zk.store import ClusterStore
 from kstore.errors import ConfigError, CorruptMetadataError
+from kstore.model import NO_LEADER
 
 # A leader epoch is at least the number of seconds since the start of 2025, so that a second restore of the same backup
 # gets higher epochs than the first. It fits into an int32 until 2093.

@@ -7,11 +7,11 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from kstore.cluster.image import NO_LEADER, PROTOCOL_IDS, BrokerEndpoint, BrokerImage, PartitionImage
+from kstore.cluster.image import PROTOCOL_IDS, BrokerEndpoint, BrokerImage, PartitionImage
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.cluster.zk.security import is_sensitive
 from kstore.errors import CorruptMetadataError, InvalidTopicError
-from kstore.model import JsonObject, TopicPartition, uuid_from_text, uuid_to_text
+from kstore.model import NO_LEADER, JsonObject, TopicPartition, uuid_from_text, uuid_to_text
 
 BROKER_IDS = "/brokers/ids"
 TOPICS = "/brokers/topics"

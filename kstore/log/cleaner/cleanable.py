@@ -4,7 +4,7 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from kstore.log.config import LONG_MAX
+from kstore.model import LONG_MAX
 
 
 class SegmentFacts(NamedTuple):

@@ -16,10 +16,9 @@ from kstore.log.cleaner.cleanable import Cleanable, LogFacts, SegmentFacts, clea
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.cleaner.steps import RENAME, SWAP, WAIT, SyncFailedError
 from kstore.log.cleaner.throttle import Throttle
-from kstore.log.config import LONG_MAX
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.delay import Delay
-from kstore.model import TopicPartition
+from kstore.model import LONG_MAX, TopicPartition
 
 if TYPE_CHECKING:
     from kstore.log.cleaner.cleaning import Cleaning

@@ -24,7 +24,6 @@ from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.cleaner.groups import SegmentSizes, group_segments
 from kstore.log.cleaner.steps import RENAME, SLICE, SWAP, WAIT, LogTruncatedError, SyncFailedError
 from kstore.log.cleaner.transactions import WalkedTransactions
-from kstore.log.config import LONG_MAX
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.transaction_index import AbortedTxn
@@ -39,6 +38,7 @@ from kstore.log.storage.directory import (
 )
 from kstore.log.storage.files import RecordsFile
 from kstore.log.storage.log_dir import OUT_OF_DESCRIPTORS
+from kstore.model import LONG_MAX
 
 INT_MAX = 2**31 - 1
 # The bit in a batch's attributes (DefaultRecordBatch.java).

@@ -10,8 +10,8 @@ from collections.abc import Iterable
 from kstore._native.batch import RecordBatch
 from kstore._native.compaction import OpenTransactions
 from kstore._native.record import ABORT_MARKER, COMMIT_MARKER
-from kstore.log.config import LONG_MAX
 from kstore.log.segment.transaction_index import AbortedTxn
+from kstore.model import LONG_MAX
 
 
 class WalkedTransactions:

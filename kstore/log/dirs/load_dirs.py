@@ -40,12 +40,11 @@ from kstore.log.storage.directory import (
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import OUT_OF_DESCRIPTORS, LogDir
-from kstore.model import TopicPartition
+from kstore.model import METADATA_TOPIC, TopicPartition
 
 logger = logging.getLogger(__name__)
 
 CLEAN_SHUTDOWN_FILE = ".kafka_cleanshutdown"
-METADATA_TOPIC = "__cluster_metadata"
 IGNORED_DIRECTORIES = ("remote-log-index-cache", "lost+found")
 
 # True if the partition, with this topic id or with none, belongs to no topic of the cluster.

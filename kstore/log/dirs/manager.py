@@ -15,7 +15,7 @@ from kstore.errors import KafkaError, KafkaStorageError, NotCachedError
 from kstore.isolation import isolated
 from kstore.log.cleaner.cleaner import LogCleaner
 from kstore.log.cleaner.config import CleanerConfig
-from kstore.log.config import LONG_MAX, LogConfig
+from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import (
     FlushWork,
     InitialSyncWork,
@@ -40,6 +40,7 @@ from kstore.log.storage.checkpoint_file import (
 from kstore.log.storage.delay import Delays
 from kstore.log.storage.disk_space import NO_SPACE, RESERVE_BYTES, RESERVE_BYTES_PER_PARTITION
 from kstore.log.storage.log_dir import CHECKPOINTS, LogDir
+from kstore.model import LONG_MAX
 from kstore.rate_limited_logger import RateLimitedLogger
 
 logger = logging.getLogger(__name__)

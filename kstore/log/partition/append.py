@@ -23,8 +23,8 @@ from kstore.errors import (
     MessageTooLargeError,
     UnsupportedForMessageFormatError,
 )
-from kstore.log.config import LOG_APPEND_TIME, LONG_MAX, PRODUCER_COMPRESSION, LogConfig
-from kstore.model import NO_TIMESTAMP, TopicPartition
+from kstore.log.config import LOG_APPEND_TIME, PRODUCER_COMPRESSION, LogConfig
+from kstore.model import LONG_MAX, NO_TIMESTAMP, TopicPartition
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
@@ -34,7 +34,6 @@ __all__ = ["AppendRules", "CheckedBatch", "LogAppendInfo", "SlowBatchError", "ch
 CLIENT = "client"
 COORDINATOR = "coordinator"
 REPLICATION = "replication"
-RAFT_LEADER = "raft_leader"  # records of a metadata log, which may have any base offset
 
 # Minimum value of the length field, in any record format. A smaller one is damage (LegacyRecord.java).
 MIN_LENGTH = 14

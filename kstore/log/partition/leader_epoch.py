@@ -17,11 +17,11 @@ from kstore._native.hot_fields import LeaderEpochFields
 from kstore.log.storage.checkpoint_file import (
     INT_MAX,
     LEADER_EPOCH_CHECKPOINT,
-    LONG_MAX,
     format_entries,
     parse_entries,
     parse_numbers,
 )
+from kstore.model import LONG_MAX
 
 UNDEFINED_EPOCH = -1
 UNDEFINED_EPOCH_OFFSET = -1

@@ -37,6 +37,7 @@ from kstore.log.storage.directory import (
     parse_partition_metadata,
 )
 from kstore.log.storage.files import Directory
+from kstore.model import LONG_MAX
 
 logger = logging.getLogger(__name__)
 
@@ -44,7 +45,6 @@ logger = logging.getLogger(__name__)
 KRAFT_SNAPSHOT_DELETED = ".checkpoint.deleted"
 
 PLAIN_SUFFIXES = (LOG_SUFFIX, *INDEX_SUFFIXES, ".snapshot", "checkpoint", PARTITION_METADATA)
-LONG_MAX = 2**63 - 1
 
 
 class LoadedLog(NamedTuple):

@@ -12,7 +12,7 @@ from threading import Lock
 from kstore._native.hot_fields import LogFields
 from kstore._native.record import ABORT_MARKER
 from kstore.errors import InconsistentTopicIdError, OffsetOutOfRangeError
-from kstore.log.config import LONG_MAX, LogConfig
+from kstore.log.config import LogConfig
 from kstore.log.partition.append import AppendRules
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.partition.load_options import LoadOptions
@@ -20,7 +20,7 @@ from kstore.log.partition.loading import LoadedLog
 from kstore.log.producers.producer_entry import ProducerEntry
 from kstore.log.segment.segment import Segment
 from kstore.log.storage.directory import PARTITION_METADATA, format_partition_metadata
-from kstore.model import uuid_to_text
+from kstore.model import LONG_MAX, uuid_to_text
 
 
 class LogState(LogFields):

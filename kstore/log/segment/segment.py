@@ -13,7 +13,7 @@ from kstore._native import leader_append
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.config import LogConfig
 from kstore.log.segment import segment_reader
-from kstore.log.segment.segment_files import LONG_MAX, MAX_RELATIVE_OFFSET, NOT_LOADED, IndexPoint, SegmentFiles
+from kstore.log.segment.segment_files import MAX_RELATIVE_OFFSET, NOT_LOADED, IndexPoint, SegmentFiles
 from kstore.log.segment.segment_reader import is_time_of, leads_to
 from kstore.log.segment.transaction_index import AbortedTxn
 from kstore.log.storage.directory import (
@@ -23,7 +23,7 @@ from kstore.log.storage.directory import (
 )
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
-from kstore.model import NO_TIMESTAMP
+from kstore.model import LONG_MAX, NO_TIMESTAMP
 from kstore.rate_limited_logger import RateLimitedLogger
 
 if TYPE_CHECKING:

@@ -25,14 +25,13 @@ from kstore.log.storage.directory import (
     file_name,
 )
 from kstore.log.storage.files import Directory, Header, OffsetIndexFile, RecordsFile, TimeIndexFile
-from kstore.model import NO_TIMESTAMP
+from kstore.model import LONG_MAX, NO_TIMESTAMP
 from kstore.rate_limited_logger import RateLimitedLogger
 
 logger = logging.getLogger(__name__)
 _rarely = RateLimitedLogger(logger)
 
 MAX_RELATIVE_OFFSET = 2**31 - 1
-LONG_MAX = 2**63 - 1
 
 NOT_LOADED = -(2**63)  # A timestamp that is read from the files when it is first needed.
 

@@ -9,10 +9,10 @@ from typing import NamedTuple
 from kstore._native.batch import LOG_OVERHEAD
 from kstore._native.records import FileSlice
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
-from kstore.log.segment.segment_files import LONG_MAX, NOT_LOADED, SegmentFiles
+from kstore.log.segment.segment_files import NOT_LOADED, SegmentFiles
 from kstore.log.storage.directory import LOG_SUFFIX
 from kstore.log.storage.files import RecordsFile
-from kstore.model import NO_PARTITION_LEADER_EPOCH, NO_TIMESTAMP
+from kstore.model import LONG_MAX, NO_PARTITION_LEADER_EPOCH, NO_TIMESTAMP
 
 logger = logging.getLogger(__name__)
 

@@ -14,14 +14,13 @@ import os
 from collections.abc import Iterable, Mapping, Sequence
 
 from kstore.errors import CorruptRecordError
-from kstore.model import TopicPartition
+from kstore.model import LONG_MAX, TopicPartition
 
 VERSION = 0
 INT_MAX = 2**31 - 1
 READ_SIZE = 64 * 1024
 # Size of the first read, enough for most files. A start reads thousands, and a large buffer costs more than the read.
 SMALL_FILE_SIZE = 1024
-LONG_MAX = 2**63 - 1
 
 RECOVERY_POINT_CHECKPOINT = "recovery-point-offset-checkpoint"
 LOG_START_OFFSET_CHECKPOINT = "log-start-offset-checkpoint"

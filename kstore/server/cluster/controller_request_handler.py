@@ -8,7 +8,7 @@ import logging
 from collections.abc import Callable, Iterable, Set
 from typing import TYPE_CHECKING
 
-from kstore.cluster.image import NO_LEADER, TOPIC_RESOURCE, ClusterImage
+from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.errors import (
     NONE,
@@ -17,7 +17,7 @@ from kstore.errors import (
     StaleBrokerEpochError,
     StaleControllerEpochError,
 )
-from kstore.model import ZERO_UUID, TopicPartition, uuid_to_text
+from kstore.model import NO_LEADER, ZERO_UUID, TopicPartition, uuid_to_text
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest
 from kstore.protocol.messages.stop_replica import StopReplicaRequest
 from kstore.protocol.messages.update_metadata import UpdateMetadataRequest

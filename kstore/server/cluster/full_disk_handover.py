@@ -16,13 +16,13 @@ from asyncio.tasks import sleep
 from collections.abc import Callable, Collection, Iterable
 from typing import TYPE_CHECKING
 
-from kstore.cluster.image import NO_LEADER, PartitionImage
+from kstore.cluster.image import PartitionImage
 from kstore.cluster.zk.log_dir_events import EVENT_PREFIX, log_dir_event_json
 from kstore.cluster.zk.session import Session
 from kstore.cluster.zk.turns import Turns
 from kstore.cluster.zk.znodes import HANDOVER
 from kstore.errors import NONE, CorruptMetadataError, KafkaStorageError, SessionLostError, StaleControllerEpochError
-from kstore.model import TopicPartition
+from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest
 from kstore.replica.fetcher import Fetcher
 from kstore.replica.partition import Partition

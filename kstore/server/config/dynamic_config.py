@@ -25,7 +25,6 @@ log = logging.getLogger(__name__)
 # ConfigResource.Type
 TOPIC = 2
 BROKER = 4
-BROKER_LOGGER = 8
 
 # AlterConfigOp.OpType
 SET = 0

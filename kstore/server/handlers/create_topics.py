@@ -13,7 +13,6 @@ from collections import Counter
 from kstore._native.connection import Request
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TooManyRecordsError, TopicCreation, TopicSize
-from kstore.cluster.topic_names import METADATA_TOPIC
 from kstore.errors import (
     NONE,
     InvalidConfigError,
@@ -23,7 +22,7 @@ from kstore.errors import (
     PartlyRefusedError,
     TopicAuthorizationError,
 )
-from kstore.model import ZERO_UUID
+from kstore.model import METADATA_TOPIC, ZERO_UUID
 from kstore.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from kstore.protocol.schema import Message
 from kstore.server.access.actions import DESCRIBE_TOPIC_CONFIGS

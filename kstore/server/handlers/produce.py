@@ -43,6 +43,7 @@ from kstore.errors import (
     UnsupportedCompressionTypeError,
 )
 from kstore.log.partition.append import CheckedBatch, LogAppendInfo, SlowBatchError, single_batch
+from kstore.log.producers.producer_replay import TRANSACTIONAL
 from kstore.model import TopicPartition
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.partition import Partition
@@ -68,7 +69,6 @@ ADDITION_FROM = 12
 
 # Position of the low byte of a batch's attributes, and its bits (DefaultRecordBatch.java).
 ATTRIBUTES = 22
-TRANSACTIONAL = 0x10
 CODEC = 0x07
 # Producer id and epoch of a batch.
 PRODUCER_POSITION = 43

@@ -4,8 +4,9 @@ from typing import NamedTuple
 
 from kstore._native.connection import Request
 from kstore.cluster.access.acl import java_address
-from kstore.cluster.image import NO_LEADER, PartitionImage
+from kstore.cluster.image import PartitionImage
 from kstore.errors import NONE, LeaderNotAvailableError
+from kstore.model import NO_LEADER
 from kstore.server.context import Context
 
 

@@ -7,7 +7,6 @@ from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from kstore.cluster.image import NO_LEADER
 from kstore.coordinator.transaction.metadata import LAST_EPOCH_OF_PRODUCERS
 from kstore.coordinator.transaction.shard import TransactionShard
 from kstore.coordinator.transaction.transaction import Markers
@@ -22,7 +21,7 @@ from kstore.errors import (
     TransactionCoordinatorFencedError,
     UnknownServerError,
 )
-from kstore.model import TopicPartition
+from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.coordinators.shard_runner import ShardRunner

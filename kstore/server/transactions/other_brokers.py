@@ -6,10 +6,10 @@ from itertools import count
 from typing import NamedTuple
 
 from kstore.client.broker_client import BrokerClient, FindSecurity
-from kstore.cluster.image import NO_LEADER, BrokerEndpoint
+from kstore.cluster.image import BrokerEndpoint
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import NONE, BrokerUnreachableError, CoordinatorNotAvailableError, error_of
-from kstore.model import TopicPartition
+from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
 from kstore.protocol.schema import RequestMessage, ResponseType
 from kstore.server.interfaces import ClusterBroker

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import pytest
 
 from kstore.log.cleaner.cleanable import Cleanable, LogFacts, SegmentFacts, cleanable
-from kstore.log.config import LONG_MAX
+from kstore.model import LONG_MAX
 
 NOW = 1_000_000
 

@@ -5,11 +5,10 @@ from types import SimpleNamespace
 from typing import Any
 
 from kstore.clock import ManualClock
-from kstore.cluster.image import NO_LEADER
 from kstore.coordinator.transaction.transaction import Markers
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import BrokerUnreachableError, NotLeaderOrFollowerError
-from kstore.model import TopicPartition
+from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 from kstore.server.transactions import marker_writer
 from kstore.server.transactions.marker_writer import MarkerWriter
