@@ -14,7 +14,7 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.pyx kstore/_native/*.pxd kstore/_native/_os_build.py) setup.py pyproject.toml
 
 .DEFAULT_GOAL := build
-.PHONY: help build run test test-fast stubs docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-figures clean
+.PHONY: help build run test test-fast test-slow stubs docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-figures clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "make %-18s %s\n", $$1, $$2}' Makefile
@@ -55,6 +55,10 @@ run: build ## starts a broker: PORT=n DATA=dir
 test: $(VENV)/.test ## all tests but the slow ones
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/pytest -n 3 --dist worksteal -m "not slow"
+
+test-slow: $(VENV)/.test ## the tests that `make test` leaves out, except those of `make wheel-test`
+	@$(PYTHON) tests/setup/prepare.py packages jars
+	$(BIN)/pytest -n 3 --dist worksteal -m slow --ignore tests/setup/test_wheels.py
 
 # The loop while you write code: under a minute, without Kafka, ZooKeeper or other processes.
 test-fast: $(VENV)/.test ## the unit tests, in under a minute

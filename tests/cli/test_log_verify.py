@@ -29,6 +29,7 @@ from tests.golden.golden import GOLDEN, KRAFT
 from tests.log.build import NOW, append, batch, marker, open_log
 from tests.log.cleaner.compacted import COMPACT, clean, roll
 from tests.log.cleaner.compacted import write as write_records
+from tests.marks import slow
 
 SMALL = LogConfig(segment_bytes=2000, index_interval_bytes=200)
 EPOCHS = "leader-epoch-checkpoint"
@@ -213,7 +214,7 @@ def test_no_damage_is_reported_while_compacting(kstore: Kstore, start_kstore: St
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize("version", ["3.9.1", "4.3.0"])
+@pytest.mark.parametrize("version", [slow("3.9.1"), "4.3.0"])
 def test_running_kafka_has_no_damage(kstore: Kstore, start_kafka: StartKafka, tmp_path: Path, version: str) -> None:
     broker = start_kafka(version, tmp_path / "kafka", overrides={"log.segment.bytes": "1048576"})
     for _ in while_filling(broker.bootstrap, 20_000):

@@ -19,6 +19,7 @@ from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
 from tests.judge.process import ServerProcess
 from tests.judge.tools import KafkaTools
+from tests.marks import slow
 
 pytestmark = pytest.mark.kafka
 
@@ -79,9 +80,9 @@ def image_of(directory: Path) -> ClusterImage:
     ("version", "how", "voters"),
     [
         ("3.9.1", "stop", "log"),
-        ("3.9.1", "kill", "file"),
+        slow("3.9.1", "kill", "file"),
         ("4.3.0", "stop", "file"),
-        ("4.3.0", "kill", "log"),
+        slow("4.3.0", "kill", "log"),
     ],
 )
 def test_kafka_and_kstore_alternate_on_one_directory(
@@ -169,7 +170,7 @@ def broker_listeners(broker: KafkaBroker) -> dict[str, str]:
     return {"listeners": f"PLAINTEXT://127.0.0.1:{broker.port},{controller}"}
 
 
-@pytest.mark.parametrize(("version", "how"), [("3.9.1", "stop"), ("4.3.0", "stop"), ("4.3.0", "kill")])
+@pytest.mark.parametrize(("version", "how"), [("3.9.1", "stop"), slow("4.3.0", "stop"), ("4.3.0", "kill")])
 def test_kstore_and_then_kafka_start_on_a_directory_of_kafka(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, version: str, how: str
 ) -> None:

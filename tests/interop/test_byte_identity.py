@@ -19,6 +19,7 @@ from tests.fix_kstore import StartKstore
 from tests.interop.pair import differing
 from tests.judge.topics import create_topic
 from tests.judge.wire_client import CODECS, WireClient, batch, message
+from tests.marks import slow
 
 pytestmark = pytest.mark.kafka
 
@@ -148,7 +149,7 @@ def assert_same_partition(kafka: Path, kstore: Path) -> None:
     assert (kstore / epochs).read_text() == (kafka / epochs).read_text()
 
 
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", [1, slow(2)])
 def test_same_requests_give_the_same_bytes(start_kafka: StartKafka, start_kstore: StartKstore, seed: int) -> None:
     kafka = start_kafka("3.9.1")
     kstore = start_kstore()

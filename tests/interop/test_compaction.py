@@ -24,6 +24,7 @@ from tests.judge.tools import KafkaTools
 from tests.judge.topics import create_topic
 from tests.judge.wire_client import WireClient, batch, message
 from tests.log.build import append, marker
+from tests.marks import slow
 
 pytestmark = pytest.mark.kafka
 
@@ -131,7 +132,7 @@ def wait_until_clean(broker: KafkaBroker | KstoreServer, offset: int) -> None:
     )
 
 
-@pytest.mark.parametrize("version", ["3.9.1", "4.3.0"])
+@pytest.mark.parametrize("version", [slow("3.9.1"), "4.3.0"])
 def test_kafka_and_kstore_leave_the_same_of_a_log_of_kstore(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, tmp_path: Path, version: str
 ) -> None:
@@ -201,7 +202,7 @@ def assert_sound_but_for_holes(tools: KafkaTools, directory: Path) -> None:
     assert not complaints
 
 
-@pytest.mark.parametrize("version", ["3.9.1", "4.3.0"])
+@pytest.mark.parametrize("version", ["3.9.1", slow("4.3.0")])
 def test_kafka_and_kstore_leave_the_same_of_a_log_of_kafka(
     start_kstore: StartKstore, start_kafka: StartKafka, tmp_path: Path, version: str
 ) -> None:

@@ -20,6 +20,7 @@ from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
 from tests.judge.tools import KafkaTools
+from tests.marks import slow
 
 pytestmark = pytest.mark.kafka
 
@@ -121,7 +122,7 @@ def assert_dump_is_sound(tools: KafkaTools, broker: Broker) -> None:
     assert "Error" not in printed
 
 
-@pytest.mark.parametrize(("version", "how"), [("3.9.1", "stop"), ("4.3.0", "stop"), ("4.3.0", "kill")])
+@pytest.mark.parametrize(("version", "how"), [("3.9.1", "stop"), slow("4.3.0", "stop"), ("4.3.0", "kill")])
 def test_kafka_goes_on_with_kstores_groups_and_kstore_with_kafkas(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, version: str, how: str
 ) -> None:

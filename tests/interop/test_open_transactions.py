@@ -20,6 +20,7 @@ from tests.fix_kstore import StartKstore
 from tests.judge.features import set_transaction_version
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
+from tests.marks import slow
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(180)]
 
@@ -98,9 +99,23 @@ def committed_values(broker: Broker) -> list[str]:
     return values
 
 
-@pytest.mark.parametrize("decision", [None, True, False], ids=["ongoing", "prepare-commit", "prepare-abort"])
 @pytest.mark.parametrize(
-    ("before", "after"), [("3.9.1", "kstore"), ("4.3.0", "kstore"), ("kstore", "3.9.1"), ("kstore", "4.3.0")]
+    ("before", "after", "decision"),
+    [
+        ("3.9.1", "kstore", None),
+        ("3.9.1", "kstore", True),
+        slow("3.9.1", "kstore", False),
+        slow("4.3.0", "kstore", None),
+        slow("4.3.0", "kstore", True),
+        ("4.3.0", "kstore", False),
+        slow("kstore", "3.9.1", None),
+        slow("kstore", "3.9.1", True),
+        ("kstore", "3.9.1", False),
+        ("kstore", "4.3.0", None),
+        ("kstore", "4.3.0", True),
+        slow("kstore", "4.3.0", False),
+    ],
+    ids=lambda value: {None: "ongoing", True: "prepare-commit", False: "prepare-abort"}.get(value),
 )
 def test_open_transaction_ends(start: Start, tmp_path: Path, before: str, after: str, decision: bool | None) -> None:
     directory = tmp_path / "data"
