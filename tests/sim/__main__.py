@@ -106,6 +106,7 @@ def run_many(seeds: range, *, jobs: int, state_path: Path, most_failures: int, o
         count += len(results)
         for seed in bad:
             print(f"seed {seed}: {state.failed[seed]}", file=out, flush=True)
+        failed = sum(seed in seeds for seed in state.failed)  # the file also has the failures of other runs
         now = time.monotonic()
         if now - told > REPORT_S or bad:
             told = now
@@ -113,12 +114,12 @@ def run_many(seeds: range, *, jobs: int, state_path: Path, most_failures: int, o
             rate = count / (now - began)
             left_s = (len(wanted) - count) / rate
             print(
-                f"{len(seeds) - len(wanted) + count} of {len(seeds)} seeds, {len(state.failed)} failed,"
+                f"{len(seeds) - len(wanted) + count} of {len(seeds)} seeds, {failed} failed,"
                 f" {rate:.1f} a second, {left_s / 60:.0f} min to go",
                 file=out,
                 flush=True,
             )
-        if len(state.failed) >= most_failures:
+        if failed >= most_failures:
             print(f"{most_failures} failures are enough", file=out)
             break
     state.write()
