@@ -1,5 +1,5 @@
-/* Index entries: the search gives the same result as a linear walk over sorted entries, and stays in bounds if
- * they are not sorted.
+/* Index entries: the search gives the same result as a linear walk over sorted entries, and stays in bounds
+ * if they are not sorted.
  *
  * Input: which field (a byte), the target (8 bytes), then entries.
  */
