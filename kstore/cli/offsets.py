@@ -8,7 +8,6 @@ beginning, end        the first offset, and the one after the last record
 
 import argparse
 from collections.abc import Collection, Iterable
-from concurrent.futures import wait
 from contextlib import closing
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple
@@ -70,6 +69,8 @@ def list_offsets(
     connection: Connection, admin: "AdminClient", asked: "dict[tuple[str, int], OffsetSpec]"
 ) -> "dict[tuple[str, int], ListOffsetsResultInfo]":
     """Sends ListOffsets. Returns (topic, partition) -> result for the given OffsetSpec. Raises CommandError."""
+    from concurrent.futures import wait  # it imports logging, which `--help` does not need
+
     kafka = connection.kafka
     if not asked:
         return {}
