@@ -18,7 +18,7 @@ class Delay:
 
     @property
     def due_ms(self) -> int:
-        """The end by the wall clock, unless that is set."""
+        """The wall-clock time at which the delay ends, if the clock is not changed."""
         return self.began_ms + self.length_ms
 
     def is_over(self, now_ms: int, monotonic_ms: int) -> bool:
@@ -31,7 +31,7 @@ class Delay:
 
 
 class Delays(Generic[Key]):
-    """Delays that are checked in rounds. One that a round does not check is forgotten."""
+    """One delay for each key, checked in rounds. A key is forgotten after a round that has not checked it."""
 
     def __init__(self) -> None:
         self._previous: dict[Key, Delay] = {}
@@ -41,7 +41,10 @@ class Delays(Generic[Key]):
         self._previous, self._current = self._current, {}
 
     def is_over(self, key: Key, *, began_ms: int, length_ms: int, now_ms: int, monotonic_ms: int) -> bool:
-        """True if the delay is over by either clock. It begins anew if `began_ms` or `length_ms` has changed."""
+        """True if the delay of `key` has ended by the wall clock or by the monotonic clock.
+
+        A changed `began_ms` or `length_ms` restarts the delay.
+        """
         delay = self._previous.pop(key, None)
         if delay is None or (delay.began_ms, delay.length_ms) != (began_ms, length_ms):
             delay = Delay(began_ms, length_ms)
