@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.builder import BatchBuilder
 from tests.fix_broker import Client, fetch_request, frame, produce_request
 from tests.judge.kstore import KstoreServer
 

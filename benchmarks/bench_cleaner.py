@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from kstore._native.builder import BatchBuilder, control_batch
-from kstore._native.compaction import Compactor, OffsetMap, check_chunk
+from kstore._native.batches.builder import BatchBuilder, control_batch
+from kstore._native.storage.compaction import Compactor, OffsetMap, check_chunk
 from kstore.log.cleaner.cleaner import LogCleaner
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.config import LogConfig

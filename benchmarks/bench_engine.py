@@ -15,10 +15,10 @@ from typing import Any
 
 import pytest
 
-from kstore._native.batch import COMPRESSION_NAMES, RecordBatch
-from kstore._native.builder import BatchBuilder
-from kstore._native.index import OffsetIndex, TimeIndex
-from kstore._native.records import FileRecords
+from kstore._native.batches.batch import COMPRESSION_NAMES, RecordBatch
+from kstore._native.batches.builder import BatchBuilder
+from kstore._native.storage.file_records import FileRecords
+from kstore._native.storage.index import OffsetIndex, TimeIndex
 
 NO_LIMIT = 1 << 30
 VALUE = random.Random(1).randbytes(92)

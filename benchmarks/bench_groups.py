@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.builder import BatchBuilder
 from kstore.coordinator.group.config import GroupConfig
 from kstore.coordinator.group.requests import CommitRequest, JoinRequest, OffsetToCommit, SyncRequest
 from kstore.coordinator.group.results import Decision, JoinResult, SyncResult

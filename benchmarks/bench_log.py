@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from kstore._native.batch import RecordBatch
+from kstore._native.batches.batch import RecordBatch
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import CLEAN_SHUTDOWN_FILE, LogManager
 from kstore.log.partition.partition_log import HIGH_WATERMARK, PartitionLog

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kstore._native import hot_messages
+from kstore._native.codec import produce_fetch
 from kstore.protocol.headers import encode_request_header
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse
@@ -44,21 +44,21 @@ def metadata_answer(topics: int) -> Any:
 @pytest.mark.benchmark(group="wire: every request")
 def test_request_header_decode(benchmark: Any) -> None:
     frame, _ = produce_frame(1)
-    benchmark.pedantic(hot_messages.decode_request_header, (frame, 0, len(frame)), **ROUNDS)
+    benchmark.pedantic(produce_fetch.decode_request_header, (frame, 0, len(frame)), **ROUNDS)
 
 
 @pytest.mark.benchmark(group="wire: produce")
 @pytest.mark.parametrize("partitions", [1, 100])
 def test_produce_decode_by_hand(benchmark: Any, partitions: int) -> None:
     frame, body = produce_frame(partitions)
-    benchmark.pedantic(hot_messages.decode_produce, (frame, body, len(frame), 9), **ROUNDS)
+    benchmark.pedantic(produce_fetch.decode_produce, (frame, body, len(frame), 9), **ROUNDS)
 
 
 @pytest.mark.benchmark(group="wire: produce")
 @pytest.mark.parametrize("partitions", [1, 100])
 def test_produce_answer_by_hand(benchmark: Any, partitions: int) -> None:
     topics = [("orders", [(index, 0, 1 << 33, -1, 0, None, None, None) for index in range(partitions)])]
-    benchmark.pedantic(hot_messages.encode_produce_response, (77, 9, topics), **ROUNDS)
+    benchmark.pedantic(produce_fetch.encode_produce_response, (77, 9, topics), **ROUNDS)
 
 
 @pytest.mark.benchmark(group="wire: produce")
@@ -71,7 +71,7 @@ def test_produce_decode_by_table(benchmark: Any) -> None:
 @pytest.mark.parametrize("partitions", [1, 100])
 def test_fetch_decode_by_hand(benchmark: Any, partitions: int) -> None:
     data = fetch_frame(partitions)
-    benchmark.pedantic(hot_messages.decode_fetch, (data, 0, len(data), 17), **ROUNDS)
+    benchmark.pedantic(produce_fetch.decode_fetch, (data, 0, len(data), 17), **ROUNDS)
 
 
 @pytest.mark.benchmark(group="wire: fetch")
@@ -80,7 +80,7 @@ def test_fetch_answer_by_hand(benchmark: Any, partitions: int) -> None:
     records = bytes(4096)
     results = [(index, 0, 9, 9, 0, None, -1, records, None, None, None) for index in range(partitions)]
     topics = [(None, b"0123456789abcdef", results)]
-    benchmark.pedantic(hot_messages.encode_fetch_response, (77, 17, 0, 0, 0, topics), **ROUNDS)
+    benchmark.pedantic(produce_fetch.encode_fetch_response, (77, 17, 0, 0, 0, topics), **ROUNDS)
 
 
 @pytest.mark.benchmark(group="wire: fetch")

@@ -10,7 +10,7 @@ The layers, lowest first. A layer imports only lower layers (`tests/test_layerin
 
 0. errors, error_names, model, clock, config_def, text_file, rate_limited_logger, isolation, _version   shared by all
 1. `src/`                             C, without Python
-2. _native                            typed wrappers of C, and system calls that Python lacks
+2. _native                            Cython; its packages `network` and `requests` belong to layer 6
 3. log, protocol, security            one partition on disk; messages and framing; certificates and logins
 4. replica, coordinator, cluster      leader and high watermark; groups; metadata image and metadata log
 5. client                             requests to other brokers
@@ -24,8 +24,8 @@ PYTEST_DONT_REWRITE: without this word pytest warns if a package with a plugin w
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from kstore._native.batch import RecordBatch
-    from kstore._native.record import Record
+    from kstore._native.batches.batch import RecordBatch
+    from kstore._native.batches.record import Record
     from kstore.clock import ManualClock
     from kstore.embedded.aio import AsyncBatch, AsyncLog, AsyncReadonlyLog
     from kstore.embedded.batch import Batch, Pending
@@ -100,8 +100,8 @@ _MODULES = {
     "Pending": "kstore.embedded.batch",
     "ReadonlyLog": "kstore.embedded.readonly",
     "ReadonlyStore": "kstore.embedded.readonly",
-    "Record": "kstore._native.record",
-    "RecordBatch": "kstore._native.batch",
+    "Record": "kstore._native.batches.record",
+    "RecordBatch": "kstore._native.batches.batch",
 }
 
 

@@ -6,8 +6,8 @@ stops the start, because recovery would truncate committed records (KafkaMetadat
 
 import os
 
-from kstore._native.batch import HEADER_SIZE, LOG_OVERHEAD, iter_batches
-from kstore._native.records import FileRecords
+from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, iter_batches
+from kstore._native.storage.file_records import FileRecords
 from kstore.cluster.metadata_replay import MetadataReplay
 from kstore.cluster.snapshot import find_snapshots, read_batches
 from kstore.errors import CorruptRecordError

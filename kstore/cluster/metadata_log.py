@@ -13,7 +13,7 @@ import logging
 import os
 from collections.abc import Sequence
 
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.builder import BatchBuilder
 from kstore.cluster.bootstrap import QuorumVoter, bootstrap_messages, voter_records
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_load import check_for_damage, load

@@ -4,8 +4,8 @@ The control records with KRaft's version and voters are kept, because each snaps
 the only node of its cluster, so it refuses a log with other voters.
 """
 
-from kstore._native.batch import RecordBatch
-from kstore._native.record import Record
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.batches.record import Record
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.records import NEWEST_METADATA_VERSION, ImageBuilder
 from kstore.errors import ConfigError, CorruptRecordError, KafkaError

@@ -14,9 +14,9 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from kstore._native.batch import RecordBatch
-from kstore._native.builder import BatchBuilder
-from kstore._native.records import FileRecords
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.batches.builder import BatchBuilder
+from kstore._native.storage.file_records import FileRecords
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.records import image_values
 from kstore.errors import CorruptRecordError

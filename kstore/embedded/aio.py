@@ -12,9 +12,9 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
 
-from kstore._native.batch import RecordBatch, iter_batches
-from kstore._native.record import Record
-from kstore._native.records import FileSlice
+from kstore._native.batches.batch import RecordBatch, iter_batches
+from kstore._native.batches.record import Record
+from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
 from kstore.embedded import reader
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch

@@ -15,8 +15,8 @@ from contextlib import suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
-from kstore._native.batch import HEADER_SIZE
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.batch import HEADER_SIZE
+from kstore._native.batches.builder import BatchBuilder
 from kstore.embedded.guard import Guard
 from kstore.embedded.message import pairs
 from kstore.errors import KstoreError, MessageTooLargeError

@@ -7,7 +7,7 @@ before the first open transaction, at the last stable offset, and leaves out the
 from collections.abc import Callable, Iterable
 from typing import Literal
 
-from kstore._native.batch import RecordBatch
+from kstore._native.batches.batch import RecordBatch
 from kstore.log.segment.transaction_index import AbortedTxn
 
 Isolation = Literal["read_uncommitted", "read_committed"]

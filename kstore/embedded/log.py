@@ -13,9 +13,9 @@ from collections.abc import Callable, Iterable
 from types import TracebackType
 from typing import TYPE_CHECKING, Literal, NoReturn, Self, cast, overload
 
-from kstore._native.builder import BatchBuilder
-from kstore._native.record import Record
-from kstore._native.records import FileSlice
+from kstore._native.batches.builder import BatchBuilder
+from kstore._native.batches.record import Record
+from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
 from kstore.embedded import reader
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
-from kstore._native.record import Record
+from kstore._native.batches.record import Record
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer

@@ -8,7 +8,7 @@
 from collections.abc import Mapping, Sequence
 from typing import TypedDict
 
-from kstore._native.batch import COMPRESSION_NAMES
+from kstore._native.batches.batch import COMPRESSION_NAMES
 from kstore.errors import InvalidConfigError
 from kstore.log.config import LogConfig
 from kstore.log.topic_keys import TOPIC_KEYS, validate

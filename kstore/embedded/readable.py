@@ -4,9 +4,9 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from kstore._native.batch import RecordBatch
-from kstore._native.record import Record
-from kstore._native.records import FileSlice
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.batches.record import Record
+from kstore._native.storage.file_records import FileSlice
 from kstore.embedded import reader
 from kstore.embedded.isolation import READ_COMMITTED, READ_UNCOMMITTED, FindCommitted, Isolation, find_visible
 from kstore.embedded.sending import Sent, Slice, send

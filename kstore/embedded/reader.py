@@ -7,9 +7,9 @@ Damaged batches raise an error and are never skipped.
 from collections.abc import Callable, Iterator
 from itertools import chain, dropwhile, takewhile
 
-from kstore._native.batch import RecordBatch, iter_batches
-from kstore._native.record import Record
-from kstore._native.records import FileSlice
+from kstore._native.batches.batch import RecordBatch, iter_batches
+from kstore._native.batches.record import Record
+from kstore._native.storage.file_records import FileSlice
 from kstore.errors import OffsetOutOfRangeError
 from kstore.model import TopicPartition
 

@@ -14,9 +14,9 @@ from collections.abc import Callable, Iterator
 from types import TracebackType
 from typing import Self, TypeVar
 
-from kstore._native.batch import LOG_OVERHEAD, RecordBatch
-from kstore._native.index import OffsetIndex, TimeIndex
-from kstore._native.records import FileRecords, FileSlice
+from kstore._native.batches.batch import LOG_OVERHEAD, RecordBatch
+from kstore._native.storage.file_records import FileRecords, FileSlice
+from kstore._native.storage.index import OffsetIndex, TimeIndex
 from kstore.cluster.metadata_log import METADATA_PARTITION
 from kstore.embedded.isolation import FindCommitted, find_visible
 from kstore.embedded.readable import ReadableLog

@@ -9,7 +9,7 @@ import sys
 import time
 from typing import NamedTuple
 
-from kstore._native.records import FileSlice
+from kstore._native.storage.file_records import FileSlice
 
 
 class Sent(NamedTuple):

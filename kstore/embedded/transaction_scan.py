@@ -5,7 +5,7 @@ do, because its file gets an entry later than the log gets the marker, and becau
 after the other.
 """
 
-from kstore._native.batch import RecordBatch
+from kstore._native.batches.batch import RecordBatch
 from kstore.embedded import reader
 from kstore.embedded.isolation import VisibleRange
 from kstore.embedded.readable import ReadableLog

@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
-from kstore._native.batch import RecordBatch, iter_batches
+from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore.embedded import reader
 from kstore.errors import LogTruncatedError, OffsetOutOfRangeError
 from kstore.model import TopicPartition

@@ -6,7 +6,7 @@ errors can name them (ApiKeys.java; header versions: KIP-482).
 
 from typing import Final
 
-from kstore._native.hot_messages import set_flexible_versions
+from kstore._native.codec.produce_fetch import set_flexible_versions
 
 PRODUCE: Final = 0
 FETCH: Final = 1

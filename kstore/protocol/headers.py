@@ -7,7 +7,7 @@ The header of a flexible response has tagged fields. ApiVersions is the exceptio
 its response before it knows any version (KIP-482, KIP-511; ApiKeys.java).
 """
 
-from kstore._native.hot_messages import RequestHeader, decode_request_header
+from kstore._native.codec.produce_fetch import RequestHeader, decode_request_header
 from kstore.protocol.api_keys import API_VERSIONS, is_flexible
 
 __all__ = ["RequestHeader", "decode_request_header", "encode_request_header", "encode_response_header"]

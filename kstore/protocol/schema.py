@@ -24,7 +24,7 @@ with tables only creates one class per message. Structs and programs are created
 import threading
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, Self, TypeAlias, TypeVar, dataclass_transform
 
-from kstore._native import wire
+from kstore._native.codec import wire
 from kstore.errors import UnsupportedVersionError
 from kstore.model import ZERO_UUID
 

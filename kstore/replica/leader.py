@@ -10,7 +10,7 @@ from collections.abc import Container
 from typing import TYPE_CHECKING
 
 from kstore._native.hot_fields import LeaderFields
-from kstore._native.leader_append import append_ordinary
+from kstore._native.log.leader_append import append_ordinary
 from kstore.error_names import error_codes
 from kstore.errors import NotEnoughReplicasError, NotLeaderOrFollowerError, UnknownLeaderEpochError
 from kstore.log.partition.append import CLIENT, COORDINATOR, CheckedBatch, LogAppendInfo

@@ -15,7 +15,7 @@ from collections import OrderedDict
 from struct import Struct
 from typing import TYPE_CHECKING, NamedTuple
 
-from kstore._native.batch import HEADER_SIZE
+from kstore._native.batches.batch import HEADER_SIZE
 from kstore.errors import KafkaError, KafkaStorageError, MessageTooLargeError, NotEnoughReplicasError, RetriableError
 from kstore.log.producers.producer_state import ProducerState
 

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING
 
 import uvloop
 
-from kstore._native.connection import Request
-from kstore._native.purgatory import Timers
+from kstore._native.network.connection import Request
+from kstore._native.requests.purgatory import Timers
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
 from kstore.cluster.image import BROKER_RESOURCE, ClusterImage

@@ -9,8 +9,8 @@ import logging
 from collections.abc import Callable
 from importlib import import_module
 
-from kstore._native.connection import Request
-from kstore._native.dispatcher import RequestDispatcher
+from kstore._native.network.connection import Request
+from kstore._native.requests.dispatcher import RequestDispatcher
 from kstore.errors import ClusterAuthorizationError, InvalidRequestError, UnsupportedVersionError
 from kstore.protocol.api_keys import FETCH, PRODUCE, api_name
 from kstore.protocol.messages import schema

@@ -5,7 +5,7 @@ import socket
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.image import ClusterImage
 from kstore.embedded.broker import BrokerHost
 from kstore.embedded.memory_directory import memory_directory, remove_with

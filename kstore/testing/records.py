@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
-from kstore._native.record import Record
+from kstore._native.batches.record import Record
 from kstore.embedded.message import Message
 
 

@@ -4,7 +4,7 @@ import contextlib
 import os
 from collections.abc import Iterable, Iterator
 
-from kstore._native.batch import NONE
+from kstore._native.batches.batch import NONE
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize
 from kstore.cluster.topic_names import INTERNAL_TOPICS

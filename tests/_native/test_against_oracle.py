@@ -11,11 +11,11 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from kstore._native import compression
-from kstore._native.batch import RecordBatch, iter_batches
-from kstore._native.builder import BatchBuilder
-from kstore._native.record import Record
-from kstore._native.records import FileRecords
-from tests._native.batches import (
+from kstore._native.batches.batch import RecordBatch, iter_batches
+from kstore._native.batches.builder import BatchBuilder
+from kstore._native.batches.record import Record
+from kstore._native.storage.file_records import FileRecords
+from tests._native.sample_batches import (
     answer,
     answer_with_index,
     damaged_batches,

@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from kstore._native import _os
-from kstore._native.index import OffsetIndex, TimeIndex
-from kstore._native.records import FileRecords
+from kstore._native.storage.file_records import FileRecords
+from kstore._native.storage.index import OffsetIndex, TimeIndex
 from kstore.errors import NotCachedError
-from tests._native.batches import make_batch
-from tests._native.test_index import (
+from tests._native.sample_batches import make_batch
+from tests._native.storage.test_index import (
     BASE,
     MAX_BYTES,
     entries_of,

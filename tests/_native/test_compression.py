@@ -12,7 +12,7 @@ import zstandard
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kstore._native.batch import GZIP, LZ4, NONE, SNAPPY, ZSTD
+from kstore._native.batches.batch import GZIP, LZ4, NONE, SNAPPY, ZSTD
 from kstore._native.compression import XERIAL_HEADER, compress, compress_pieces, decompress, decompress_pieces
 from kstore.errors import CorruptRecordError, DecompressionError, UnsupportedCompressionTypeError
 

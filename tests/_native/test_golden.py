@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
-from kstore._native.batch import COMPRESSION_NAMES, RecordBatch
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.batch import COMPRESSION_NAMES, RecordBatch
+from kstore._native.batches.builder import BatchBuilder
 from kstore._native.compression import decompress
-from kstore._native.index import OffsetIndex, TimeIndex
-from kstore._native.records import FileRecords
+from kstore._native.storage.file_records import FileRecords
+from kstore._native.storage.index import OffsetIndex, TimeIndex
 from kstore.errors import UnsupportedForMessageFormatError
 from tests._native.test_against_oracle import FIELDS, SUMMARY, as_tuple, values
 from tests.golden.golden import GOLDEN, KRAFT, GoldenPartition, golden

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from kstore._native.batch import COMPRESSION_NAMES, RecordBatch
-from kstore._native.builder import BatchBuilder, control_batch, empty_batch
-from kstore._native.index import OffsetIndex, TimeIndex
-from kstore._native.record import ABORT_MARKER, COMMIT_MARKER
-from kstore._native.records import FileRecords
+from kstore._native.batches.batch import COMPRESSION_NAMES, RecordBatch
+from kstore._native.batches.builder import BatchBuilder, control_batch, empty_batch
+from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
+from kstore._native.storage.file_records import FileRecords
+from kstore._native.storage.index import OffsetIndex, TimeIndex
 from tests.judge.tools import KafkaTools
 
 pytestmark = pytest.mark.kafka

@@ -10,8 +10,8 @@ from functools import cache
 
 import pytest
 
-from kstore._native.batch import RecordBatch, iter_batches
-from kstore._native.records import FileRecords
+from kstore._native.batches.batch import RecordBatch, iter_batches
+from kstore._native.storage.file_records import FileRecords
 from kstore.errors import KafkaError
 from tests.golden.golden import GOLDEN, KRAFT
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from kstore._native import batch
+from kstore._native.batches import batch
 
 pytestmark = pytest.mark.full
 
@@ -16,7 +16,7 @@ SANITIZED = os.environ.get("KSTORE_SANITIZED")
 
 def test_the_modules_under_test_are_those_of_this_run() -> None:
     root = Path(__file__).resolve().parents[2]
-    assert Path(batch.__file__).parent == root / (SANITIZED or ".") / "kstore" / "_native"
+    assert Path(batch.__file__).parent == root / (SANITIZED or ".") / "kstore" / "_native" / "batches"
     maps = Path("/proc/self/maps").read_text()
     assert ("libasan" in maps) == (SANITIZED is not None)
 

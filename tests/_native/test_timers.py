@@ -2,7 +2,7 @@
 
 import pytest
 
-from kstore._native.purgatory import Timers
+from kstore._native.requests.purgatory import Timers
 
 
 class Loop:

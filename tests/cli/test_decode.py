@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
-from kstore._native.record import Record
+from kstore._native.batches.record import Record
 from kstore.cli.logs.decode import Decoded, decode, decode_group, decode_transaction
 from tests.cli.run import Kstore
 from tests.cli.test_groups import member

@@ -1,7 +1,7 @@
 """The commands read batches that decompress to more than clients accept by default, here 130 MB from 6 KB."""
 
 import kstore as library
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.builder import BatchBuilder
 from tests.cli.run import Kstore
 from tests.fix_broker import Client
 from tests.judge.kstore import KstoreServer

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from kstore._native.builder import BatchBuilder
-from kstore._native.records import FileRecords
+from kstore._native.batches.builder import BatchBuilder
+from kstore._native.storage.file_records import FileRecords
 from kstore.cli.logs import batches
 from kstore.cli.logs.batches import Damage, walk
 from tests.cli.run import Kstore

@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 from confluent_kafka import Producer
 
-from kstore._native.builder import control_batch
+from kstore._native.batches.builder import control_batch
 from kstore._native.checksum import crc32c
-from kstore._native.index import OffsetIndex, TimeIndex
-from kstore._native.records import FileRecords
+from kstore._native.storage.file_records import FileRecords
+from kstore._native.storage.index import OffsetIndex, TimeIndex
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.append import COORDINATOR

@@ -57,7 +57,7 @@ def test_help_imports_no_client_library() -> None:
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=30, check=True)
     loaded = done.stdout.split()
     assert "kstore.cli.main" in loaded
-    heavy = {"confluent_kafka", "argcomplete", "kstore._native.batch", "kstore.log", "asyncio", "logging", "rich"}
+    heavy = {"confluent_kafka", "argcomplete", "kstore._native.batches", "kstore.log", "asyncio", "logging", "rich"}
     assert heavy & set(loaded) == set()
 
 

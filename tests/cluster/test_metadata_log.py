@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from kstore._native.builder import BatchBuilder
-from kstore._native.records import FileRecords
+from kstore._native.batches.builder import BatchBuilder
+from kstore._native.storage.file_records import FileRecords
 from kstore.cluster import metadata_log
 from kstore.cluster.bootstrap import QuorumVoter
 from kstore.cluster.image import ClusterImage

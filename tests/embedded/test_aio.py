@@ -11,7 +11,7 @@ import pytest
 import uvloop
 
 import kstore
-from kstore._native.batch import iter_batches
+from kstore._native.batches.batch import iter_batches
 from kstore.log.partition.flush import FlushJob
 
 Run = Callable[[Coroutine[Any, Any, Any]], Any]

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import kstore
-from kstore._native.builder import empty_batch
+from kstore._native.batches.builder import empty_batch
 from kstore.embedded import transaction_scan
 from kstore.log.partition.append import COORDINATOR
 from tests.fix_broker import Client

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 import kstore
-from kstore._native.batch import RecordBatch, iter_batches
+from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore.log.partition.flush import FlushJob
 from tests.embedded.programs import run_program
 

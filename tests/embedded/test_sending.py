@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import kstore
-from kstore._native.batch import iter_batches
+from kstore._native.batches.batch import iter_batches
 
 
 @pytest.fixture

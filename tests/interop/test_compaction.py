@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from kafka.protocol.producer import ProduceRequest
 
-from kstore._native.batch import iter_batches
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.batch import iter_batches
+from kstore._native.batches.builder import BatchBuilder
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog

@@ -8,8 +8,8 @@ import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from kstore._native.batch import iter_batches
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.batch import iter_batches
+from kstore._native.batches.builder import BatchBuilder
 from kstore.coordinator.transaction.metadata import ONGOING
 from kstore.coordinator.transaction.records import read_key, read_value, transaction_record
 from kstore.log.config import LogConfig

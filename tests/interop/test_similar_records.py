@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from kstore._native.records import FileRecords
+from kstore._native.storage.file_records import FileRecords
 from tests.interop.conftest import Broker, NewTopic
 from tests.judge.tools import KafkaTools
 

@@ -30,7 +30,7 @@ from kafka.protocol.producer import (
     TxnOffsetCommitRequest,
 )
 
-from kstore._native.batch import iter_batches
+from kstore._native.batches.batch import iter_batches
 from tests.fix_broker import Client
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from kstore._native.batch import RecordBatch, iter_batches
-from kstore._native.builder import BatchBuilder, control_batch
+from kstore._native.batches.batch import RecordBatch, iter_batches
+from kstore._native.batches.builder import BatchBuilder, control_batch
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.append import LogAppendInfo

@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from kstore._native.batch import RecordBatch, iter_batches
+from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore.errors import CorruptRecordError, OffsetOutOfRangeError, UnsupportedForMessageFormatError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager

@@ -9,7 +9,7 @@ import random
 import sys
 import threading
 
-from kstore._native.batch import RecordBatch
+from kstore._native.batches.batch import RecordBatch
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.model import TopicPartition

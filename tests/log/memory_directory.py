@@ -9,7 +9,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
-from kstore._native.batch import RecordBatch, iter_batches
+from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore.errors import CorruptRecordError
 
 if TYPE_CHECKING:

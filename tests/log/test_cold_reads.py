@@ -14,7 +14,7 @@ from typing import TypeVar
 
 import pytest
 
-from kstore._native.batch import RecordBatch, iter_batches
+from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore.errors import NotCachedError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import RetentionWork

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from kstore._native.batch import iter_batches
-from kstore._native.record import Record
+from kstore._native.batches.batch import iter_batches
+from kstore._native.batches.record import Record
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import HIGH_WATERMARK, TXN_COMMITTED, PartitionLog

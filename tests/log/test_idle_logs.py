@@ -9,7 +9,7 @@ from unittest import mock
 import pytest
 
 import kstore
-from kstore._native.batch import iter_batches
+from kstore._native.batches.batch import iter_batches
 from kstore.clock import ManualClock
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.config import LogConfig

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.builder import BatchBuilder
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.append import COORDINATOR

@@ -13,7 +13,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from kstore._native.batch import iter_batches
+from kstore._native.batches.batch import iter_batches
 from kstore.errors import InvalidProducerEpochError, OffsetOutOfRangeError, OutOfOrderSequenceError
 from kstore.log.config import LogConfig
 from kstore.log.partition.append import COORDINATOR

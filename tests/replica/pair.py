@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Any
 
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.builder import BatchBuilder
 from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.builder import BatchBuilder
 from kstore.errors import (
     FencedLeaderEpochError,
     NotEnoughReplicasError,

@@ -5,8 +5,8 @@ import time
 
 import pytest
 
-from kstore._native.batch import iter_batches
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.batch import iter_batches
+from kstore._native.batches.builder import BatchBuilder
 from tests.fix_broker import Client
 from tests.fix_kstore import StartKstore
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from kstore._native.batch import RecordBatch
+from kstore._native.batches.batch import RecordBatch
 from kstore.clock import ManualClock
 from kstore.log.partition.flush import FlushJob
 from kstore.log.topic_keys import TOPIC_KEYS

@@ -121,7 +121,7 @@ def test_bundle_of_the_other_architecture_runs_under_qemu(tmp_path: Path) -> Non
 def test_modules_need_only_the_c_library(wheels: dict[str, Path], architecture: str, tmp_path: Path) -> None:
     with zipfile.ZipFile(wheels[architecture]) as opened:
         opened.extractall(tmp_path)
-    modules = list(tmp_path.glob("kstore/_native/*.so"))
+    modules = list(tmp_path.glob("kstore/_native/**/*.so"))
     suffix = sysconfig.get_config_var("EXT_SUFFIX").replace(platform.machine(), architecture)
     assert {module.name.partition(".")[2] for module in modules} == {suffix[1:], "abi3.so"}
     for module in modules:

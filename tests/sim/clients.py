@@ -4,7 +4,7 @@ import asyncio
 import random
 from typing import TYPE_CHECKING, Any
 
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.builder import BatchBuilder
 from kstore.client.broker_client import BrokerClient
 from kstore.errors import BrokerUnreachableError, InvalidRequestError
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition

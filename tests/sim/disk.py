@@ -12,7 +12,7 @@ import shutil
 from collections.abc import Callable
 from typing import Any
 
-from kstore._native.records import FileRecords
+from kstore._native.storage.file_records import FileRecords
 from kstore.log.storage.directory import LOG_SUFFIX, TXN_INDEX_SUFFIX, DiskDirectory
 from kstore.log.storage.disk_space import DiskSpace
 

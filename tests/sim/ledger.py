@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from kstore._native.batch import iter_batches
+from kstore._native.batches.batch import iter_batches
 from kstore.model import TopicPartition
 from tests.sim.invariants import Judge, Violation
 

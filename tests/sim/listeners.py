@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from kstore._native.connection import Connection
+from kstore._native.network.connection import Connection
 from kstore.errors import InvalidRequestError
 from kstore.server.config.endpoints import Endpoint
 from kstore.server.network.listener import Listeners

@@ -7,7 +7,7 @@ import random
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.builder import BatchBuilder
 from kstore.client.broker_client import BrokerClient
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import (

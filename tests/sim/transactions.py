@@ -14,8 +14,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from kstore._native.batch import RecordBatch, iter_batches
-from kstore._native.record import COMMIT_MARKER
+from kstore._native.batches.batch import RecordBatch, iter_batches
+from kstore._native.batches.record import COMMIT_MARKER
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.model import TopicPartition

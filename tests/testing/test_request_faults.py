@@ -6,7 +6,7 @@ import pytest
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.builder import BatchBuilder
 from kstore.errors import NotLeaderOrFollowerError
 from kstore.protocol.api_keys import api_name
 from kstore.protocol.error_responses.layouts import TOPIC, WITHOUT_ERRORS, has_level

@@ -10,9 +10,9 @@ import zlib
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from kstore._native.batch import HEADER_SIZE, LOG_OVERHEAD, RecordBatch, iter_batches
+from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, RecordBatch, iter_batches
 from kstore._native.checksum import crc32c
-from kstore._native.records import FileRecords
+from kstore._native.storage.file_records import FileRecords
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
 
 CHUNK = 1024 * 1024

@@ -7,8 +7,8 @@ from base64 import b64decode, b64encode
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from kstore._native.record import ABORT_MARKER, COMMIT_MARKER, Record, parse_control_record
-from kstore._native.wire import Struct
+from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER, Record, parse_control_record
+from kstore._native.codec.wire import Struct
 from kstore.errors import CorruptRecordError, KafkaError, UnsupportedVersionError
 from kstore.model import METADATA_TOPIC, JsonObject, uuid_to_text
 from kstore.protocol.schema import Field, Message, MessageStruct, within

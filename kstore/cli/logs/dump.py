@@ -12,8 +12,8 @@ import os
 from collections.abc import Iterator
 from typing import NamedTuple, TextIO
 
-from kstore._native.batch import RecordBatch
-from kstore._native.records import FileRecords
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.storage.file_records import FileRecords
 from kstore.cli.logs.batches import Damage, OldMessage, walk
 from kstore.cli.logs.decode import decode, decoder_of
 from kstore.cli.logs.files import KRAFT_SNAPSHOT, OFFSET_INDEX, SEGMENT, TIME_INDEX, LogFile

@@ -9,7 +9,7 @@ miss records. It can be deleted, because the next start rebuilds it.
 import os
 from collections.abc import Iterator
 
-from kstore._native.batch import RecordBatch
+from kstore._native.batches.batch import RecordBatch
 from kstore.cli.logs.findings import Findings
 from kstore.cli.logs.small_files import OFFSET_ENTRY, TIME_ENTRY, index_entries
 from kstore.errors import CorruptRecordError

@@ -6,8 +6,8 @@ are compacted. The log is read from its newest snapshot on (KIP-630, KIP-631).
 
 import os
 
-from kstore._native.batch import RecordBatch
-from kstore._native.records import FileRecords
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.storage.file_records import FileRecords
 from kstore.cli.logs.batches import walk
 from kstore.cli.logs.findings import Findings
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage

@@ -7,8 +7,8 @@ its records are read as committed (TransactionIndex.java).
 
 from typing import NamedTuple
 
-from kstore._native.batch import RecordBatch
-from kstore._native.record import ABORT_MARKER, COMMIT_MARKER
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
 from kstore.cli.logs.findings import Findings
 from kstore.log.producers.producer_entry import MAX_SEQUENCE, ProducerEntry
 

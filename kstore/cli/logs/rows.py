@@ -6,8 +6,8 @@ Keys, values and header values are strings if they are UTF-8. Otherwise they are
 
 from base64 import b64encode
 
-from kstore._native.batch import COMPRESSION_NAMES, RecordBatch
-from kstore._native.record import Record
+from kstore._native.batches.batch import COMPRESSION_NAMES, RecordBatch
+from kstore._native.batches.record import Record
 from kstore.cli.logs.batches import Damage, OldMessage
 from kstore.cli.logs.decode import Decoded
 from kstore.cli.output import escape, one_line, timestamp_text

@@ -9,8 +9,8 @@ import time
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from kstore._native.batch import RecordBatch
-from kstore._native.records import FileRecords
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.storage.file_records import FileRecords
 from kstore.cli.logs.batches import ZEROS, Damage, Found, OldMessage, count_bytes, walk
 from kstore.cli.logs.files import LogFile
 from kstore.cli.logs.findings import Findings

@@ -16,8 +16,8 @@ from collections.abc import Generator, Iterator
 from mmap import PAGESIZE
 from typing import NamedTuple
 
-from kstore._native.batch import LOG_OVERHEAD, RecordBatch
-from kstore._native.compaction import ENTRY_SIZE, FULL, OTHER, Compactor, OffsetMap, check_chunk
+from kstore._native.batches.batch import LOG_OVERHEAD, RecordBatch
+from kstore._native.storage.compaction import ENTRY_SIZE, FULL, OTHER, Compactor, OffsetMap, check_chunk
 from kstore.errors import CorruptIndexError, CorruptRecordError
 from kstore.log.cleaner.cleanable import Cleanable
 from kstore.log.cleaner.config import CleanerConfig

@@ -7,9 +7,9 @@ the aborted ones. A marker can be removed if no batch of its transaction is left
 
 from collections.abc import Iterable
 
-from kstore._native.batch import RecordBatch
-from kstore._native.compaction import OpenTransactions
-from kstore._native.record import ABORT_MARKER, COMMIT_MARKER
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
+from kstore._native.storage.compaction import OpenTransactions
 from kstore.log.segment.transaction_index import AbortedTxn
 from kstore.model import LONG_MAX
 

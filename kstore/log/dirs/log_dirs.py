@@ -9,7 +9,7 @@ import os
 from collections.abc import Sequence
 from contextlib import suppress
 
-from kstore._native.file import check_page_cache
+from kstore._native.storage.file import check_page_cache
 from kstore.errors import ConfigError
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.dirs.meta_properties import META_PROPERTIES, MetaProperties, read_meta_properties, write_meta_properties

@@ -9,10 +9,10 @@ if the topic has another compression (rule stamp-in-place).
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 
-from kstore._native.batch import COMPRESSION_NAMES, CREATE_TIME, HEADER_SIZE, LOG_OVERHEAD, RecordBatch
-from kstore._native.builder import finish_packed
+from kstore._native.batches.batch import COMPRESSION_NAMES, CREATE_TIME, HEADER_SIZE, LOG_OVERHEAD, RecordBatch
+from kstore._native.batches.builder import finish_packed
 from kstore._native.hot_fields import AppendRulesFields
-from kstore._native.leader_append import LogAppendInfo
+from kstore._native.log.leader_append import LogAppendInfo
 from kstore.errors import (
     CorruptRecordError,
     DecompressionLimitError,

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
-from kstore._native.records import FileSlice
+from kstore._native.storage.file_records import FileSlice
 from kstore.errors import NotCachedError, OffsetOutOfRangeError
 from kstore.log.partition.log_state import LogState
 from kstore.log.segment.page_cache_warmup import DetachedLogDir, WarmupSegments

@@ -9,8 +9,8 @@ attribute (UnifiedLog.scala).
 
 from threading import Lock
 
+from kstore._native.batches.record import ABORT_MARKER
 from kstore._native.hot_fields import LogFields
-from kstore._native.record import ABORT_MARKER
 from kstore.errors import InconsistentTopicIdError, OffsetOutOfRangeError
 from kstore.log.config import LogConfig
 from kstore.log.partition.append import AppendRules

@@ -15,10 +15,10 @@ An append that fails changes nothing, except that the log may have rolled.
 import logging
 from typing import TYPE_CHECKING
 
-from kstore._native.batch import RecordBatch
-from kstore._native.producer_batches import BatchMetadata
-from kstore._native.record import ABORT_MARKER, COMMIT_MARKER
-from kstore._native.replicated import ReplicatedBatches
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
+from kstore._native.batches.replicated import ReplicatedBatches
+from kstore._native.log.producer_batches import BatchMetadata
 from kstore.errors import (
     CorruptRecordError,
     InvalidRecordError,

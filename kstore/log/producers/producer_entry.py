@@ -3,7 +3,7 @@ BatchMetadata.java, TxnMetadata.java)."""
 
 from typing import NamedTuple
 
-from kstore._native.producer_batches import BatchMetadata, ProducerBatches
+from kstore._native.log.producer_batches import BatchMetadata, ProducerBatches
 from kstore.model import NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP
 
 MAX_SEQUENCE = 2**31 - 1

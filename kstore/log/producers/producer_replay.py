@@ -4,8 +4,8 @@ Only batch headers are read, except for transaction markers. Batches are not che
 when it appended them (UnifiedLog.rebuildProducerState, ProducerAppendInfo.java; rule producer-state).
 """
 
-from kstore._native.batch import RecordBatch
-from kstore._native.record import ABORT_MARKER, COMMIT_MARKER
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
 from kstore.log.producers.producer_entry import MAX_SEQUENCE, CompletedTxn
 from kstore.log.producers.producer_state import ProducerState
 from kstore.log.segment.segment import Segment

@@ -10,7 +10,7 @@ import logging
 from bisect import bisect_right
 
 from kstore._native.hot_fields import ProducerStateFields
-from kstore._native.producer_batches import BatchMetadata
+from kstore._native.log.producer_batches import BatchMetadata
 from kstore.errors import (
     InvalidProducerEpochError,
     InvalidTxnStateError,

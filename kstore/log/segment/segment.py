@@ -9,7 +9,7 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING
 
-from kstore._native import leader_append
+from kstore._native.log import leader_append
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.config import LogConfig
 from kstore.log.segment import segment_reader

@@ -13,8 +13,8 @@ import logging
 from collections.abc import Iterator
 from contextlib import suppress
 
-from kstore._native import leader_append
 from kstore._native.hot_fields import SegmentFields
+from kstore._native.log import leader_append
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.segment.transaction_index import TransactionIndex
 from kstore.log.storage.directory import (

@@ -6,8 +6,8 @@ An index entry is only used if it leads to the batch for which it was written. O
 import logging
 from typing import NamedTuple
 
-from kstore._native.batch import LOG_OVERHEAD
-from kstore._native.records import FileSlice
+from kstore._native.batches.batch import LOG_OVERHEAD
+from kstore._native.storage.file_records import FileSlice
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.segment.segment_files import NOT_LOADED, SegmentFiles
 from kstore.log.storage.directory import LOG_SUFFIX

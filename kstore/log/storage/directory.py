@@ -20,9 +20,9 @@ import os
 from contextlib import suppress
 from functools import lru_cache
 
-from kstore._native.file import modified_ns
-from kstore._native.index import OffsetIndex, TimeIndex
-from kstore._native.records import FileRecords
+from kstore._native.storage.file import modified_ns
+from kstore._native.storage.file_records import FileRecords
+from kstore._native.storage.index import OffsetIndex, TimeIndex
 from kstore.log.storage.checkpoint_file import fsync_directory, read_file, replace_file
 from kstore.model import TopicPartition, uuid_from_text
 

@@ -1,6 +1,6 @@
 """Protocols of the files of a log.
 
-`_native.records` and `_native.index` implement and document them. Tests use files in memory.
+`_native.storage.file_records` and `_native.storage.index` implement and document them. Tests use files in memory.
 
 With `wait=False` a call does not wait for the disk, but raises NotCachedError.
 """
@@ -8,8 +8,8 @@ With `wait=False` a call does not wait for the disk, but raises NotCachedError.
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Protocol
 
-from kstore._native.batch import RecordBatch
-from kstore._native.records import FileSlice
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.storage.file_records import FileSlice
 from kstore.errors import CorruptRecordError
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ import os
 from typing import NamedTuple
 
 from kstore._native.hot_fields import LogDirFields
-from kstore._native.recent_records import RecentRecords
+from kstore._native.log.recent_records import RecentRecords
 from kstore.errors import KafkaStorageError
 from kstore.log.storage.checkpoint_file import (
     CLEANER_OFFSET_CHECKPOINT,

@@ -2,7 +2,7 @@
 
 Versions below 4 answered in older record formats. Sessions: KIP-227; epochs: KIP-320; closest replica:
 KIP-392; topic ids: KIP-516; replica epochs: KIP-903; leader hints: KIP-951; directory ids: KIP-853; the
-follower's high watermark: KIP-1166. The broker itself uses the hand-written `hot_messages`, which tests hold equal to
+follower's high watermark: KIP-1166. The broker itself uses the hand-written `produce_fetch`, which tests hold equal to
 these tables.
 """
 

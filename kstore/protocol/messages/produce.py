@@ -3,7 +3,7 @@
 Versions 0 to 2 carried older record formats and are refused, yet the broker's list of versions begins at 0:
 librdkafka would otherwise not compress (KAFKA-18659). Record errors: KIP-467; leader hints: KIP-951. Version
 12 lets a transaction take in a partition with its first batch (KIP-890). The broker itself uses the hand-written
-`hot_messages`, which tests hold equal to these tables.
+`produce_fetch`, which tests hold equal to these tables.
 """
 
 from kstore.protocol.schema import Message

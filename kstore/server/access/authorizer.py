@@ -7,7 +7,7 @@ import logging
 import zlib
 from collections.abc import Iterable
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import CLUSTER_NAME, Action, ResourceType, java_address
 from kstore.errors import (
     ClusterAuthorizationError,

@@ -17,8 +17,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple, Protocol
 
-from kstore._native.connection import Connection, MemoryBudget, Request
-from kstore._native.tls_stream import TlsStream
+from kstore._native.network.connection import Connection, MemoryBudget, Request
+from kstore._native.network.tls_stream import TlsStream
 from kstore.security.sasl import FindCredential
 from kstore.security.tls import describe_error
 from kstore.server.authentication.handshakes import Handshakes

@@ -10,7 +10,7 @@ import ssl
 from contextlib import suppress
 from typing import NamedTuple
 
-from kstore._native.tls_stream import SCRATCH_BYTES, TlsStream
+from kstore._native.network.tls_stream import SCRATCH_BYTES, TlsStream
 from kstore.server.authentication.places import Place
 from kstore.server.lazy_threads import LazyThreads
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Protocol
 
-from kstore._native.connection import PENDING, Connection, Request
+from kstore._native.network.connection import PENDING, Connection, Request
 from kstore.errors import InvalidRequestError, SaslAuthenticationError, UnsupportedSaslMechanismError
 from kstore.protocol.api_keys import API_VERSIONS, SASL_AUTHENTICATE, SASL_HANDSHAKE, api_name
 from kstore.protocol.framing import LENGTH_SIZE

@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 
-from kstore._native.connection import PENDING, Request
+from kstore._native.network.connection import PENDING, Request
 from kstore.cluster.image import BROKER_RESOURCE
 from kstore.errors import InvalidRequestError, UnsupportedVersionError
 from kstore.protocol.api_keys import (

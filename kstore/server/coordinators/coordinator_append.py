@@ -3,8 +3,8 @@
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from kstore._native.builder import control_batch
-from kstore._native.record import ABORT_MARKER, COMMIT_MARKER
+from kstore._native.batches.builder import control_batch
+from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
 from kstore.coordinator.writes import Marker
 from kstore.errors import KafkaError, NotLeaderOrFollowerError, RequestTimedOutError
 from kstore.log.partition.append import COORDINATOR

@@ -13,8 +13,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Protocol
 
-from kstore._native.batch import RecordBatch, iter_batches
-from kstore._native.records import FileSlice
+from kstore._native.batches.batch import RecordBatch, iter_batches
+from kstore._native.storage.file_records import FileSlice
 from kstore.errors import CorruptRecordError
 from kstore.log.partition.partition_log import LOG_END
 from kstore.replica.partition import Partition

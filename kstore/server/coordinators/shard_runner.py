@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
 
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.builder import BatchBuilder
 from kstore.coordinator.writes import ProducerEpoch, Ticket, Write
 from kstore.errors import (
     CoordinatorNotAvailableError,

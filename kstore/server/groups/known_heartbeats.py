@@ -6,7 +6,7 @@ decoding the request. With thousands of idle consumers, heartbeats are most of i
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.server.access.actions import READ_GROUP
 from kstore.server.access.authorizer import Authorizer
 

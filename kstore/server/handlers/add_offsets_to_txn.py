@@ -5,7 +5,7 @@ KIP-98
 Kafka: KafkaApis.handleAddOffsetsToTxnRequest, AddOffsetsToTxnRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.model import TopicPartition

@@ -12,7 +12,7 @@ from asyncio.tasks import sleep
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from kstore._native.connection import PENDING, Request
+from kstore._native.network.connection import PENDING, Request
 from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import (

@@ -5,7 +5,7 @@ KIP-730
 Kafka: KafkaController.allocateProducerIds, AllocateProducerIdsRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.producer_id_blocks import BLOCK_SIZE
 from kstore.errors import KafkaError
 from kstore.protocol.messages.allocate_producer_ids import AllocateProducerIdsRequest, AllocateProducerIdsResponse

@@ -7,7 +7,7 @@ Kafka: ClientQuotaControlManager.alterClientQuotas, AlterClientQuotasRequest.jso
 Each entry is refused because this broker has no quotas yet.
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import UnsupportedVersionError
 from kstore.protocol.messages.alter_client_quotas import AlterClientQuotasRequest, AlterClientQuotasResponse
 from kstore.server.access.actions import ALTER_CLUSTER_CONFIGS

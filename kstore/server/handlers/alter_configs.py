@@ -7,7 +7,7 @@ Kafka: ConfigAdminManager.preprocess, ConfigurationControlManager.legacyAlterCon
 
 from collections.abc import Mapping
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.errors import NONE, KafkaError
 from kstore.protocol.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse

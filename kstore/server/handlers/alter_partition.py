@@ -7,7 +7,7 @@ Kafka: KafkaController.processAlterPartition, AlterPartitionRequest.json
 Every topic that this controller makes has an id, so the versions with topic names are not supported.
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.alter_partition import IsrProposal
 from kstore.errors import NONE, KafkaError, UnknownTopicIdError
 from kstore.model import TopicPartition

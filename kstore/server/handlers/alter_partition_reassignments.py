@@ -8,7 +8,7 @@ Kafka: KafkaController.processApiPartitionReassignment, AlterPartitionReassignme
 
 from collections.abc import Mapping
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.reassignment import standalone_refusal
 from kstore.errors import NONE, InvalidReplicationFactorError, KafkaError
 from kstore.model import TopicPartition

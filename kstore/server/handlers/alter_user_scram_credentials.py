@@ -8,7 +8,7 @@ The changes of one user succeed or fail together. Unlike in Kafka, every broker 
 broker accepts both mechanisms of a user in one request.
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.access.users import MECHANISMS, CredentialChanges
 from kstore.errors import DuplicateResourceError, KafkaError, RequestTimedOutError, UnsupportedSaslMechanismError
 from kstore.protocol.messages.alter_user_scram_credentials import (

@@ -8,7 +8,7 @@ Kafka: KafkaApis.handleApiVersionsRequest, ApiVersionsRequest.json
 
 import re
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import InvalidRequestError, UnsupportedVersionError
 from kstore.protocol.api_keys import API_VERSIONS
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse

@@ -8,7 +8,7 @@ The answer is that of a Kafka whose group.version is 0: groups have the classic 
 DescribeGroups.
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import UnsupportedVersionError
 from kstore.protocol.messages.consumer_group_describe import (
     ConsumerGroupDescribeRequest,

@@ -5,7 +5,7 @@ KIP-380 broker epochs
 Kafka: KafkaController.doControlledShutdown, ControlledShutdownRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import KafkaError, NotControllerError, StaleControllerEpochError
 from kstore.protocol.messages.controlled_shutdown import ControlledShutdownRequest, ControlledShutdownResponse
 from kstore.server.context import Context

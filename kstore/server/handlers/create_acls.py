@@ -5,7 +5,7 @@ KIP-140, KIP-290 prefixes (1)
 Kafka: AclApis.handleCreateAcls, CreateAclsRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import Acl
 from kstore.cluster.access.records import acl_from_fields
 from kstore.errors import KafkaError

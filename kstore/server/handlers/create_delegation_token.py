@@ -5,7 +5,7 @@ KIP-48, KIP-373 tokens of another owner (3)
 Kafka: KafkaApis.handleCreateTokenRequest, CreateDelegationTokenRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.protocol.messages.create_delegation_token import CreateDelegationTokenRequest, CreateDelegationTokenResponse
 from kstore.server.context import Context
 from kstore.server.responses.delegation_tokens import token_error_code

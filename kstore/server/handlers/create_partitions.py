@@ -7,7 +7,7 @@ Kafka: ControllerApis.createPartitions, ReplicationControlManager.createPartitio
 
 from collections import Counter
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import Placement, TooManyRecordsError, check_size, grow_topic
 from kstore.errors import NONE, InvalidRequestError, KafkaError, PartlyRefusedError, UnknownTopicOrPartitionError

@@ -10,7 +10,7 @@ All topics of a request that are accepted are one change of the metadata; each o
 
 from collections import Counter
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TooManyRecordsError, TopicCreation, TopicSize
 from kstore.errors import (

@@ -7,7 +7,7 @@ Kafka: AclApis.handleDeleteAcls, DeleteAclsRequest.json
 
 from asyncio.tasks import sleep
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import Acl
 from kstore.cluster.access.acl_filter import AclFilter
 from kstore.cluster.access.records import acl_fields

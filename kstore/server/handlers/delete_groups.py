@@ -5,7 +5,7 @@ KIP-229: a group without members is deleted with its offsets
 Kafka: KafkaApis.handleDeleteGroupsRequest, GroupCoordinator.handleDeleteGroups, DeleteGroupsRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.coordinator.group.results import ErrorCodes
 from kstore.errors import KafkaError
 from kstore.protocol.messages.delete_groups import DeleteGroupsRequest, DeleteGroupsResponse

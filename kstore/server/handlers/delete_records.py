@@ -10,7 +10,7 @@ The response waits until all live replicas have deleted the records too. The low
 
 from typing import NamedTuple
 
-from kstore._native.connection import PENDING, Request
+from kstore._native.network.connection import PENDING, Request
 from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.errors import InvalidTopicError, KafkaError, RequestTimedOutError, UnknownTopicOrPartitionError
 from kstore.model import TopicPartition

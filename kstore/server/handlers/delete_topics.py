@@ -8,7 +8,7 @@ Kafka: ControllerApis.deleteTopics, ReplicationControlManager.deleteTopics, Dele
 from collections import Counter
 from typing import NamedTuple
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import Action
 from kstore.cluster.image import ClusterImage, TopicImage
 from kstore.cluster.topic_changes import delete_topics

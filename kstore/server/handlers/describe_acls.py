@@ -5,7 +5,7 @@ KIP-140, KIP-290 prefixes (1)
 Kafka: AclApis.handleDescribeAcls, DescribeAclsRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import Acl, Pattern
 from kstore.cluster.access.acl_filter import AclFilter
 from kstore.cluster.access.rules import group_by_pattern

@@ -9,7 +9,7 @@ The list is empty because this broker has no quotas yet.
 
 from collections import Counter
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import InvalidRequestError, KafkaError, UnsupportedVersionError
 from kstore.protocol.messages.describe_client_quotas import DescribeClientQuotasRequest, DescribeClientQuotasResponse
 from kstore.server.access.actions import DESCRIBE_CLUSTER_CONFIGS

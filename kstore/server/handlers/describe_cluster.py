@@ -5,7 +5,7 @@ KIP-700; KIP-919 endpoint type (1), KIP-1073 fenced brokers (2), of which there 
 Kafka: KafkaApis.handleDescribeCluster, AuthHelper.computeDescribeClusterResponse, DescribeClusterRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import MismatchedEndpointTypeError, UnsupportedEndpointTypeError
 from kstore.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from kstore.server.context import Context

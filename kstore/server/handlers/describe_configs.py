@@ -5,7 +5,7 @@ KIP-133, KIP-226 sources and synonyms (1), KIP-412 the levels of loggers, KIP-56
 Kafka: ConfigHelper.scala, DescribeConfigsRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import CLUSTER_NAME, Action
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.topic_names import validate_topic_name

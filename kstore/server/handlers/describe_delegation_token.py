@@ -5,7 +5,7 @@ KIP-48, KIP-373 tokens of another owner (3)
 Kafka: KafkaApis.handleDescribeTokensRequest, DescribeDelegationTokenRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.protocol.messages.describe_delegation_token import (
     DescribeDelegationTokenRequest,
     DescribeDelegationTokenResponse,

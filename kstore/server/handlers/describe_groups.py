@@ -7,7 +7,7 @@ Kafka: KafkaApis.handleDescribeGroupsRequest, GroupCoordinator.handleDescribeGro
 Up to version 5 a group that is not there is described as Dead, without an error.
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import NONE, GroupIdNotFoundError, KafkaError
 from kstore.protocol.messages.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
 from kstore.server.access.actions import DESCRIBE_GROUP, GROUP_ACTIONS

@@ -8,7 +8,7 @@ Kafka: KafkaApis.handleDescribeLogDirsRequest, ReplicaManager.describeLogDirs, D
 import os
 from collections.abc import Collection
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import KafkaStorageError
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import TopicPartition

@@ -5,7 +5,7 @@ KIP-664
 Kafka: KafkaApis.handleDescribeProducersRequest, UnifiedLog.activeProducers, DescribeProducersRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.errors import KafkaError
 from kstore.model import NO_SEQUENCE

@@ -7,7 +7,7 @@ Kafka: KafkaRaftClient.handleDescribeQuorumRequest, DescribeQuorumRequest.json
 A broker on its own is the only voter of its metadata log, and leads it.
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.metadata_log import METADATA_PARTITION, MetadataLog
 from kstore.errors import UnknownTopicOrPartitionError
 from kstore.model import ZERO_UUID

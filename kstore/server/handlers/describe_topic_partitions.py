@@ -6,7 +6,7 @@ Kafka: DescribeTopicPartitionsRequestHandler.java, KRaftMetadataCache.getTopicMe
 DescribeTopicPartitionsRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.image import TopicImage
 from kstore.cluster.topic_names import INTERNAL_TOPICS, validate_topic_name
 from kstore.errors import NONE, InvalidRequestError, InvalidTopicError, UnknownTopicOrPartitionError

@@ -7,7 +7,7 @@ Kafka: ScramImage.describe, DescribeUserScramCredentialsRequest.json
 
 from collections import Counter
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.access.users import MECHANISM_IDS, Credentials
 from kstore.errors import DuplicateResourceError, KafkaError, ResourceNotFoundError
 from kstore.protocol.messages.describe_user_scram_credentials import (

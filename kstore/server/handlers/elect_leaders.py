@@ -10,7 +10,7 @@ A broker on its own leads every partition whose log directory is there, so that 
 
 from collections.abc import Collection
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.controller_decisions import PREFERRED, UNCLEAN
 from kstore.errors import (
     NONE,

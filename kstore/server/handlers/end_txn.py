@@ -7,7 +7,7 @@ Kafka: KafkaApis.handleEndTxnRequest, EndTxnRequest.json
 
 from typing import TYPE_CHECKING
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import KafkaError
 from kstore.protocol.messages.end_txn import EndTxnRequest, EndTxnResponse

@@ -5,7 +5,7 @@ KIP-48
 Kafka: KafkaApis.handleExpireTokenRequest, ExpireDelegationTokenRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.protocol.messages.expire_delegation_token import ExpireDelegationTokenRequest, ExpireDelegationTokenResponse
 from kstore.server.context import Context
 from kstore.server.responses.delegation_tokens import token_error_code

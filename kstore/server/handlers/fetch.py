@@ -10,17 +10,17 @@ Records that are not in the page cache are read by a thread first (`requests/col
 
 from typing import Any
 
-from kstore._native.batch import ZSTD
-from kstore._native.connection import PENDING, Request
-from kstore._native.consumer_fetch import ConsumerFetches
-from kstore._native.fetch_session import (
+from kstore._native.batches.batch import ZSTD
+from kstore._native.codec.produce_fetch import FetchPayload, decode_fetch, encode_fetch_response
+from kstore._native.network.connection import PENDING, Request
+from kstore._native.requests.consumer_fetch import ConsumerFetches
+from kstore._native.requests.fetch_session import (
     NO_REPLICA,
     NO_SESSION,
     TOPIC_IDS_FROM,
     FetchContext,
     FetchPartition,
 )
-from kstore._native.hot_messages import FetchPayload, decode_fetch, encode_fetch_response
 from kstore.errors import (
     NONE,
     InconsistentTopicIdError,

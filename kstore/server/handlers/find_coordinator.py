@@ -11,7 +11,7 @@ topic.
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import (
     NONE,
     CoordinatorNotAvailableError,

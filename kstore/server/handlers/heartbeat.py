@@ -5,7 +5,7 @@ KIP-345 static members (3)
 Kafka: KafkaApis.handleHeartbeatRequest, GroupCoordinator.handleHeartbeat, HeartbeatRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import KafkaError
 from kstore.protocol.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from kstore.server.access.actions import READ_GROUP

@@ -8,7 +8,7 @@ IncrementalAlterConfigsRequest.json
 
 from collections.abc import Mapping
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import NONE
 from kstore.protocol.messages.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,

@@ -5,7 +5,7 @@ KIP-98, KIP-360 the producer's own id and epoch, which count for transactions on
 Kafka: KafkaApis.handleInitProducerIdRequest, TransactionCoordinator.handleInitProducerId, InitProducerIdRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.coordinator.transaction.requests import InitRequest
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import (

@@ -6,7 +6,7 @@ KIP-559 protocol type (7), KIP-800 reasons (8), KIP-814 a returning leader skips
 Kafka: KafkaApis.handleJoinGroupRequest, GroupCoordinatorAdapter.joinGroup, JoinGroupRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.coordinator.group.requests import JoinRequest
 from kstore.coordinator.group.results import JoinResult
 from kstore.errors import KafkaError, MemberIdRequiredError

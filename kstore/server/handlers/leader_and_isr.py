@@ -5,7 +5,7 @@ KIP-380 broker epochs, KIP-516 topic ids
 Kafka: KafkaApis.handleLeaderAndIsrRequest, ReplicaManager.becomeLeaderOrFollower, LeaderAndIsrRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import KafkaError, StaleBrokerEpochError, StaleControllerEpochError, UnknownTopicOrPartitionError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest, LeaderAndIsrResponse

@@ -5,7 +5,7 @@ KIP-345 several members at once (3), KIP-800 reasons (5)
 Kafka: KafkaApis.handleLeaveGroupRequest, LeaveGroupRequest.normalizedData, LeaveGroupResponse.java
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.coordinator.group.requests import LeavingMember
 from kstore.coordinator.group.results import LeaveResult
 from kstore.errors import KafkaError

@@ -7,7 +7,7 @@ Kafka: KafkaApis.handleListConfigResources, ListConfigResourcesRequest.json
 
 from collections.abc import Iterable
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import UnsupportedVersionError
 from kstore.protocol.messages.list_config_resources import ListConfigResourcesRequest, ListConfigResourcesResponse

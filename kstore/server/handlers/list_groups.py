@@ -5,7 +5,7 @@ KIP-518 by state (4), KIP-848 by type (5)
 Kafka: KafkaApis.handleListGroupsRequest, GroupCoordinator.handleListGroups, ListGroupsRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import NONE, KafkaError
 from kstore.protocol.messages.list_groups import ListGroupsRequest, ListGroupsResponse
 from kstore.server.access.actions import DESCRIBE_CLUSTER, DESCRIBE_GROUP

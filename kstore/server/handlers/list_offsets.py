@@ -10,7 +10,7 @@ The latest offset is the log end for a follower, and the end of the committed re
 
 from collections import Counter
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import (
     InvalidRequestError,
     KafkaError,

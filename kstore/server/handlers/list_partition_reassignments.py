@@ -5,7 +5,7 @@ KIP-455
 Kafka: KafkaController.processListPartitionReassignments, ListPartitionReassignmentsRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import KafkaError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.list_partition_reassignments import (

@@ -7,7 +7,7 @@ Kafka: TransactionStateManager.listTransactionStates, ListTransactionsRequest.js
 
 from collections.abc import Callable
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.coordinator.transaction.metadata import TransactionMetadata
 from kstore.errors import InvalidRegularExpressionError, KafkaError
 from kstore.protocol.messages.list_transactions import ListTransactionsRequest, ListTransactionsResponse

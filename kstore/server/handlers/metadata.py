@@ -11,7 +11,7 @@ does. A single broker says that too, because kafkajs does not ask again after KR
 import contextlib
 from collections.abc import Mapping, Sequence
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.image import TopicImage
 from kstore.cluster.topic_names import GROUPS_TOPIC, INTERNAL_TOPICS, TRANSACTIONS_TOPIC, validate_topic_name
 from kstore.errors import (

@@ -5,7 +5,7 @@ KIP-496: deletes offsets of a group on request, except for topics that it is sub
 Kafka: KafkaApis.handleOffsetDeleteRequest, GroupCoordinator.handleDeleteOffsets, OffsetDeleteRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.coordinator.group.results import ErrorCodes
 from kstore.errors import KafkaError
 from kstore.protocol.messages.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse

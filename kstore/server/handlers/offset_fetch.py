@@ -10,7 +10,7 @@ A partition that nothing was committed for has offset -1 and no error.
 
 from collections.abc import Sequence
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.coordinator.group.results import FetchedOffset
 from kstore.errors import NONE, KafkaError, UnknownTopicIdError
 from kstore.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse

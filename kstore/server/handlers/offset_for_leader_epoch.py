@@ -5,7 +5,7 @@ KIP-101, KIP-279, KIP-320 (current leader epoch, 2)
 Kafka: ReplicaManager.lastOffsetForLeaderEpoch, OffsetForLeaderEpochRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import KafkaError
 from kstore.protocol.messages.offset_for_leader_epoch import (
     OffsetForLeaderEpochRequest,

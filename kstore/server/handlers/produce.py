@@ -15,10 +15,10 @@ from functools import partial
 from struct import Struct
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from kstore._native.batch import HEADER_SIZE, ZSTD
-from kstore._native.connection import PENDING, Request
-from kstore._native.hot_messages import ProducePayload, encode_produce_response
-from kstore._native.ordinary_produce import OrdinaryProduces
+from kstore._native.batches.batch import HEADER_SIZE, ZSTD
+from kstore._native.codec.produce_fetch import ProducePayload, encode_produce_response
+from kstore._native.network.connection import PENDING, Request
+from kstore._native.requests.ordinary_produce import OrdinaryProduces
 from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import (

@@ -5,7 +5,7 @@ KIP-48
 Kafka: KafkaApis.handleRenewTokenRequest, RenewDelegationTokenRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.protocol.messages.renew_delegation_token import RenewDelegationTokenRequest, RenewDelegationTokenResponse
 from kstore.server.context import Context
 from kstore.server.responses.delegation_tokens import token_error_code

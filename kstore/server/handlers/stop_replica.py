@@ -5,7 +5,7 @@ KIP-570 leader epochs
 Kafka: KafkaApis.handleStopReplicaRequest, ReplicaManager.stopReplicas, StopReplicaRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import (
     NONE,
     FencedLeaderEpochError,

@@ -5,7 +5,7 @@ KIP-345 static members (3), KIP-559 the protocol is named and must be the group'
 Kafka: KafkaApis.handleSyncGroupRequest, GroupCoordinatorAdapter.syncGroup, SyncGroupRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.coordinator.group.requests import SyncRequest
 from kstore.coordinator.group.results import SyncResult
 from kstore.errors import InconsistentGroupProtocolError, KafkaError

@@ -7,7 +7,7 @@ Kafka: KafkaApis.handleTxnOffsetCommitRequest, TxnOffsetCommitRequest.json
 
 from typing import TYPE_CHECKING
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.coordinator.group.decision_context import commit_append_error
 from kstore.coordinator.group.requests import CommitRequest, OffsetToCommit

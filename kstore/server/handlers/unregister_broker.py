@@ -8,7 +8,7 @@ A single broker has no other broker to unregister. It refuses to unregister itse
 stops serving clients.
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import BrokerIdNotRegisteredError, InvalidRequestError, KafkaError
 from kstore.protocol.messages.unregister_broker import UnregisterBrokerRequest, UnregisterBrokerResponse
 from kstore.server.access.actions import ALTER_CLUSTER

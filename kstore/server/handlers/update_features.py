@@ -10,7 +10,7 @@ All updates of a request are made, or none.
 import logging
 from asyncio.tasks import sleep
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.image import METADATA_VERSION, TRANSACTION_VERSION, ClusterImage
 from kstore.errors import InvalidRequestError, InvalidUpdateVersionError, KafkaError, NotControllerError
 from kstore.protocol.messages.metadata_records import FeatureLevelRecord

@@ -5,7 +5,7 @@ KIP-380 broker epochs, KIP-516 topic ids
 Kafka: KafkaApis.handleUpdateMetadataRequest, ZkMetadataCache.updateMetadata, UpdateMetadataRequest.json
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import StaleBrokerEpochError, StaleControllerEpochError
 from kstore.protocol.messages.update_metadata import UpdateMetadataRequest, UpdateMetadataResponse
 from kstore.server.context import Context

@@ -7,7 +7,7 @@ Kafka: KafkaApis.handleWriteTxnMarkersRequest, WriteTxnMarkersRequest.json
 Transaction coordinators of other brokers send it, and `kafka-transactions.sh abort`.
 """
 
-from kstore._native.connection import PENDING, Request
+from kstore._native.network.connection import PENDING, Request
 from kstore.coordinator.writes import Marker, ProducerEpoch
 from kstore.errors import NONE, KafkaError
 from kstore.model import TopicPartition

@@ -4,7 +4,7 @@ Requests between brokers are refused for all other clients. ListOffsets and Offs
 too. It only counts if it is a follower, otherwise the request is treated as a consumer's.
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import ClusterAuthorizationError
 from kstore.protocol.api_keys import api_name
 from kstore.replica.partition import CONSUMER, Partition

@@ -13,9 +13,9 @@ from collections.abc import Callable
 from concurrent.futures import Executor
 from typing import TYPE_CHECKING
 
-from kstore._native.connection import Connection, MemoryBudget, Request, Turns
 from kstore._native.durations import Durations
-from kstore._native.poller import Poller
+from kstore._native.network.connection import Connection, MemoryBudget, Request, Turns
+from kstore._native.network.poller import Poller
 from kstore.errors import InvalidRequestError
 from kstore.protocol.api_keys import HIGHEST_API_KEY
 from kstore.rate_limited_logger import RateLimitedLogger
@@ -27,7 +27,7 @@ from kstore.server.network.connection_limits import ConnectionLimits, host_names
 from kstore.server.network.old_clients import OldClientError, OldClients
 
 if TYPE_CHECKING:
-    from kstore._native.tls_stream import TlsStream
+    from kstore._native.network.tls_stream import TlsStream
     from kstore.security.sasl import FindCredential
     from kstore.server.authentication.authenticator import Authenticator
     from kstore.server.authentication.secured_listeners import SecuredListeners

@@ -4,7 +4,7 @@ Like Kafka 4, kstore does not support the API versions of such clients (KIP-896)
 cannot see why the connection is closed, and keep reconnecting.
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import InvalidRequestError
 from kstore.protocol.api_keys import FETCH, LIST_OFFSETS, PRODUCE, api_name
 

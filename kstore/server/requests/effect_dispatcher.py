@@ -6,7 +6,7 @@ Appends and high watermarks are collected until the end of the turn (`TurnChange
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
-from kstore._native.turn_changes import TurnChanges
+from kstore._native.requests.turn_changes import TurnChanges
 from kstore.model import TopicPartition
 from kstore.replica.effects import (
     Effect,

@@ -9,13 +9,13 @@ changes. Changes without such an event (retention, a failed disk) are found by a
 FULL_CHECK_MS. That check also records that an in-sync follower has fetched (rule lag-by-time). An idle partition is
 left out of requests and responses, so leader and follower may learn of a change late, but never learn anything wrong.
 
-`_native/fetch_session.pyx` has the part that every request uses. This module creates and evicts sessions.
+`_native/requests/fetch_session.pyx` has the part that every request uses. This module creates and evicts sessions.
 """
 
 import os
 from typing import Any
 
-from kstore._native.fetch_session import (
+from kstore._native.requests.fetch_session import (
     MAX_INT32,
     NO_REPLICA,
     NO_SESSION,

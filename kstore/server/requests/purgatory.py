@@ -8,7 +8,7 @@ notified of changes as long as it exists, whether one of its fetches waits or no
 from collections.abc import Callable
 from typing import Protocol
 
-from kstore._native import purgatory as native
+from kstore._native.requests import purgatory as native
 from kstore.model import TopicPartition
 from kstore.server.requests.fetch_session import FollowerSession
 

@@ -1,6 +1,6 @@
 """kstore has no delegation tokens. It responds as a Kafka without `delegation.token.secret.key` does."""
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import DelegationTokenAuthDisabledError, DelegationTokenRequestNotAllowedError
 
 

@@ -4,7 +4,7 @@
 import logging
 from contextlib import suppress
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import InvalidRequestError, UnknownServerError
 from kstore.protocol.api_keys import LEADER_AND_ISR, PRODUCE, STOP_REPLICA, UPDATE_METADATA, WRITE_TXN_MARKERS, api_name
 from kstore.protocol.headers import encode_response_header

@@ -3,10 +3,10 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from kstore._native.connection import Request
-from kstore._native.fetch_session import NO_SESSION
-from kstore._native.hot_messages import FetchPayload, encode_fetch_response
-from kstore._native.records import FileSlice
+from kstore._native.codec.produce_fetch import FetchPayload, encode_fetch_response
+from kstore._native.network.connection import Request
+from kstore._native.requests.fetch_session import NO_SESSION
+from kstore._native.storage.file_records import FileSlice
 from kstore.errors import (
     NONE,
     FetchSessionIdNotFoundError,

@@ -5,7 +5,7 @@ Kafka: KafkaApis.getCurrentLeader. If this broker has a replica, its leader come
 the image.
 """
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.errors import FencedLeaderEpochError, KafkaError, NotLeaderOrFollowerError
 from kstore.server.context import Context
 

@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import java_address
 from kstore.cluster.image import PartitionImage
 from kstore.errors import NONE, LeaderNotAvailableError

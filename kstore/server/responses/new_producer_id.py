@@ -3,7 +3,7 @@
 import logging
 from collections.abc import Callable
 
-from kstore._native.connection import PENDING, Request
+from kstore._native.network.connection import PENDING, Request
 from kstore.errors import CoordinatorLoadInProgressError, KafkaError
 from kstore.protocol.messages import schema
 from kstore.rate_limited_logger import RateLimitedLogger

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
-from kstore._native.connection import PENDING, Request
+from kstore._native.network.connection import PENDING, Request
 from kstore.protocol.schema import Message
 from kstore.server.responses.failure import failure_response, kept_body
 from kstore.server.responses.respond import respond

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Coroutine
 
-from kstore._native.connection import PENDING, Request
+from kstore._native.network.connection import PENDING, Request
 from kstore.protocol.headers import encode_response_header
 from kstore.protocol.schema import Message
 from kstore.server.context import Context

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Unpack
 
-from kstore._native.connection import Connection
+from kstore._native.network.connection import Connection
 from kstore.model import TopicPartition
 from kstore.protocol.api_keys import FETCH
 from kstore.testing.coordinators import coordinator_partition, decide_while_stable

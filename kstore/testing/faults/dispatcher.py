@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from kstore._native.connection import PENDING, Request
+from kstore._native.network.connection import PENDING, Request
 from kstore.errors import InvalidRequestError, UnsupportedVersionError
 from kstore.protocol.api_keys import API_VERSIONS, DESCRIBE_QUORUM, PRODUCE, api_name
 from kstore.protocol.messages.api_versions import ApiVersionsResponse

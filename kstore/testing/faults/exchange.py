@@ -6,7 +6,7 @@ the connection are never handled before a delayed one.
 
 from collections.abc import Callable
 
-from kstore._native.connection import PENDING, Request
+from kstore._native.network.connection import PENDING, Request
 from kstore.errors import InvalidRequestError, error_of
 from kstore.protocol.api_keys import FETCH, METADATA, PRODUCE
 from kstore.protocol.error_responses.building import add_error, whole_request_error

@@ -4,7 +4,7 @@ import threading
 from collections.abc import Callable, Mapping
 from typing import NamedTuple, TypedDict
 
-from kstore._native.connection import Connection, Request
+from kstore._native.network.connection import Connection, Request
 from kstore.error_names import ERROR_CODES, error_name
 from kstore.errors import NONE
 from kstore.protocol.api_keys import API_VERSIONS, METADATA, api_name

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from kstore._native.connection import Request
+from kstore._native.network.connection import Request
 from kstore.protocol.framing import LENGTH_SIZE
 from kstore.protocol.headers import encode_response_header
 from kstore.protocol.messages import schema

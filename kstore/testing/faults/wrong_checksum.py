@@ -4,7 +4,7 @@ import struct
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from kstore._native.batch import HEADER_SIZE, LOG_OVERHEAD
+from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD
 from kstore.protocol.messages.fetch import FetchResponse
 from kstore.protocol.schema import MessageStruct
 from kstore.server.responses.respond import respond

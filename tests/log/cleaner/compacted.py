@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable, Mapping
 
-from kstore._native.batch import iter_batches
-from kstore._native.builder import BatchBuilder
-from kstore._native.record import Record
+from kstore._native.batches.batch import iter_batches
+from kstore._native.batches.builder import BatchBuilder
+from kstore._native.batches.record import Record
 from kstore.log.cleaner.cleaner import LogCleaner
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.config import LogConfig

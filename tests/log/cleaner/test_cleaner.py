@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from kstore._native.batch import iter_batches
+from kstore._native.batches.batch import iter_batches
 from kstore.errors import CorruptRecordError
 from kstore.log.cleaner.cleaner import LogCleaner
 from kstore.log.config import LogConfig

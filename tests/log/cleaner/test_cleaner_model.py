@@ -13,8 +13,8 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from kstore._native.builder import BatchBuilder
-from kstore._native.record import Record
+from kstore._native.batches.builder import BatchBuilder
+from kstore._native.batches.record import Record
 from kstore.log.cleaner.cleaner import LogCleaner
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.partition.partition_log import PartitionLog

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kstore._native.batch import RecordBatch
-from kstore._native.builder import BatchBuilder, control_batch
-from kstore._native.compaction import FULL, OTHER, Compactor, OffsetMap, check_chunk
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.batches.builder import BatchBuilder, control_batch
+from kstore._native.storage.compaction import FULL, OTHER, Compactor, OffsetMap, check_chunk
 from kstore.log.cleaner.transactions import WalkedTransactions
 from kstore.log.segment.transaction_index import AbortedTxn
 from tests.log.build import NOW

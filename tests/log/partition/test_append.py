@@ -2,8 +2,8 @@
 
 import pytest
 
-from kstore._native.batch import RecordBatch
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.batches.builder import BatchBuilder
 from kstore.errors import (
     CorruptRecordError,
     DecompressionError,

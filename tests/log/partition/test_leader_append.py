@@ -15,9 +15,10 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from kstore._native import hot_fields, producer_batches
+from kstore._native import hot_fields
 from kstore._native.checksum import crc32c
-from kstore._native.leader_append import LogAppendInfo, append_ordinary
+from kstore._native.log import producer_batches
+from kstore._native.log.leader_append import LogAppendInfo, append_ordinary
 from kstore.errors import KafkaError, KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.partition.append import CLIENT, COORDINATOR
@@ -25,7 +26,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.producers.producer_entry import MAX_SEQUENCE
 from kstore.log.storage import log_dir
 from kstore.model import LONG_MAX
-from tests._native.test_records import files_limited_to
+from tests._native.storage.test_file_records import files_limited_to
 from tests.log.build import NOW, batch, marker, open_log
 
 # Positions of fields in the header of a batch (DefaultRecordBatch.java).

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kstore._native.batch import iter_batches
+from kstore._native.batches.batch import iter_batches
 from kstore.errors import OffsetOutOfRangeError
 from kstore.log.partition.append import COORDINATOR
 from kstore.log.partition.partition_log import HIGH_WATERMARK, LOG_END, TXN_COMMITTED, FetchData, PartitionLog
@@ -236,7 +236,7 @@ def test_first_record_that_is_not_older_is_found(make_log: MakeLog) -> None:
 
 
 def test_record_inside_a_batch_is_found(make_log: MakeLog) -> None:
-    from kstore._native.builder import BatchBuilder
+    from kstore._native.batches.builder import BatchBuilder
 
     log = make_log()
     builder = BatchBuilder()

@@ -4,7 +4,7 @@ The broker has the topics `orders` and `secret`, the group `readers` with offset
 `copier` with an open transaction in both.
 """
 
-from kstore._native.wire import Struct
+from kstore._native.codec.wire import Struct
 from kstore.protocol import messages
 from kstore.protocol.api_keys import api_name
 from kstore.protocol.schema import parse_table, within

@@ -5,7 +5,7 @@ from contextlib import suppress
 
 import pytest
 
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.builder import BatchBuilder
 from kstore.coordinator.group.config import GroupConfig
 from kstore.coordinator.group.requests import CommitRequest, OffsetToCommit
 from kstore.coordinator.group.shard import GroupShard

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from kstore._native.batch import iter_batches
-from kstore._native.builder import BatchBuilder, control_batch
+from kstore._native.batches.batch import iter_batches
+from kstore._native.batches.builder import BatchBuilder, control_batch
 from kstore.clock import ManualClock
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.coordinator.group.records import OffsetAndMetadata, offset_record

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from kstore._native.batch import RecordBatch, iter_batches
-from kstore._native.fetch_session import FetchContext, FetchPartition
+from kstore._native.batches.batch import RecordBatch, iter_batches
+from kstore._native.requests.fetch_session import FetchContext, FetchPartition
 from kstore.errors import UnknownServerError
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.fetch import FetchRequest

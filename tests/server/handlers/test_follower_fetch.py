@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from kstore._native.connection import PENDING
-from kstore._native.fetch_session import FINAL_EPOCH, NO_SESSION, NOT_COMPARED
+from kstore._native.network.connection import PENDING
+from kstore._native.requests.fetch_session import FINAL_EPOCH, NO_SESSION, NOT_COMPARED
 from kstore.clock import ManualClock
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage
 from kstore.log.config import LogConfig

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.builder import BatchBuilder
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 from tests.fix_broker import batch

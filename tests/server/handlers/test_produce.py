@@ -9,8 +9,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from kstore._native.batch import RecordBatch
-from kstore._native.builder import finish_packed
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.batches.builder import finish_packed
 from kstore._native.checksum import crc32c
 from kstore._native.compression import compress_pieces
 from kstore.clock import ManualClock

@@ -11,8 +11,8 @@ from itertools import count
 
 import pytest
 
-from kstore._native.batch import iter_batches
-from kstore._native.hot_messages import decode_produce
+from kstore._native.batches.batch import iter_batches
+from kstore._native.codec.produce_fetch import decode_produce
 from kstore.log.partition.append import COORDINATOR
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition

@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from kstore._native.connection import Connection
+from kstore._native.network.connection import Connection
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.server.network import listener
 from tests.fix_broker import batch, fetch_request, frame, produce_request

@@ -1,6 +1,6 @@
 import pytest
 
-from kstore._native.fetch_session import (
+from kstore._native.requests.fetch_session import (
     FINAL_EPOCH,
     INITIAL_EPOCH,
     MAX_INT32,

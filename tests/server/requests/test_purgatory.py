@@ -1,4 +1,4 @@
-from kstore._native.fetch_session import INITIAL_EPOCH
+from kstore._native.requests.fetch_session import INITIAL_EPOCH
 from kstore.model import TopicPartition
 from kstore.server.requests.fetch_session import FetchSessionCache
 from kstore.server.requests.purgatory import DelayedFetch, DelayedRequest, FetchPurgatory, ProducePurgatory

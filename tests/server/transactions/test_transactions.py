@@ -5,8 +5,8 @@ import time
 
 import pytest
 
-from kstore._native.batch import iter_batches
-from kstore._native.builder import BatchBuilder
+from kstore._native.batches.batch import iter_batches
+from kstore._native.batches.builder import BatchBuilder
 from kstore.clock import ManualClock
 from kstore.cluster.topic_names import TRANSACTIONS_TOPIC
 from kstore.coordinator.transaction.records import transaction_key, transaction_record

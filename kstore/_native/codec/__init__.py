@@ -1,0 +1,4 @@
+"""Kafka's messages as bytes.
+
+In dependency order: wire, produce_fetch.
+"""

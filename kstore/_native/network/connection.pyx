@@ -1,0 +1,918 @@
+"""The connection of one client. connection.pyi has the documentation for callers.
+
+A frame is a length (int32, big-endian) and that many bytes: a request header and a body (RequestHeader.json).
+
+    receive buffer   [ handled | frame | frame | part of a frame |      room      ]
+                               ^ start                            ^ end           ^ capacity
+
+Always true:
+- The buffer grows with the bytes that have arrived, never with the length that a frame announces.
+- A *turn* handles all complete frames of one read, and sends their responses together. After LONGEST_TURN_NS the other
+  connections get their turn first. Connections that are ready together send after the last of them was read (Poller).
+- A connection is not read while its client does not read the responses (as Kafka mutes a channel, SocketServer.scala).
+- The event loop never waits for a disk. A thread reads file pages that are not cached before they are sent, so that a
+  consumer of old records does not delay producers (as it does in Kafka, KAFKA-7504).
+- `Request.buffer` is only valid during the turn. A handler that responds later has copied what it needs, or has muted
+  the connection.
+"""
+
+cimport cython
+from cpython.bytearray cimport PyByteArray_AS_STRING
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
+from cpython.pyport cimport PY_SSIZE_T_MAX
+from libc.errno cimport EAGAIN, EINTR, errno
+from libc.stdint cimport uint8_t
+from libc.string cimport memcpy, memmove
+
+from kstore._native.durations cimport Durations
+from kstore._native.codec.produce_fetch cimport RequestHeader, read_request_header
+from kstore._native.libkstore cimport KS_ENOTCACHED, KS_ETRUNCATED, ks_file_read, ks_frame_claim, ks_frame_length
+from kstore._native.status cimport raise_status
+from kstore._native.system_clock cimport now_ns
+
+from collections import deque
+
+from kstore.errors import CorruptRecordError, InvalidRequestError
+
+cdef extern from "<sys/socket.h>" nogil:
+    enum:
+        MSG_DONTWAIT
+        MSG_NOSIGNAL
+        MSG_MORE
+    Py_ssize_t recv(int fd, void *buffer, size_t size, int flags)
+    Py_ssize_t send(int fd, const void *buffer, size_t size, int flags)
+
+
+cdef enum:
+    FIRST_CAPACITY = 8 * 1024
+    # About sixteen batches of 16 KB. A larger buffer would not stay in the processor's cache.
+    READ_AHEAD = 256 * 1024
+    # Frames above this size share the memory budget for large frames.
+    LARGE = 1024 * 1024
+    # If more than this is missing of a frame, the read ends with the frame. Otherwise the start of the next frame would
+    # have to be moved.
+    LONG_REMAINDER = 64 * 1024
+    # While more bytes of responses than this are unsent, no further request of the connection is handled.
+    MAX_QUEUED = 1024 * 1024
+    MAX_PENDING = 128
+    # Maximum length of a turn, because one read may contain thousands of requests.
+    LONGEST_TURN_NS = 10 * 1000 * 1000
+    # Maximum number of bytes that are sent in one turn.
+    MAX_SENT_A_TURN = 8 * 1024 * 1024
+    # Maximum time for encrypting responses in one turn.
+    LONGEST_ENCRYPTION_NS = 2 * 1000 * 1000
+    # Small responses are joined up to this size, and sent with one system call.
+    JOINED = 64 * 1024
+    # Bytes of a file that are checked to be in the page cache, and then sent. The check takes some microseconds.
+    WARM_WINDOW = 1024 * 1024
+    # Not an API key.
+    NOT_ANSWERED = -1
+
+
+class _Marker:
+    __slots__ = ("_name",)
+
+    def __init__(self, name):
+        self._name = name
+
+    def __repr__(self):
+        return self._name
+
+
+PENDING = _Marker("PENDING")
+
+
+@cython.final
+@cython.freelist(64)
+cdef class Request:
+    """One request: its header, the position of its body, and its response."""
+
+    cpdef void complete(self, object answer):
+        """Sends the response if the handler returned PENDING. `answer` is None, bytes, or a list of parts."""
+        if self.answered:
+            return
+        self.on_gone = None
+        if self.on_response is not None:
+            self.answered = True
+            self.on_response(answer)
+            return
+        self.connection.keep(self, answer)
+        self.connection.observe_duration(self.api_key, now_ns() - self.started_ns)
+        self.connection.answer_in_order()
+
+    def with_body(self, bytes body not None, on_response not None):
+        cdef Request copy = Request.__new__(Request)
+        copy.connection = self.connection
+        copy.api_key = self.api_key
+        copy.api_version = self.api_version
+        copy.correlation_id = self.correlation_id
+        copy.client_id = self.client_id
+        copy.started_ns = now_ns()
+        copy.buffer = bytearray(body)
+        copy.limit = len(body)
+        copy.on_response = on_response
+        return copy
+
+
+@cython.final
+cdef class Pool:
+    """Memory for incomplete requests. Above `limit` only one connection, the privileged one, may take more, so that at
+    least one frame can always be completed."""
+
+    def __cinit__(self, Py_ssize_t limit):
+        self.limit = limit
+        self.used = 0
+        self.privileged = None
+        self.waiting = deque()
+
+    cdef bint take(self, Connection connection, Py_ssize_t size):
+        if size > self.limit - self.used and connection is not self.privileged:
+            if self.privileged is not None:
+                return False
+            self.privileged = connection
+        self.used += size
+        return True
+
+    cdef void give(self, Py_ssize_t size):
+        self.used -= size
+        if self.waiting:
+            self.admit()
+
+    cdef void leave(self, Connection connection):
+        if self.privileged is connection:
+            self.privileged = None
+            if self.waiting:
+                self.admit()
+
+    cdef void admit(self):
+        cdef Connection connection
+        admitted = self.waiting
+        self.waiting = deque()
+        for connection in admitted:
+            connection.on_memory()
+
+
+@cython.final
+cdef class MemoryBudget:
+    """Limit on the incomplete requests of all connections together (`queued.max.request.bytes`); 0 or less is no limit.
+
+    One half is for large frames, the other for small ones, and the first buffer of a connection does not count. So
+    small requests are served even if other clients leave large ones incomplete.
+    """
+
+    def __cinit__(self, Py_ssize_t limit):
+        self.limit = limit if limit > 0 else PY_SSIZE_T_MAX
+        self.small = Pool(self.limit // 2)
+        self.large = Pool(self.limit // 2)
+
+    @property
+    def used(self):
+        return self.small.used + self.large.used
+
+    @property
+    def is_contended(self):
+        """True while a connection waits for memory."""
+        return bool(self.small.waiting or self.large.waiting)
+
+    def is_privileged(self, Connection connection):
+        return connection is self.small.privileged or connection is self.large.privileged
+
+    cdef Pool pool_of(self, Py_ssize_t capacity):
+        return self.large if capacity > LARGE else self.small
+
+    cdef bint change(self, Connection connection, Py_ssize_t before, Py_ssize_t after):
+        """Exchanges a buffer of `before` bytes for one of `after` bytes. Returns False if there is no memory."""
+        cdef Pool old = self.pool_of(before), new = self.pool_of(after)
+        cdef Py_ssize_t growth = counted(after) - (counted(before) if old is new else 0)
+        if growth > 0 and not new.take(connection, growth):
+            return False
+        if growth < 0:
+            new.give(-growth)
+        if old is not new:
+            old.leave(connection)
+            old.give(counted(before))
+        return True
+
+    cdef bint is_strained_by(self, Connection connection):
+        """True if an unused buffer must be freed at once."""
+        cdef Pool pool = self.pool_of(connection.capacity)
+        return pool.privileged is connection or pool.used > pool.limit // 2
+
+    cdef void leave(self, Connection connection):
+        cdef Pool pool
+        for pool in (self.small, self.large):
+            if connection.closed and connection.waits_for_memory and connection in pool.waiting:
+                pool.waiting.remove(connection)
+            pool.leave(connection)
+
+
+@cython.final
+cdef class Turns:
+    """Sends the responses that became ready during a turn of another connection right after that turn.
+
+    A turn of one connection often completes requests of others: a produce wakes the fetches that wait for its records.
+    `end_turn` finds them. Outside of a turn the event loop is asked for a callback.
+    """
+
+    def __cinit__(self, *, loop, end_turn):
+        self.loop = loop
+        self.end_turn = end_turn
+        self.completed = []
+        self.running = 0
+        self.is_scheduled = self.is_collecting = False
+
+    cdef int send_soon(self, Connection connection) except -1:
+        self.completed.append(connection)
+        if self.running == 0:
+            self.schedule()
+        return 0
+
+    cdef int schedule(self) except -1:
+        if not self.is_scheduled:
+            self.is_scheduled = True
+            self.loop.call_soon(self.send_completed)
+        return 0
+
+    cdef void begin(self, long long deadline):
+        """Begins a common turn of several ready connections. Until `finish` they handle requests and send nothing."""
+        self.is_collecting = True
+        self.deadline = deadline
+        self.running += 1
+
+    cdef int finish(self) except -1:
+        """Ends the common turn, and sends the responses of all its connections.
+
+        A client that waits for several is woken once.
+        """
+        self.is_collecting = False
+        try:
+            self.end_turn()
+        finally:
+            self.running -= 1
+            if self.completed:
+                self.send_completed()
+        return 0
+
+    def send_completed(self):
+        """Sends the completed responses.
+
+        Requests that complete meanwhile are left for the next callback, so that the event loop is not held up.
+        """
+        cdef Connection connection
+        cdef Py_ssize_t done = 0
+        cdef list connections = self.completed
+        self.is_scheduled = False
+        self.completed = []
+        self.running += 1
+        try:
+            for connection in connections:
+                done += 1
+                connection.flush()
+        finally:
+            self.running -= 1
+            self.completed = connections[done:] + self.completed
+            if self.completed:
+                self.schedule()
+
+
+@cython.final
+cdef class Connection:
+    def __cinit__(
+        self, *, sock, peer, listener_name, loop, dispatch, end_turn, on_close, MemoryBudget budget,
+        Py_ssize_t max_frame, readers=None, list durations=None, tls=None,
+    ):
+        self.fd = sock.fileno()
+        self.sock = sock
+        self.tls = tls
+        self.on_token = None
+        self.peer = peer
+        self.listener_name = listener_name
+        self.principal = "User:ANONYMOUS"
+        self.client_id = None
+        self.loop = loop
+        self.dispatch = dispatch
+        self.turns = end_turn if isinstance(end_turn, Turns) else Turns(loop=loop, end_turn=end_turn)
+        self.on_close = on_close
+        self.readers = readers
+        self.budget = budget
+        self.max_frame = max_frame
+        self.durations = durations if durations is not None else []
+        self.inbuf = None
+        self.capacity = self.start = self.end = 0
+        self.pending = deque()
+        self.out = []
+        self.out_index = 0
+        self.out_sent = 0
+        self.out_size = 0
+        self.writing = self.reading = self.flushing = self.resuming = self.closed = self.filled = False
+        self.waits_for_memory = self.turn_is_over = False
+        self.warming = self.warmed = self.muted = self.decrypting = False
+        self.progressed = True
+        self.requests = 0
+
+    def open(self):
+        """Starts to read."""
+        self.update_reading()
+
+    def hand_over(self, *, dispatch, MemoryBudget budget not None, Py_ssize_t max_frame):
+        cdef Pool pool = budget.pool_of(self.capacity)
+        self.budget.change(self, self.capacity, 0)
+        self.budget.leave(self)
+        pool.used += counted(self.capacity)
+        self.budget = budget
+        self.dispatch = dispatch
+        self.max_frame = max_frame
+        self.on_token = None
+
+    def close_with(self, bytes response):
+        if not self.closed:
+            self.queue(response)
+            self.drain()
+            self.close()
+
+    def close(self, reason=None):
+        """Closes the socket. Waiting requests get no response. May be called twice."""
+        if self.closed:
+            return
+        self.closed = True
+        if self.reading:
+            self.loop.remove_reader(self.fd)
+        if self.writing:
+            self.loop.remove_writer(self.fd)
+        self.reading = self.writing = False
+        if self.tls is not None:
+            self.tls.close()
+        # OpenSSL's memory and an unfinished login must not wait for the garbage collector.
+        self.tls = self.dispatch = self.on_token = None
+        self.sock.close()
+        pending, self.pending = self.pending, deque()
+        for request in pending:
+            forget(request)
+        self.out.clear()
+        self.pending_size = 0
+        self.start = self.end = 0
+        self.set_capacity(0)
+        self.budget.leave(self)
+        self.on_close(self, reason)
+
+    def mute(self):
+        """Handles no further request until `unmute`, so that the requests of a client are handled in order."""
+        self.muted = True
+
+    def unmute(self):
+        self.muted = False
+        if not self.closed:
+            self.resume_soon()
+
+    def release_idle(self):
+        """Frees the receive buffer if no bytes arrived since the last call. True if it contains a part of a frame."""
+        stalled = not self.progressed and self.end > self.start and not self.muted
+        if not self.progressed and self.end == self.start and not self.muted:
+            self.set_capacity(0)
+        self.progressed = False
+        return stalled
+
+    @property
+    def holds_part(self):
+        """True if the buffer contains an incomplete request, or one that is not handled yet."""
+        return self.end > self.start
+
+    @property
+    def is_waited_for(self):
+        """True if the client has to wait for the broker: for a response, or for memory."""
+        return self.warming or self.waits_for_memory or (bool(self.pending) and not self.writing)
+
+    # Reading
+
+    def on_readable(self):
+        cdef int received = self.receive()
+        if received < 0:
+            self.close()
+        elif received > 0:
+            self.progressed = True
+            if self.turns.is_collecting:
+                self.collect()
+            else:
+                self.turn()
+
+    cdef int receive(self) except -2:
+        """Receives once. Returns 1 if there were bytes, 0 if there were none, -1 at the end of the stream."""
+        cdef Py_ssize_t capacity = self.next_capacity()
+        cdef Py_ssize_t room, received, remainder
+        cdef char *to
+        if capacity != self.capacity and not self.set_capacity(capacity) and self.end == self.capacity:
+            self.waits_for_memory = True
+            self.budget.pool_of(capacity).waiting.append(self)
+            self.update_reading()
+            return 0
+        room = self.capacity - self.end
+        if self.end - self.start >= 4:
+            remainder = 4 + self.frame_length() - (self.end - self.start)
+            if LONG_REMAINDER <= remainder < room:
+                room = remainder
+        if self.tls is not None:
+            return self.receive_encrypted(room)
+        to = PyByteArray_AS_STRING(self.inbuf) + self.end
+        with nogil:
+            received = recv(self.fd, to, room, MSG_DONTWAIT)
+        if received < 0:
+            return 0 if errno == EAGAIN or errno == EINTR else -1
+        if received == 0:
+            return -1
+        self.end += received
+        return 1
+
+    cdef Py_ssize_t next_capacity(self):
+        """The capacity for the next recv; makes room at the end of the buffer by moving its content to the front."""
+        cdef Py_ssize_t held = self.end - self.start
+        cdef Py_ssize_t needed = 4
+        cdef char *base
+        if held >= 4:
+            needed = 4 + self.frame_length()
+        if self.start > 0 and (self.end == self.capacity or self.start + needed > self.capacity):
+            base = PyByteArray_AS_STRING(self.inbuf)
+            memmove(base, base + self.start, held)
+            self.start = 0
+            self.end = held
+        if self.capacity == 0:
+            return FIRST_CAPACITY
+        if self.end < self.capacity and not (self.filled and self.capacity < READ_AHEAD):
+            return self.capacity
+        self.filled = False
+        if self.capacity >= READ_AHEAD:
+            return max(min(self.capacity * 2, needed), READ_AHEAD)
+        return min(self.capacity * 2, READ_AHEAD)
+
+    cdef Py_ssize_t frame_length(self):
+        """Length field of the next frame, whose first four bytes have been received."""
+        return ks_frame_claim(<const uint8_t *>PyByteArray_AS_STRING(self.inbuf) + self.start)
+
+    cdef Py_ssize_t whole_frame(self):
+        """The length of the next frame if it is complete, KS_ETRUNCATED if it is not, KS_ECORRUPT if it is invalid."""
+        if self.inbuf is None:
+            return KS_ETRUNCATED
+        return ks_frame_length(
+            <const uint8_t *>PyByteArray_AS_STRING(self.inbuf) + self.start, self.end - self.start, self.max_frame
+        )
+
+    cdef int set_capacity(self, Py_ssize_t capacity) except -1:
+        """Moves the received bytes to a buffer of `capacity` bytes. Returns 0 if the shared budget is exhausted."""
+        cdef Py_ssize_t held = self.end - self.start
+        if not self.budget.change(self, self.capacity, capacity):
+            return 0
+        inbuf = bytearray(capacity) if capacity else None
+        if held:
+            memcpy(PyByteArray_AS_STRING(inbuf), PyByteArray_AS_STRING(self.inbuf) + self.start, held)
+        self.inbuf = inbuf
+        self.capacity = capacity
+        self.start = 0
+        self.end = held
+        return 1
+
+    cdef void on_memory(self):
+        """Called when there may be memory again."""
+        self.waits_for_memory = False
+        if not self.closed:
+            self.resume_soon()
+
+    def resume(self):
+        """Handles requests that are already in the buffer: after `unmute`, when there is memory again, or when the last
+        turn was too long."""
+        self.resuming = False
+        if not self.closed:
+            self.turn()
+
+    cdef int resume_soon(self) except -1:
+        """Schedules `resume`, at most once in each iteration of the event loop, so that the connection gets no more
+        turns than others."""
+        if not self.resuming:
+            self.resuming = True
+            self.loop.call_soon(self.resume)
+        return 0
+
+    # One turn
+
+    cdef int turn(self) except -1:
+        """Handles requests and sends the responses, alternately as long as there are more requests in the buffer."""
+        cdef bint drained
+        cdef long long deadline = now_ns() + LONGEST_TURN_NS
+        self.turn_is_over = False
+        self.turns.running += 1
+        try:
+            while not self.closed:
+                self.handle_frames(deadline)
+                if self.closed:
+                    break
+                drained = self.drain()
+                if not drained or not self.has_frame() or self.is_full() or self.turn_is_over:
+                    break
+            self.turns.end_turn()
+        except BaseException:
+            # The responses that this turn completed still have to be sent.
+            if self.turns.completed:
+                self.turns.schedule()
+            raise
+        finally:
+            self.turns.running -= 1
+        self.settle()
+        if self.turns.running == 0 and self.turns.completed:
+            self.turns.send_completed()
+        return 0
+
+    cdef int collect(self) except -1:
+        """The first half of a turn that several connections have together. `flush` is the second."""
+        self.turn_is_over = False
+        self.handle_frames(self.turns.deadline)
+        if not self.closed:
+            self.flush_soon()
+        return 0
+
+    cdef int settle(self) except -1:
+        """Decides how the connection goes on after its responses were sent."""
+        if self.closed:
+            return 0
+        if self.has_frame() and not self.is_full():
+            self.resume_soon()
+        self.filled = self.end == self.capacity
+        if self.start == self.end:
+            self.start = self.end = 0
+            if not self.muted and self.budget.is_strained_by(self):
+                self.set_capacity(0)
+                self.budget.leave(self)
+        self.update_reading()
+        return 0
+
+    cdef bint has_frame(self):
+        """True if the next frame is complete or invalid."""
+        return self.whole_frame() != KS_ETRUNCATED
+
+    cdef int handle_frames(self, long long deadline) except -1:
+        cdef Py_ssize_t length, position
+        cdef long long now = now_ns()
+        cdef int answered_key
+        while self.end - self.start >= 4 and not self.closed:
+            if self.is_full() or self.turn_is_over:
+                return 0
+            length = self.whole_frame()
+            if length == KS_ETRUNCATED:
+                return 0
+            if length < 0:
+                self.fail(self.describe_length(self.frame_length()))
+                return 0
+            position = self.start + 4
+            self.start = position + length
+            self.requests += 1
+            self.taken_ns = now
+            answered_key = self.handle_frame(position, position + length)
+            now = now_ns()
+            if answered_key != NOT_ANSWERED:
+                self.observe_duration(answered_key, now - self.taken_ns)
+            # Checked after the frame, so that every turn handles at least one.
+            self.turn_is_over = now > deadline
+        return 0
+
+    cdef void observe_duration(self, int api_key, long long nanoseconds):
+        if 0 <= api_key < len(self.durations):
+            (<Durations>self.durations[api_key]).observe(nanoseconds)
+
+    cdef int handle_frame(self, Py_ssize_t position, Py_ssize_t limit) except -2:
+        """Handles one request.
+
+        Returns the API key if the request has its response, NOT_ANSWERED if it waits or has failed.
+        """
+        cdef Request request
+        try:
+            if self.on_token is not None:
+                self.queue(self.on_token(bytes(self.inbuf[position:limit])))
+                return NOT_ANSWERED
+            request = self.read_header(position, limit)
+            answer = self.dispatch(request)
+        except InvalidRequestError as error:
+            self.fail(error)
+            return NOT_ANSWERED
+        request.buffer = None
+        if self.closed:
+            forget(request)
+            return NOT_ANSWERED
+        if answer is PENDING:
+            self.pending.append(request)
+            return NOT_ANSWERED
+        if self.pending:
+            self.pending.append(request)
+            self.keep(request, answer)
+        else:
+            self.queue(answer)
+        return request.api_key
+
+    cdef Request read_header(self, Py_ssize_t position, Py_ssize_t limit):
+        cdef RequestHeader header = read_request_header(
+            <const unsigned char *>PyByteArray_AS_STRING(self.inbuf), position, limit
+        )
+        cdef Request request = Request.__new__(Request)
+        request.connection = self
+        request.started_ns = self.taken_ns
+        request.api_key = header.api_key
+        request.api_version = header.api_version
+        request.correlation_id = header.correlation_id
+        request.client_id = self.client_id = header.client_id
+        request.buffer = self.inbuf
+        request.position = header.body_position
+        request.limit = limit
+        return request
+
+    cdef object describe_length(self, Py_ssize_t length):
+        cdef bytes head = bytes(memoryview(self.inbuf)[self.start:self.start + 4])
+        hint = ""
+        if head[0] == 0x16 and head[1] == 3:
+            hint = "; it looks like a TLS hello on a plaintext listener"
+        elif head.isalpha() or head[:3].isalpha():
+            hint = f"; {head.decode('ascii', 'replace')!r} looks like another protocol"
+        return f"frame length {length} is not in [0, {self.max_frame}]{hint}"
+
+    cdef void fail(self, object reason):
+        self.close(reason)
+
+    # Answering
+
+    cdef bint is_full(self):
+        """True if no further request may be handled: the connection is muted, or too many responses are unsent."""
+        return self.muted or self.out_size + self.pending_size > MAX_QUEUED or len(self.pending) >= MAX_PENDING
+
+    cdef void queue(self, object answer):
+        if answer is None:
+            return
+        if type(answer) is bytes:
+            self.out.append(answer)
+            self.out_size += PyBytes_GET_SIZE(answer)
+            return
+        self.out.extend(answer)
+        self.out_size += size_of(answer)
+
+    cdef void keep(self, Request request, object answer):
+        """Stores the response of a request in `pending`, because earlier requests may have none yet."""
+        request.answer = answer
+        request.answered = True
+        request.answer_size = size_of(answer)
+        self.pending_size += request.answer_size
+
+    cdef void answer_in_order(self):
+        cdef Request request
+        if self.closed:
+            return
+        while self.pending:
+            request = self.pending[0]
+            if not request.answered:
+                break
+            self.pending.popleft()
+            self.pending_size -= request.answer_size
+            self.queue(request.answer)
+            request.answer = None
+        if self.out or not self.reading:
+            self.flush_soon()
+
+    cdef int flush_soon(self) except -1:
+        if not self.flushing:
+            self.flushing = True
+            self.turns.send_soon(self)
+        return 0
+
+    cdef int flush(self) except -1:
+        """Sends the responses that are complete."""
+        self.flushing = False
+        if not self.closed:
+            self.drain()
+            self.settle()
+        return 0
+
+    def on_writable(self):
+        if self.turns.is_collecting:
+            self.flush_soon()
+        elif not self.closed:
+            self.turn()
+
+    cdef int drain(self) except -1:
+        """Sends the queued responses. Returns 1 if all are sent, 0 if the socket would block."""
+        cdef Py_ssize_t sent, size, window, sent_now = 0
+        cdef int flags
+        cdef const char *data
+        if self.warming:
+            return 0
+        if self.tls is not None:
+            return self.drain_encrypted()
+        while self.out_index < len(self.out):
+            part = self.out[self.out_index]
+            if type(part) is bytes:
+                part = self.join_run()
+                size = PyBytes_GET_SIZE(part)
+                flags = MSG_DONTWAIT | MSG_NOSIGNAL
+                if self.out_index + 1 < len(self.out):
+                    flags |= MSG_MORE
+                data = PyBytes_AS_STRING(part) + self.out_sent
+                with nogil:
+                    sent = send(self.fd, data, size - self.out_sent, flags)
+                if sent < 0:
+                    if errno == EAGAIN or errno == EINTR:
+                        self.wait_writable()
+                        return 0
+                    self.close()
+                    return 0
+            else:
+                size = part.size
+                window = min(size - self.out_sent, WARM_WINDOW)
+                try:
+                    if not (self.warmed or part.is_warm(self.out_sent, window)):
+                        self.warm(part)
+                        return 0
+                    sent = part.send_to(self.fd, self.out_sent, window) if window else 0
+                except (OSError, CorruptRecordError) as error:
+                    self.close(f"cannot send from {part!r}: {error}")
+                    return 0
+                self.warmed = False
+                if sent < window:
+                    self.out_sent += sent
+                    self.wait_writable()
+                    return 0
+            self.progressed = True
+            self.out_sent += sent
+            sent_now += sent
+            if self.out_sent == size:
+                self.out_index += 1
+                self.out_sent = 0
+                if type(part) is bytes:
+                    self.out_size -= size
+            if sent_now > MAX_SENT_A_TURN and self.out_index < len(self.out):
+                self.wait_writable()
+                return 0
+        self.out.clear()
+        self.out_index = 0
+        self.stop_writing()
+        return 1
+
+    cdef object join_run(self):
+        """Joins the small responses from `out_index` on, so that one `send` is enough."""
+        cdef Py_ssize_t first = self.out_index, last, size
+        cdef list run
+        if self.out_sent or first + 1 == len(self.out) or type(self.out[first + 1]) is not bytes:
+            return self.out[first]
+        size = 0
+        last = first
+        while last < len(self.out) and type(self.out[last]) is bytes and size < JOINED:
+            size += PyBytes_GET_SIZE(self.out[last])
+            last += 1
+        run = self.out[first:last]
+        joined = b"".join(run)
+        self.out[first:last] = [joined]
+        return joined
+
+    cdef void warm(self, object part):
+        """Lets a thread read the next window of `part` into the page cache. Nothing is sent meanwhile."""
+        self.warming = True
+        self.loop.run_in_executor(self.readers, part.warm, self.out_sent, WARM_WINDOW).add_done_callback(self.on_warm)
+
+    def on_warm(self, future):
+        self.warming = False
+        if self.closed:
+            return
+        if future.exception() is not None:
+            self.close(f"cannot read the records to send: {future.exception()}")
+            return
+        # Sent without another check, because the pages may be dropped from the cache again and again.
+        self.warmed = True
+        self.turn()
+
+    cdef void wait_writable(self):
+        if not self.writing:
+            self.writing = True
+            self.loop.add_writer(self.fd, self.on_writable)
+
+    cdef int stop_writing(self) except -1:
+        if self.writing:
+            self.writing = False
+            self.loop.remove_writer(self.fd)
+        return 0
+
+    cdef void update_reading(self):
+        """Reads from the socket unless responses are unsent, too many requests wait, or there is no memory."""
+        cdef bint wanted = not (self.writing or self.warming or self.waits_for_memory or self.is_full())
+        if self.tls is not None and wanted and not self.decrypting and self.tls.has_input():
+            self.decrypting = True
+            self.loop.call_soon(self.on_tls_input)
+        if wanted == self.reading:
+            return
+        self.reading = wanted
+        if wanted:
+            self.loop.add_reader(self.fd, self.on_readable)
+        else:
+            self.loop.remove_reader(self.fd)
+
+    # TLS
+
+    def on_tls_input(self):
+        """Reads bytes that had no room in the buffer. The socket does not report them again."""
+        self.decrypting = False
+        if self.reading:
+            self.on_readable()
+
+    cdef int receive_encrypted(self, Py_ssize_t room) except -2:
+        cdef Py_ssize_t received
+        try:
+            received = self.tls.receive(self.inbuf, self.end, room)
+        except OSError as error:
+            self.close(f"TLS: {error}")
+            return -1
+        if received <= 0:
+            return received
+        self.end += received
+        return 1
+
+    cdef int drain_encrypted(self) except -1:
+        """Encrypts and sends the queued responses, like `drain`.
+
+        At most one scratch buffer is encrypted ahead of the socket.
+        """
+        cdef Py_ssize_t size = 0
+        cdef long long deadline = now_ns() + LONGEST_ENCRYPTION_NS
+        try:
+            while self.tls.flush():
+                if self.out_index == len(self.out):
+                    self.out.clear()
+                    self.out_index = 0
+                    self.stop_writing()
+                    return 1
+                if size and now_ns() > deadline:
+                    break
+                size = self.gather(self.tls.scratch)
+                if size == 0 and self.out_index < len(self.out):
+                    self.stop_writing()
+                    self.warm(self.out[self.out_index])
+                    return 0
+                self.tls.encrypt(size)
+                self.progressed = True
+        except ConnectionError:
+            self.close()
+        except (OSError, CorruptRecordError) as error:
+            self.close(f"cannot send: {error}")
+        else:
+            self.wait_writable()
+        return 0
+
+    cdef Py_ssize_t gather(self, bytearray scratch) except -1:
+        """Moves queued responses to `scratch`, until it is full or a file is not cached. Returns their size."""
+        cdef Py_ssize_t filled = 0, size, taken
+        cdef char *to = PyByteArray_AS_STRING(scratch)
+        while self.out_index < len(self.out) and filled < len(scratch):
+            part = self.out[self.out_index]
+            size = len(part)
+            taken = min(size - self.out_sent, len(scratch) - filled)
+            if type(part) is bytes:
+                memcpy(to + filled, PyBytes_AS_STRING(part) + self.out_sent, taken)
+                self.out_size -= taken
+            elif not self.read_slice(part, to + filled, taken):
+                break
+            filled += taken
+            self.out_sent += taken
+            if self.out_sent == size:
+                self.out[self.out_index] = None
+                self.out_index += 1
+                self.out_sent = 0
+        return filled
+
+    cdef int read_slice(self, object part, char *to, Py_ssize_t size) except -1:
+        """Copies the next bytes of a file. Returns 0 if they are not in the page cache."""
+        cdef int fd = part.fileno()
+        cdef long long copied, position = part.position + self.out_sent
+        with nogil:
+            copied = ks_file_read(fd, <uint8_t *>to, size, position, self.warmed)
+        self.warmed = False
+        if copied == KS_ENOTCACHED:
+            return 0
+        raise_status(copied, part.path)
+        if copied < size:
+            raise CorruptRecordError(f"{part.path} ends before position {position + size}")
+        return 1
+
+
+cdef int forget(Request request) except -1:
+    """Tells the handler of a waiting request that the connection is closed."""
+    on_gone, request.on_gone = request.on_gone, None
+    if on_gone is not None and not request.answered:
+        on_gone()
+    return 0
+
+
+cdef Py_ssize_t size_of(object answer) except -1:
+    """The memory that a response takes. Slices of files take none."""
+    cdef Py_ssize_t size = 0
+    if answer is None:
+        return 0
+    if type(answer) is bytes:
+        return PyBytes_GET_SIZE(answer)
+    for part in answer:
+        if type(part) is bytes:
+            size += PyBytes_GET_SIZE(part)
+    return size
+
+
+cdef inline Py_ssize_t counted(Py_ssize_t capacity) noexcept:
+    """Bytes of a buffer that count against the budget. The first buffer of a connection does not."""
+    return capacity - FIRST_CAPACITY if capacity > FIRST_CAPACITY else 0

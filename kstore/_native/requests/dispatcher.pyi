@@ -1,0 +1,31 @@
+"""Calls the handler of each request. `server/dispatch.py` says which handlers there are."""
+
+from collections.abc import Callable
+from typing import Any
+
+from kstore._native.network.connection import Request
+from kstore.errors import InvalidRequestError
+
+class RequestDispatcher:
+    """Passes each request to the handler of its API.
+
+    `__call__` returns what the handler returns. It only raises InvalidRequestError, which closes the connection.
+    """
+
+    def __init__(self, context: object) -> None: ...
+    @property
+    def context(self) -> Any: ...
+    @property
+    def handlers(self) -> dict[int, tuple[Callable[..., object], int, int]]:
+        """The handlers loaded so far, with their lowest and highest version, by API key."""
+
+    def __call__(self, request: Request) -> object: ...
+
+    # For derived classes:
+
+    def load(self, api_key: int) -> tuple[Callable[..., object], int, int]:
+        """Returns the handler of an API, its lowest and its highest version. Called with the first request."""
+
+    def unsupported_version(self, request: Request, lowest: int, highest: int) -> InvalidRequestError: ...
+    def on_failure(self, request: Request, error: Exception) -> bytes:
+        """Returns the response after a handler has raised `error`, or raises InvalidRequestError."""

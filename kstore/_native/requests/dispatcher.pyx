@@ -1,0 +1,35 @@
+"""Calls the handlers of requests. dispatcher.pyi has the documentation for callers."""
+
+from kstore._native.network.connection cimport Request
+from kstore._native.requests.turn_changes cimport TurnChanges
+
+from kstore.errors import InvalidRequestError
+
+cdef enum:
+    # An unknown version of ApiVersions has an answer of its own (KIP-511).
+    API_VERSIONS = 18
+
+
+cdef class RequestDispatcher:
+    def __init__(self, context):
+        self.context = context
+        self.handlers = {}
+
+    def __call__(self, Request request):
+        cdef TurnChanges changes = self.context.deliver
+        cdef tuple entry = self.handlers.get(request.api_key)
+        cdef int lowest, highest
+        if entry is None:
+            entry = self.handlers[request.api_key] = self.load(request.api_key)
+        handler, lowest, highest = entry
+        if not lowest <= request.api_version <= highest and request.api_key != API_VERSIONS:
+            raise self.unsupported_version(request, lowest, highest)
+        changes.is_in_request = True
+        try:
+            return handler(self.context, request)
+        except InvalidRequestError:
+            raise
+        except Exception as error:
+            return self.on_failure(request, error)
+        finally:
+            changes.is_in_request = False

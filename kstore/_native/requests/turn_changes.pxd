@@ -1,0 +1,19 @@
+from libc.stdint cimport int64_t
+
+from kstore._native.requests.purgatory cimport FetchPurgatory, Purgatory
+
+
+cdef class TurnChanges:
+    # True while a handler runs. The connection then ends the turn, and no callback is needed.
+    cdef public bint is_in_request
+    cdef readonly Purgatory produces
+    cdef readonly FetchPurgatory fetches
+    cdef object call_soon
+    cdef bint is_end_scheduled
+    cdef dict appended
+    cdef dict high_watermarks
+
+    cpdef on_commit(self, object topic_partition, int64_t high_watermark)
+    cpdef on_append(self, object topic_partition)
+    cdef int schedule_end(self) except -1
+    cpdef end_turn(self)

@@ -1,0 +1,31 @@
+"""The appends and the new high watermarks of a turn of the event loop.
+
+At the end of the turn each waiting request is checked once per partition, however many appends there were.
+"""
+
+from collections.abc import Callable
+
+from kstore._native.requests.purgatory import FetchPurgatory, Purgatory
+from kstore.model import TopicPartition
+
+class TurnChanges:
+    is_in_request: bool
+    """Set by the request dispatcher: the connection ends the turn after its last request."""
+
+    def __init__(
+        self, produces: Purgatory, fetches: FetchPurgatory, call_soon: Callable[[Callable[[], None]], object] | None
+    ) -> None:
+        """Creates an empty set of changes.
+
+        `call_soon` schedules the end of the turn for changes outside of requests. Without it the owner has to call
+        `end_turn`.
+        """
+
+    @property
+    def produces(self) -> Purgatory: ...
+    @property
+    def fetches(self) -> FetchPurgatory: ...
+    def on_commit(self, topic_partition: TopicPartition, high_watermark: int) -> None: ...
+    def on_append(self, topic_partition: TopicPartition) -> None: ...
+    def end_turn(self) -> None:
+        """Completes the requests that waited for these changes."""
