@@ -11,7 +11,7 @@ EDITABLE := $(BIN)/pip install --quiet --no-build-isolation --config-settings ed
 install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
     'import tomllib; print(*tomllib.load(open("pyproject.toml", "rb"))["project"]["optional-dependencies"]["$(1)"])')
 
-SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.pyx kstore/_native/*.pxd kstore/_native/_os_build.py) setup.py pyproject.toml
+SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/*/*.p[xy][dx] kstore/_native/_os_build.py) setup.py pyproject.toml
 
 .DEFAULT_GOAL := build
 .PHONY: help build run test test-fast test-slow stubs docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-figures clean
@@ -28,6 +28,7 @@ $(VENV)/.created: pyproject.toml
 
 # Bytecode as after a normal installation. With PYTHONDONTWRITEBYTECODE every start would compile the sources again.
 $(VENV)/.built: $(VENV)/.created $(SOURCES)
+	KSTORE_STRICT=1 $(BIN)/python setup.py --quiet build_ext --inplace
 	KSTORE_STRICT=1 $(EDITABLE) .
 	$(BIN)/python -m compileall -q kstore
 	touch $@
@@ -218,4 +219,4 @@ lab-figures: $(VENV)/.test ## measures the seven machines
 	$(BIN)/python -m tests.lab.figures
 
 clean: ## removes everything that was built
-	rm -rf build $(VENV) *.egg-info kstore/_native/*.so
+	rm -rf build $(VENV) *.egg-info kstore/_native/*.so kstore/_native/*/*.so

@@ -10,6 +10,7 @@ import re
 import subprocess
 import sys
 from datetime import UTC, datetime
+from itertools import count
 from pathlib import Path
 
 from Cython.Build import cythonize
@@ -24,6 +25,7 @@ ARCHIVED_COMMIT = "$Format:%H %ct$"  # `git archive` writes the commit here (.gi
 PACKAGED = ("kstore", "src", "setup.py", "pyproject.toml")
 VERSION_FILE = ROOT / "kstore/_version.py"
 
+CORES = len(os.sched_getaffinity(0))
 STRICT = os.environ.get("KSTORE_STRICT") == "1"
 SANITIZE = os.environ.get("KSTORE_SANITIZE") == "1"
 PROFILE = os.environ.get("KSTORE_PROFILE") == "1"
@@ -87,21 +89,42 @@ def write_version(version: str) -> None:
 class BuildAfterCore(build_ext):
     """Builds the static library first, so that `setup.py build_ext --inplace` alone is enough.
 
-    Cython runs only here, because an sdist and the metadata need no C files.
+    Cython runs only here, because an sdist and the metadata need no C files. Both steps use all cores.
     """
 
+    def finalize_options(self) -> None:
+        super().finalize_options()
+        self.parallel = self.parallel or CORES
+        self.finished = count(1)
+
     def run(self) -> None:
+        if self.inplace or self.editable_mode:
+            # pip would name a new temporary directory, and so compile unchanged modules again.
+            self.build_lib = "build/inplace"
         self.run_command("build_clib")
+        show(f"translating {len(modules)} Cython modules, {CORES} at a time")
         translated = {module.name: module.sources for module in to_c(self.extensions)}
         for module in self.extensions:
             module.sources = translated[module.name]
         super().run()
+
+    def build_extension(self, module: Extension) -> None:
+        super().build_extension(module)
+        show(f"[{next(self.finished)}/{len(self.extensions)}] {module.name}")
+
+
+def show(progress: str) -> None:
+    """Prints progress also with --quiet, which only hides the compiler's command lines."""
+    sys.stdout.write(progress + "\n")
+    sys.stdout.flush()
 
 
 def to_c(modules: list[Extension]) -> list[Extension]:
     return cythonize(
         modules,
         build_dir="build/cython",
+        nthreads=CORES,
+        quiet=True,
         compiler_directives={
             "language_level": 3,
             "boundscheck": False,
@@ -126,28 +149,30 @@ def extension(source: str) -> Extension:
     )
 
 
-modules = [str(path.relative_to(ROOT)) for path in sorted((ROOT / NATIVE).glob("*.pyx"))]
+modules = [str(path.relative_to(ROOT)) for path in sorted((ROOT / NATIVE).rglob("*.pyx"))]
 
-version = find_version()
-write_version(version)
+# Cython's worker processes may import this file again.
+if __name__ == "__main__":
+    version = find_version()
+    write_version(version)
 
-setup(
-    version=version,
-    cmdclass={"build_ext": BuildAfterCore},
-    libraries=[
-        (
-            "kstore_core",
-            {
-                "sources": core_sources,
-                "depends": core_headers,
-                "include_dirs": ["src"],
-                "cflags": core_flags,
-                "obj_deps": {"": core_headers},
-            },
-        )
-    ]
-    if core_sources
-    else [],
-    ext_modules=[extension(source) for source in modules],
-    cffi_modules=[f"{NATIVE}/_os_build.py:ffibuilder"] if (ROOT / NATIVE / "_os_build.py").exists() else [],
-)
+    setup(
+        version=version,
+        cmdclass={"build_ext": BuildAfterCore},
+        libraries=[
+            (
+                "kstore_core",
+                {
+                    "sources": core_sources,
+                    "depends": core_headers,
+                    "include_dirs": ["src"],
+                    "cflags": core_flags,
+                    "obj_deps": {"": core_headers},
+                },
+            )
+        ]
+        if core_sources
+        else [],
+        ext_modules=[extension(source) for source in modules],
+        cffi_modules=[f"{NATIVE}/_os_build.py:ffibuilder"] if (ROOT / NATIVE / "_os_build.py").exists() else [],
+    )
