@@ -59,6 +59,13 @@ class CorruptIndexError(KstoreError):
     """An invalid index. It is rebuilt from the log."""
 
 
+class DiskWaitError(KstoreError):
+    """An append or a truncation needs an fsync first, and may not wait for it. This is no fault.
+
+    No record was written. Run the job of `PartitionLog.begin_sync` in a thread, and try again.
+    """
+
+
 class NotCachedError(KstoreError):
     """The data is not in the page cache, and reading it would wait for the disk. This is no fault.
 

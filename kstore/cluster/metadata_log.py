@@ -25,7 +25,7 @@ from kstore.errors import KafkaError, RecordListTooLargeError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.partition.append import COORDINATOR
-from kstore.log.partition.flush import FlushJob
+from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.disk_space import SMALL_LOAN_BYTES

@@ -56,6 +56,10 @@ class FetchSession:
         self.partitions[key] = wanted
         return True, forgotten
 
+    def ask_again(self, key: TopicPartition) -> None:
+        """Makes the next request name a partition even if it has not changed, because its response was not used."""
+        self.partitions[key] = self.partitions[key]._replace(offset=-1)
+
     def forget(self, key: TopicPartition) -> RequestedPartition | None:
         """Removes a partition. Returns what the leader has to forget, None if it does not know the partition."""
         return self.partitions.pop(key, None)

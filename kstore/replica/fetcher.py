@@ -5,6 +5,9 @@ its offset was out of range; throttled; or failed, which lasts until the control
 response only counts for partitions that have not changed since the request: the same leader epoch and the same offset
 (rules no-later-epoch and follower-out-of-range; AbstractFetcherThread.scala, ReplicaFetcherThread.scala).
 
+No append or truncation waits for the disk. A partition that needs an fsync is left out of the requests until the caller
+has run it (`take_blocked`, `take_unflushed`), and the others go on.
+
 A partition on a full disk is not fetched, because it would join the ISR again (rule full-disk). It only asks for the
 leader's log bounds. When the log start has moved, it fetches to take it over and to report it, so that DeleteRecords
 succeeds and frees space here too.
@@ -18,6 +21,7 @@ from kstore.error_names import error_codes, error_name
 from kstore.errors import (
     NONE,
     CorruptRecordError,
+    DiskWaitError,
     FencedLeaderEpochError,
     KafkaError,
     KafkaStorageError,
@@ -52,6 +56,8 @@ LIST_OFFSETS_VERSION = 9
 LOG_START_CHECK_MS = 1000
 # How often a partition on a full disk asks for the leader's log bounds.
 FULL_DISK_BOUNDS_MS = 1000
+# The longest wait of a request while a partition waits for the disk, because only the next request can fetch that one.
+DISK_WAIT_MS = 20
 
 
 class FetchLimits(NamedTuple):
@@ -70,11 +76,14 @@ class PartitionFetchState:
 
     On a full disk `leader_start` is the leader's log start at `bounds_asked_ms`, -1 before. `reports_start` is true
     from a move of that start until the leader has got a fetch with the follower's new one.
+
+    `kept` is a response that is applied again after a wait for the disk.
     """
 
     __slots__ = (
         "bounds_asked_ms",
         "delayed_until_ms",
+        "kept",
         "lag",
         "leader_epoch",
         "leader_start",
@@ -92,6 +101,7 @@ class PartitionFetchState:
         self.leader_start = -1
         self.bounds_asked_ms = -FULL_DISK_BOUNDS_MS
         self.reports_start = False
+        self.kept: FetchedPartition | None = None
 
 
 class LogBounds(NamedTuple):
@@ -128,6 +138,9 @@ class Fetcher:
         # Partitions on a full disk whose log start the request in flight reports.
         self._start_reports: dict[TopicPartition, PartitionFetchState] = {}
         self._unflushed: dict[TopicPartition, Partition] = {}
+        self._blocked: dict[TopicPartition, Partition] = {}
+        # Number of fsyncs that the caller has taken for a partition and not ended yet.
+        self._on_disk: dict[TopicPartition, int] = {}
         self._partitions = partitions
         self._quotas = quotas
         self._session = FetchSession()
@@ -159,6 +172,7 @@ class Fetcher:
         self.fetch_states.pop(topic_partition, None)
         self.failed_partitions.discard(topic_partition)
         self._unflushed.pop(topic_partition, None)
+        self._blocked.pop(topic_partition, None)
         self._changed[topic_partition] = None
         self._added.discard(topic_partition)
 
@@ -213,7 +227,7 @@ class Fetcher:
             return None
         return FetchRequest(
             replica_state=FetchRequest.ReplicaState(replica_id=self.broker_id, replica_epoch=broker_epoch),
-            max_wait_ms=self.limits.wait_max_ms,
+            max_wait_ms=min(self.limits.wait_max_ms, DISK_WAIT_MS) if self._on_disk else self.limits.wait_max_ms,
             min_bytes=self.limits.min_bytes,
             max_bytes=self.limits.response_max_bytes,
             session_id=session.id,
@@ -255,7 +269,9 @@ class Fetcher:
     def _may_fetch(
         self, key: TopicPartition, state: PartitionFetchState, partition: Partition, monotonic_ms: int
     ) -> bool:
-        if state.needs_bounds or monotonic_ms < state.delayed_until_ms or key in self._unflushed:
+        if state.needs_bounds or monotonic_ms < state.delayed_until_ms:
+            return False
+        if key in self._unflushed or key in self._blocked or key in self._on_disk:
             return False
         if partition.log.log_dir.space.is_full and not state.reports_start:
             if monotonic_ms - state.bounds_asked_ms >= FULL_DISK_BOUNDS_MS:
@@ -328,6 +344,8 @@ class Fetcher:
         if data.error_code == NONE:
             try:
                 return self._append(partition, state, data, now_ms, monotonic_ms)
+            except DiskWaitError:
+                self._wait_for_disk(partition, state, data)
             except CorruptRecordError as error:
                 # The records may have been damaged on their way, so they are fetched again.
                 logger.error("%s: damaged records received, leader=%d: %s", key, self.leader_id, error)
@@ -352,6 +370,20 @@ class Fetcher:
             state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
         return NO_EFFECTS
 
+    def _wait_for_disk(self, partition: Partition, state: PartitionFetchState, data: FetchedPartition) -> None:
+        key, end_offset = partition.topic_partition, partition.log.log_end_offset
+        if data.records and end_offset != state.offset:
+            # The empty log has started again at the first batch (rule log-start-inside-batch). Keep the records,
+            # because that offset is out of the leader's range.
+            records = memoryview(bytes(data.records))
+            state.kept = FetchedPartition(
+                key.partition, NONE, data.high_watermark, data.log_start_offset, data.diverging_epoch, records
+            )
+        state.offset = end_offset
+        self._blocked[key] = partition
+        if key in self._session.partitions:
+            self._session.ask_again(key)
+
     def _retry_later(self, partition: Partition, state: PartitionFetchState, monotonic_ms: int) -> None:
         # Retry from the current log end, which a failed append may have moved: an empty log starts at the first batch
         # (rule log-start-inside-batch).
@@ -366,7 +398,7 @@ class Fetcher:
         if diverging.epoch >= 0 and diverging.end_offset >= 0:
             # Truncate to the diverging epoch and ignore the rest of this partition's response (rule divergence-check).
             leader_end = EpochEndOffset(diverging.epoch, diverging.end_offset)
-            state.offset = partition.truncate_to_diverging(leader_end, now_ms=now_ms)
+            state.offset = partition.truncate_to_diverging(leader_end, now_ms=now_ms, wait=False)
             return NO_EFFECTS
         if state.offset != log.log_end_offset:
             raise AssertionError(f"{log} was fetched from {state.offset}, not from its end")
@@ -378,6 +410,7 @@ class Fetcher:
             high_watermark=data.high_watermark,
             log_start_offset=data.log_start_offset,
             now_ms=now_ms,
+            wait=False,
         )
         state.offset = log.log_end_offset
         state.reports_start &= log.log_start_offset != start_offset
@@ -387,17 +420,61 @@ class Fetcher:
         self._record_size(partition, len(records), monotonic_ms)
         return effects
 
-    def take_unflushed(self) -> list[Partition]:
-        """Partitions that `flush.messages` wants flushed before the next request reports their records as
-        replicated."""
-        unflushed, self._unflushed = list(self._unflushed.values()), {}
-        return unflushed
+    # --- waiting for the disk ---
 
-    def on_flush_refused(self, partition: Partition) -> None:
-        """Fetches the partition only after another flush, because a full disk has refused this one."""
-        if partition.topic_partition in self.fetch_states:
+    def take_unflushed(self) -> list[Partition]:
+        """Partitions that `flush.messages` wants flushed before a request reports their records as replicated. Each is
+        not fetched until `on_flush_ended`."""
+        return self._take(self._unflushed)
+
+    def take_blocked(self) -> list[Partition]:
+        """Partitions whose append or truncation has raised DiskWaitError. Each is not fetched until `on_sync_ended`."""
+        return self._take(self._blocked)
+
+    def _take(self, waiting: dict[TopicPartition, Partition]) -> list[Partition]:
+        taken = list(waiting.values())
+        for key in waiting:
+            self._on_disk[key] = self._on_disk.get(key, 0) + 1
+        waiting.clear()
+        return taken
+
+    def on_flush_ended(self, partition: Partition, error: KafkaError | None, *, monotonic_ms: int) -> None:
+        """After an error the partition is fetched only after another flush."""
+        state = self._end_disk_wait(partition, error, monotonic_ms)
+        if state is not None and error is not None:
             self._unflushed[partition.topic_partition] = partition
-            self._changed[partition.topic_partition] = None
+
+    def on_sync_ended(
+        self, partition: Partition, error: KafkaError | None, *, now_ms: int, monotonic_ms: int
+    ) -> tuple[Effect, ...]:
+        state = self._end_disk_wait(partition, error, monotonic_ms)
+        if state is None or state.kept is None:
+            return NO_EFFECTS
+        kept, state.kept = state.kept, None
+        return (
+            NO_EFFECTS if error is not None else self._on_partition_data(partition, state, kept, now_ms, monotonic_ms)
+        )
+
+    def _end_disk_wait(
+        self, partition: Partition, error: KafkaError | None, monotonic_ms: int
+    ) -> PartitionFetchState | None:
+        """Returns the state of the partition if it is still fetched."""
+        key = partition.topic_partition
+        self._on_disk[key] -= 1
+        if not self._on_disk[key]:
+            del self._on_disk[key]
+        state = self.fetch_states.get(key)
+        if state is None or self._partitions(key) is not partition:
+            return None
+        self._changed[key] = None
+        if error is None:
+            return state
+        if partition.log.log_dir.failure is None:  # a full disk may have room again later
+            state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
+            return state
+        logger.error("%s: replication stopped: %s", key, error)
+        self.mark_failed(key)
+        return None
 
     def _record_size(self, partition: Partition, size: int, monotonic_ms: int) -> None:
         self.bytes_in += size
@@ -470,6 +547,9 @@ class Fetcher:
                     state.leader_start = start
                 elif not self._fit_to_bounds(partition, LogBounds(start, end), now_ms):
                     state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
+            except DiskWaitError:
+                # The next fetch finds again that the offset is out of range.
+                self._blocked[topic_partition] = partition
             except KafkaError as error:
                 if not isinstance(error, KafkaStorageError) or partition.log.log_dir.failure is not None:
                     logger.error("%s: replication stopped: %s", topic_partition, error)
@@ -492,9 +572,9 @@ class Fetcher:
             bounds.end,
         )
         if bounds.end < log.log_end_offset:
-            log.truncate_to(bounds.end, now_ms=now_ms)
+            log.truncate_to(bounds.end, now_ms=now_ms, wait=False)
         elif bounds.start > log.log_end_offset:
-            log.truncate_fully_and_start_at(bounds.start, now_ms=now_ms)
+            log.truncate_fully_and_start_at(bounds.start, now_ms=now_ms, wait=False)
         else:
             return False
         return True

@@ -127,7 +127,7 @@ class Leader(LeaderFields):
                 is_new_leader=replica not in states,
                 monotonic_ms=monotonic_ms,
             )
-        # The log stores the epoch before its first record, so that a follower with a later epoch finds where to
+        # The log records the epoch before its first record, so that a follower with a later epoch finds where to
         # truncate (rule epoch-before-append).
         self.epoch_start_offset = log.log_end_offset
         log.assign_epoch_start_offset(epoch, self.epoch_start_offset)

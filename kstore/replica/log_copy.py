@@ -20,11 +20,20 @@ LENGTH_AT, LENGTH_END = 8, 12
 
 
 def append_as_follower(
-    log: PartitionLog, records: "Buffer", *, leader_epoch: int, leader_start_offset: int = -1, now_ms: int
+    log: PartitionLog,
+    records: "Buffer",
+    *,
+    leader_epoch: int,
+    leader_start_offset: int = -1,
+    now_ms: int,
+    wait: bool = True,
 ) -> LogAppendInfo:
-    """Appends fetched batches to a log. Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError."""
+    """Appends fetched batches to a log. Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError.
+
+    Without `wait` it raises DiskWaitError if it needs an fsync. An empty log may have a new end by then.
+    """
     try:
-        return log.append_as_follower(records, leader_epoch=leader_epoch, now_ms=now_ms)
+        return log.append_as_follower(records, leader_epoch=leader_epoch, now_ms=now_ms, wait=wait)
     except UnexpectedAppendOffsetError as error:
         # The first batch at the leader's log start may begin below it. A log without any record that the leader still
         # has starts again at that batch (rule log-start-inside-batch). Kafka does this for an empty log only, and stops
@@ -32,22 +41,24 @@ def append_as_follower(
         is_empty = log.log_end_offset in (log.log_start_offset, leader_start_offset)
         if not is_empty or error.last_offset < log.log_end_offset:
             raise
-        log.truncate_fully_and_start_at(error.first_offset, now_ms=now_ms)
-        return log.append_as_follower(records, leader_epoch=leader_epoch, now_ms=now_ms)
+        log.truncate_fully_and_start_at(error.first_offset, now_ms=now_ms, wait=wait)
+        return log.append_as_follower(records, leader_epoch=leader_epoch, now_ms=now_ms, wait=wait)
 
 
-def append_to_copy(copy: PartitionLog, records: memoryview, *, max_bytes: int, high_watermark: int, now_ms: int) -> int:
+def append_to_copy(
+    copy: PartitionLog, records: memoryview, *, max_bytes: int, high_watermark: int, now_ms: int, wait: bool = True
+) -> int:
     """Appends records that the source has at the copy's end: up to `max_bytes`, or one larger batch. Returns the number
     of bytes, 0 if `records` has no whole batch. `high_watermark` is the source's: below it the copy needs no state of
     ended transactions.
 
-    Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError.
+    Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError, and without `wait` DiskWaitError.
     """
     # Limit the size to segment.bytes, which may have been lowered, because one append goes to one segment.
     size = min(max_bytes, copy.config.segment_bytes)
     if len(records) >= LENGTH_END:
         size = max(size, LENGTH_END + int.from_bytes(records[LENGTH_AT:LENGTH_END], "big"))
-    appended = append_as_follower(copy, records[:size], leader_epoch=ANY_EPOCH, now_ms=now_ms).size_in_bytes
+    appended = append_as_follower(copy, records[:size], leader_epoch=ANY_EPOCH, now_ms=now_ms, wait=wait).size_in_bytes
     copy.update_high_watermark(high_watermark)
     return appended
 
@@ -68,20 +79,20 @@ def bytes_behind(source: PartitionLog, copy: PartitionLog, *, wait: bool = False
     return sum(segment.size for segment in segments) - found.position
 
 
-def truncate_copy(source: PartitionLog, copy: PartitionLog, *, now_ms: int) -> None:
+def truncate_copy(source: PartitionLog, copy: PartitionLog, *, now_ms: int, wait: bool = True) -> None:
     """Truncates what the source does not have, or restarts the copy at the source's log start."""
     if copy.log_end_offset < source.log_start_offset:
-        copy.truncate_fully_and_start_at(source.log_start_offset, now_ms=now_ms)
+        copy.truncate_fully_and_start_at(source.log_start_offset, now_ms=now_ms, wait=wait)
         return
     epoch = copy.latest_epoch
     if epoch < 0:
         if copy.log_end_offset > source.log_end_offset:
-            copy.truncate_to(source.log_end_offset, now_ms=now_ms)
+            copy.truncate_to(source.log_end_offset, now_ms=now_ms, wait=wait)
         return
     end = source.epoch_end_offset(epoch)
     if end.epoch < 0:
         # Restart the copy, because the source was truncated fully and does not know the epoch any more.
-        copy.truncate_fully_and_start_at(source.log_start_offset, now_ms=now_ms)
+        copy.truncate_fully_and_start_at(source.log_start_offset, now_ms=now_ms, wait=wait)
     elif end.epoch < epoch or end.end_offset < copy.log_end_offset:
         offset = truncation_offset(end, copy.epoch_end_offset(end.epoch), copy.log_end_offset)
-        copy.truncate_to(offset, now_ms=now_ms)
+        copy.truncate_to(offset, now_ms=now_ms, wait=wait)

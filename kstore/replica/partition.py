@@ -163,18 +163,25 @@ class Partition(PartitionFields):
     # --- follower ---
 
     def append_as_follower(
-        self, records: "Buffer", *, leader_epoch: int, high_watermark: int, log_start_offset: int, now_ms: int
+        self,
+        records: "Buffer",
+        *,
+        leader_epoch: int,
+        high_watermark: int,
+        log_start_offset: int,
+        now_ms: int,
+        wait: bool = True,
     ) -> tuple[Effect, ...]:
         """Appends records that were fetched in `leader_epoch`, then takes over the leader's high watermark and log
         start, in this order (rules no-later-epoch, watermark-moves-forward and offset-order).
 
-        Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError.
+        Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError, and without `wait` DiskWaitError.
         """
         log = self.log
         old_high_watermark = log.high_watermark
         if len(memoryview(records)):
             append_as_follower(
-                log, records, leader_epoch=leader_epoch, leader_start_offset=log_start_offset, now_ms=now_ms
+                log, records, leader_epoch=leader_epoch, leader_start_offset=log_start_offset, now_ms=now_ms, wait=wait
             )
         log.update_high_watermark(high_watermark)
         if log.log_start_offset < log_start_offset <= log.high_watermark:
@@ -184,7 +191,7 @@ class Partition(PartitionFields):
         # Report the new high watermark on a follower too, because consumers may wait here (KIP-392).
         return (HighWatermarkAdvanced(self.topic_partition, log.high_watermark),)
 
-    def truncate_to_diverging(self, leader_end: EpochEndOffset, *, now_ms: int) -> int:
+    def truncate_to_diverging(self, leader_end: EpochEndOffset, *, now_ms: int, wait: bool = True) -> int:
         """Truncates what the leader does not have, and returns the new log end (rule truncation-point)."""
         log = self.log
         offset = truncation_offset(leader_end, log.epoch_end_offset(leader_end.epoch), log.log_end_offset)
@@ -197,7 +204,7 @@ class Partition(PartitionFields):
                 log.log_end_offset,
                 self.leader_epoch,
             )
-        log.truncate_to(offset, now_ms=now_ms)
+        log.truncate_to(offset, now_ms=now_ms, wait=wait)
         return log.log_end_offset
 
     # --- leader ---

@@ -40,6 +40,7 @@ from kstore.server.lazy_threads import LazyThreads
 from kstore.server.log_dir_moves.log_dir_moves import LogDirMoves
 from kstore.server.network.listener import Listeners
 from kstore.server.requests.cold_reads import ColdReads
+from kstore.server.requests.disk_threads import DiskThreads
 from kstore.server.requests.effect_dispatcher import EffectDispatcher
 from kstore.server.requests.fetch_session import FetchSessionCache
 from kstore.server.requests.flusher import Flusher
@@ -97,6 +98,7 @@ class App:
         context.config, context.clock, context.loop = self.config, self.clock, loop
         context.start_task = self._start_task
         context.cold_reads = ColdReads(loop)
+        context.disk_threads = DiskThreads(loop)
         # One core is left for the event loop. There are at least two threads, because one batch may take seconds.
         context.batch_checks = LazyThreads("batch-check", max(2, (os.cpu_count() or 2) - 1))
 
@@ -189,7 +191,7 @@ class App:
             {GROUPS_TOPIC: context.groups, TRANSACTIONS_TOPIC: context.transactions},
             call_soon=loop.call_soon,
         )
-        context.flusher = Flusher(self.clock, context.deliver)
+        context.flusher = Flusher(loop, self.clock, context.deliver, context.disk_threads)
         context.log_dir_moves = LogDirMoves(context)
         context.traffic = Traffic()
         if cluster is not None:
@@ -283,6 +285,7 @@ class App:
         self.context.batch_checks.close()
         while self._background:
             await asyncio.gather(*self._background, return_exceptions=True)
+        await self.context.disk_threads.close()
         self.context.cold_reads.close()
         errors: list[str] = []
         try:

@@ -11,6 +11,7 @@ from kstore.server.config.endpoints import Endpoint
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.lazy_threads import LazyThreads
 from kstore.server.requests.cold_reads import ColdReads
+from kstore.server.requests.disk_threads import DiskThreads
 from kstore.server.requests.effect_dispatcher import EffectDispatcher
 from kstore.server.requests.fetch_session import FetchSessionCache
 from kstore.server.requests.flusher import Flusher
@@ -34,6 +35,7 @@ class CoreContext:
         "cold_reads",
         "config",
         "deliver",
+        "disk_threads",
         "fetch_sessions",
         "flusher",
         "loop",
@@ -56,6 +58,7 @@ class CoreContext:
     cold_reads: ColdReads
     config: ServerConfig
     deliver: EffectDispatcher
+    disk_threads: DiskThreads
     fetch_sessions: FetchSessionCache
     flusher: Flusher
     loop: asyncio.AbstractEventLoop

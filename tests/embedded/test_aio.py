@@ -12,7 +12,7 @@ import uvloop
 
 import kstore
 from kstore._native.batches.batch import iter_batches
-from kstore.log.partition.flush import FlushJob
+from kstore.log.partition.flush_job import FlushJob
 
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
 

@@ -10,7 +10,7 @@ import pytest
 
 import kstore
 from kstore.errors import NotCachedError
-from kstore.log.partition.flush import FlushJob
+from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.segment import Segment
 from kstore.replica import leader

@@ -14,7 +14,7 @@ import pytest
 
 import kstore
 from kstore._native.batches.batch import RecordBatch, iter_batches
-from kstore.log.partition.flush import FlushJob
+from kstore.log.partition.flush_job import FlushJob
 from tests.embedded.programs import run_program
 
 NOW = 1_700_000_000_000

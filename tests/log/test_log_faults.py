@@ -175,6 +175,7 @@ def test_full_disk_while_cutting_leaves_a_log_that_works() -> None:
     assert log.latest_epoch == 5
     log.memory.fault = None
     append(log, batch(), leader_epoch=20)
+    log.flush(now_ms=NOW)
     again = MemoryDirectory()
     again.files = log.memory.files
     assert log.memory.read_file("leader-epoch-checkpoint") == b"0\n7\n0 0\n1 1\n2 2\n3 3\n4 4\n5 5\n20 6\n"

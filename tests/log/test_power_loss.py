@@ -9,7 +9,7 @@ import pytest
 from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.checkpoints import Checkpoints
-from kstore.log.partition.flush import FlushJob
+from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import LOG_START_OFFSET_CHECKPOINT
 from tests.log.build import NOW, TP, append, batch, batches_of, epoch_at, fill, marker, offsets_of
@@ -97,14 +97,16 @@ def test_snapshot_of_the_flush_before_goes_when_the_next_is_durable() -> None:
     assert [name for name in log.memory.names() if name.endswith(".snapshot")] == ["00000000000000000002.snapshot"]
 
 
-def test_epoch_that_found_no_room_is_durable_before_the_next_append() -> None:
+def test_recovery_point_does_not_pass_an_epoch_that_found_no_room() -> None:
     log = MemoryLog.create(TP, LogConfig(), now_ms=NOW)
     append(log, batch(), leader_epoch=1)
-    log.memory.fault = lambda kind, name: errno.ENOSPC if kind == "write" else None
-    with pytest.raises(KafkaStorageError):
-        append(log, batch(), leader_epoch=2)
-    log.memory.fault = None
     append(log, batch(), leader_epoch=2)
+    log.memory.fault = lambda kind, name: errno.ENOSPC if name == "leader-epoch-checkpoint" else None
+    with pytest.raises(KafkaStorageError):
+        log.flush(now_ms=NOW)
+    assert log.recovery_point == 0
+    log.memory.fault = None
+    log.flush(now_ms=NOW)
     assert log.memory.read_file("leader-epoch-checkpoint") == b"0\n2\n1 0\n2 1\n"
 
 

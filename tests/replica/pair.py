@@ -19,6 +19,23 @@ START = 5_000  # by the monotonic clock
 LAG = 30_000
 
 
+def sync(log: PartitionLog) -> None:
+    """Runs the fsyncs that an append or a truncation would wait for."""
+    job = log.begin_sync()
+    if job is not None:
+        job.run()
+        log.complete_sync(job)
+
+
+def sync_blocked(fetcher: Fetcher, monotonic_ms: int = START) -> tuple:
+    """Runs the fsyncs that the fetcher asks for, as the server does."""
+    effects: tuple = ()
+    for partition in fetcher.take_blocked():
+        sync(partition.log)
+        effects += fetcher.on_sync_ended(partition, None, now_ms=NOW, monotonic_ms=monotonic_ms)
+    return effects
+
+
 class Broker:
     """One replica of orders-0."""
 
@@ -33,6 +50,7 @@ class Broker:
         log = PartitionLog.open(
             str(self.directory), KEY, LogConfig(), clean_shutdown=clean_shutdown, now_ms=NOW, topic_id=ID
         )
+        sync(log)
         self.partition = Partition(log)
 
     @property
@@ -109,7 +127,10 @@ class Broker:
 
     def answer(self, data: Any, monotonic_ms: int = START) -> tuple:
         topic = FetchResponse.FetchableTopicResponse(topic_id=ID, partitions=[data])
-        return self.fetcher.on_fetch_response(FetchResponse(responses=[topic]), now_ms=NOW, monotonic_ms=monotonic_ms)
+        effects = self.fetcher.on_fetch_response(
+            FetchResponse(responses=[topic]), now_ms=NOW, monotonic_ms=monotonic_ms
+        )
+        return effects + sync_blocked(self.fetcher, monotonic_ms)
 
     def content(self) -> bytes:
         return b"".join(file.read_bytes() for file in sorted(self.directory.glob("*.log")))

@@ -11,9 +11,10 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from kstore.protocol.messages.fetch import FetchResponse
 from kstore.replica.fetch_session import MAX_EPOCH, FetchSession, RequestedPartition
-from kstore.replica.fetcher import Fetcher, FetchLimits
+from kstore.replica.fetcher import DISK_WAIT_MS, Fetcher, FetchLimits
 from kstore.replica.partition import Partition
-from tests.replica.pair import ID, NOW, START, Broker
+from tests.log.build import append, batch
+from tests.replica.pair import ID, NOW, START, Broker, sync, sync_blocked
 
 SESSION = 4711
 KEYS = [TopicPartition("orders", number) for number in range(3)]
@@ -26,6 +27,7 @@ def partitions(tmp_path: Path) -> Any:
         directory = tmp_path / f"orders-{key.partition}"
         directory.mkdir()
         log = PartitionLog.open(str(directory), key, LogConfig(), now_ms=NOW, topic_id=ID)
+        sync(log)
         made[key] = Partition(log)
         made[key].become_follower(leader_id=1, epoch=4)
     yield made
@@ -260,8 +262,41 @@ def test_partition_on_a_full_disk_only_asks_for_bounds(fetcher: Fetcher, partiti
 
 
 def test_partition_is_not_fetched_until_a_refused_flush_is_repeated(fetcher: Fetcher, partitions: Any) -> None:
-    fetcher.on_flush_refused(partitions[KEYS[0]])
-    assert named(ask(fetcher)) == [1, 2]
+    partition, later = partitions[KEYS[0]], START + fetcher.limits.backoff_ms
+    partition.log.update_config(LogConfig(flush_messages=1))
+    append(partition.log, batch())
+    fetcher.add(partition)
+    assert fetcher.take_unflushed() == [partition]
+    fetcher.on_flush_ended(partition, KafkaStorageError("no space"), monotonic_ms=START)
+    assert named(ask(fetcher, later)) == [1, 2]
     answer(fetcher)
-    assert fetcher.take_unflushed() == [partitions[KEYS[0]]]
-    assert named(ask(fetcher)) == [0]
+    assert fetcher.take_unflushed() == [partition]
+    assert named(ask(fetcher, later)) == []
+    answer(fetcher)
+    fetcher.on_flush_ended(partition, None, monotonic_ms=later)
+    assert named(ask(fetcher, later)) == [0]
+
+
+@pytest.mark.parametrize("is_slow", [True, False])
+def test_partition_that_needs_an_fsync_waits_alone_and_is_asked_for_again(
+    fetcher: Fetcher, partitions: Any, is_slow: bool
+) -> None:
+    waiting = partitions[KEYS[0]]
+    waiting.log.truncate_fully_and_start_at(0, now_ms=NOW, wait=False)
+    ask(fetcher)
+    answer(fetcher, part(0, records=bytes(batch())), part(1, records=bytes(batch())))
+    assert [partitions[key].log.log_end_offset for key in KEYS] == [0, 1, 0]
+    if is_slow:
+        assert fetcher.take_blocked() == [waiting]
+        meanwhile = ask(fetcher)
+        assert (named(meanwhile), forgotten(meanwhile), meanwhile.max_wait_ms) == ([1], [0], DISK_WAIT_MS)
+        answer(fetcher)
+        sync(waiting.log)
+        fetcher.on_sync_ended(waiting, None, now_ms=NOW, monotonic_ms=START)
+    else:
+        sync_blocked(fetcher)
+    again = ask(fetcher)
+    assert 0 in named(again)
+    assert again.max_wait_ms == fetcher.limits.wait_max_ms
+    answer(fetcher, part(0, records=bytes(batch())))
+    assert waiting.log.log_end_offset == 1

@@ -5,7 +5,7 @@ import threading
 import pytest
 
 from kstore.errors import KafkaStorageError
-from kstore.log.partition.flush import FlushJob
+from kstore.log.partition.flush_job import FlushJob
 from kstore.model import TopicPartition
 from kstore.protocol.messages.create_topics import CreateTopicsRequest
 from kstore.server.app import App, open_logs

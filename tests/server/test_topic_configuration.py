@@ -7,7 +7,7 @@ import pytest
 
 from kstore._native.batches.batch import RecordBatch
 from kstore.clock import ManualClock
-from kstore.log.partition.flush import FlushJob
+from kstore.log.partition.flush_job import FlushJob
 from kstore.log.topic_keys import TOPIC_KEYS
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest

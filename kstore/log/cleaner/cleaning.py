@@ -349,7 +349,8 @@ class Cleaning:
             if self._log.truncations != self.truncations:
                 raise LogTruncatedError
             new.change_suffix(SWAP_SUFFIX)
-            self._sync(None, [])
+        # The fsync is outside the lock, because a truncation on the event loop would wait for it.
+        self._sync(None, [])
 
     def _names_synced(self) -> bool:
         """Makes the renames of SWAP durable. False if there is no file descriptor for it.

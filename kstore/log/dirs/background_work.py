@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Protocol
 
 from kstore.errors import KafkaError, KafkaStorageError
-from kstore.log.partition.flush import FlushJob
+from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.page_cache_warmup import Warmup, warm_page_cache
 from kstore.log.storage.delay import Delay
@@ -47,8 +47,8 @@ class FlushWork:
             self.log.complete_flush(self.job, now_ms=now_ms)
 
 
-class InitialSyncWork:
-    """Makes the files of a new log durable before its first append, which would do it otherwise and wait."""
+class SyncWork:
+    """Makes the files of a new log durable before its first append would wait for them, or writes new epochs."""
 
     __slots__ = ("job", "log")
 
@@ -61,7 +61,7 @@ class InitialSyncWork:
 
     def complete(self, now_ms: int) -> None:
         with suppress(KafkaStorageError):  # logged by the log directory
-            self.log.complete_initial_sync(self.job)
+            self.log.complete_sync(self.job)
 
 
 class RetentionWork:

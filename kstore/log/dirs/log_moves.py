@@ -13,7 +13,7 @@ import os
 from typing import Protocol
 
 from kstore.errors import InvalidTopicError, KafkaError, KafkaStorageError, LogDirNotFoundError
-from kstore.log.partition.flush import FlushJob
+from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import (
     HIGH_WATERMARK_CHECKPOINT,

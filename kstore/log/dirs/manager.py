@@ -18,8 +18,8 @@ from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import (
     FlushWork,
-    InitialSyncWork,
     RetentionWork,
+    SyncWork,
     UnlinkWork,
     Work,
 )
@@ -141,7 +141,7 @@ class LogManager(LogTable):
             waiting = set(self._to_flush)
             self._to_flush.extend(log for log in self.logs.values() if log.unflushed_messages and log not in waiting)
             self._flush_round_open = True
-        work += self._initial_syncs()
+        work += self._syncs()
         work += self._flushes(now_ms, monotonic_ms)
         if self._flush_round_open and not self._to_flush and not self.flushing and not work:
             self._flush_round_open = False
@@ -243,17 +243,17 @@ class LogManager(LogTable):
                 with isolated("%s: closing unused files", log.topic_partition):
                     log.release_descriptors()
 
-    def _initial_syncs(self) -> list[Work]:
-        """Syncs the files of new partitions, so that their first appends do not wait for it."""
+    def _syncs(self) -> list[Work]:
+        """Syncs the files of new partitions, so that their first appends do not wait for it, and new epochs."""
         work: list[Work] = []
         for log_dir in self.live_dirs:
-            created, log_dir.unsynced_partitions = log_dir.unsynced_partitions, []
+            created, log_dir.unsynced_partitions = log_dir.unsynced_partitions, {}
             for topic_partition in created:
                 log = self.logs.get(topic_partition)
                 with isolated("%s: first sync", topic_partition):
                     try:
-                        if log is not None and (job := log.begin_initial_sync()) is not None:
-                            work.append(InitialSyncWork(log, job))
+                        if log is not None and (job := log.begin_sync()) is not None:
+                            work.append(SyncWork(log, job))
                     except KafkaStorageError as error:
                         self._rarely.log("prepare", logging.ERROR, "%s", error)
         return work

@@ -4,110 +4,175 @@
     job.run()                     any thread: fsync
     log.complete_flush(job)       owner of the log: raises the recovery point
 
-Recovery does not check records below the recovery point, so it is raised only after the fsync, and only when sealed
-segments are durable with their indexes and file names. Offset and time index of the active segment are not synced,
-because recovery checks them. Its transaction index is, because recovery rebuilds only entries above the recovery point.
+Recovery does not check records below the recovery point, so it is raised only after the fsync, and only when leader
+epochs and sealed segments are durable with their indexes and file names (rule epoch-before-recovery-point). Offset and
+time index of the active segment are not synced, because recovery checks them. Its transaction index is, because
+recovery rebuilds only entries above the recovery point.
+
+`begin_sync` and `complete_sync` are the same steps for what an append or a truncation waits for (DiskWaitError).
 """
 
-import errno
-from collections.abc import Sequence
-from threading import Lock
+from kstore.errors import DiskWaitError
+from kstore.log.partition.flush_job import FlushJob
+from kstore.log.partition.log_state import LogState
+from kstore.log.producers.producer_replay import needs_snapshot
 
-from kstore.log.segment.segment import Segment
-from kstore.log.storage.checkpoint_file import LEADER_EPOCH_CHECKPOINT
-from kstore.log.storage.directory import PARTITION_METADATA
-from kstore.log.storage.files import Directory, RecordsFile
-from kstore.log.storage.log_dir import LogDir
-
-# Files of a new log besides its segment.
-NAMED_FILES = (PARTITION_METADATA, LEADER_EPOCH_CHECKPOINT)
+# A flush that a response waits for writes a producer snapshot only after this many records. Recovery reads the batch
+# headers behind the last snapshot.
+RECORDS_PER_SNAPSHOT = 10_000
 
 
-class FlushJob:
-    """The fsyncs of one flush. `error` is set if one failed.
+def begin_flush(
+    log: LogState, *, up_to: int | None = None, closing: bool = False, is_awaited: bool = False
+) -> FlushJob | None:
+    """A job that makes all records below `up_to`, or below the log end, durable. None if they already are.
 
-    A failed fsync is never repeated, because the kernel reports a lost page only once, and a second fsync would
-    succeed. For the same reason the jobs of a log run one after the other, and not at all after the log directory has
-    failed. A job is repeated only if it failed because a file could not be opened.
-
-    `sealed` and `snapshots` return to the log if the job fails, because they are not durable yet. `name_number` is
-    explained at `sync_name`.
+    A flush that `is_awaited` is one of many small ones (`flush.messages`). Raises KafkaStorageError.
     """
-
-    __slots__ = (
-        "directory",
-        "error",
-        "lock",
-        "log_dir",
-        "name_number",
-        "names",
-        "obsolete_snapshot",
-        "offset",
-        "records",
-        "sealed",
-        "snapshots",
-        "sync_directory",
-        "truncations",
-    )
-
-    def __init__(
-        self,
-        directory: Directory,
-        log_dir: LogDir,
-        lock: Lock,
-        offset: int,
-        records: list[RecordsFile],
-        names: list[str],
-        *,
-        sync_directory: bool,
-        truncations: int,
-        obsolete_snapshot: int = -1,
-        name_number: int = 0,
-        sealed: Sequence[Segment] = (),
-        snapshots: Sequence[int] = (),
-    ) -> None:
-        self.directory = directory
-        self.log_dir = log_dir
-        self.lock = lock
-        self.offset = offset
-        self.records = records
-        self.names = names
-        self.sync_directory = sync_directory
-        self.truncations = truncations
-        self.obsolete_snapshot = obsolete_snapshot
-        self.name_number = name_number
-        self.sealed = sealed
-        self.snapshots = snapshots
-        self.error: OSError | None = None
-
-    def run(self) -> None:
-        with self.lock:
-            if self.log_dir.failure is not None:
-                self.error = OSError(errno.EIO, self.log_dir.failure)
-                return
-            try:
-                for records in self.records:
-                    try:
-                        records.flush()
-                    except FileNotFoundError:
-                        # The segment was deleted or renamed since. Make that durable instead.
-                        self.sync_directory = True
-                for name in self.names:
-                    self.directory.sync_file(name)
-                if self.sync_directory:
-                    self.directory.sync()
-                sync_name(self.directory, self.log_dir, self.name_number)
-            except OSError as error:
-                self.error = error
-                self.log_dir.sync_error(f"flushing {self.directory.path}", error)
+    log.log_dir.check()
+    end_offset = log.log_end_offset
+    offset = end_offset if up_to is None else min(up_to, end_offset)
+    if offset <= log.recovery_point and not closing:
+        return None
+    durability, state = log.durability, log.producer_state
+    job = FlushJob(log, offset)
+    try:
+        _add_segments(log, job, closing=closing)
+        is_due = not is_awaited or offset - state.snapshot_offset >= RECORDS_PER_SNAPSHOT
+        if is_due and offset == end_offset == state.map_end_offset:
+            # Write a producer snapshot, so that recovery can start here instead of at the segment's base offset.
+            job.obsolete_snapshot = _snapshot_at_end(log)
+    except OSError as error:
+        raise log.log_dir.io_error(f"flushing {log.topic_partition}", error) from error
+    if state.snapshots.unsynced:
+        job.snapshots = state.snapshots.unsynced
+        job.names += state.snapshots.take_unsynced()
+        durability.on_names_changed()
+    if durability.sealed:
+        job.sealed, durability.sealed = durability.sealed, []
+    epochs = log.leader_epoch_cache
+    job.epochs = epochs.begin_last_write(end_offset) if closing else epochs.begin_write(end_offset)
+    # The names are synced if they have changed. A deleted segment must not reappear below the recovery point, because
+    # recovery would not check it.
+    job.changes = durability.changes
+    return job
 
 
-def sync_name(directory: Directory, log_dir: LogDir, number: int) -> None:
-    """Makes the name of a partition's directory durable. It was the `number`-th one created in `log_dir`.
+def _add_segments(log: LogState, job: FlushJob, *, closing: bool) -> None:
+    """Adds the files of the segments that are not durable. Raises OSError."""
+    active, durability = log._active, log.durability
+    if log.recovery_point >= active.base_offset and not durability.sealed:
+        segments = [active]
+    else:
+        segments = log.segments.between(log.recovery_point, job.offset)
+        if closing and active not in segments:
+            segments.append(active)
+        # Also flush a segment that was sealed exactly at the recovery point: it has no new records, but new index
+        # entries.
+        segments[:0] = [s for s in durability.sealed if log.segments.get(s.base_offset) is s and s not in segments]
+    for segment in segments:
+        segment.flush_indexes()
+        job.records.append(segment.records)
+        if segment is not active or closing:
+            job.names += segment.file_names()[1:]
+        elif segment.txn_index.exists:
+            job.names.append(segment.txn_index.name)
+        if segment.txn_index.exists and segment.base_offset != durability.txn_index_base:
+            durability.txn_index_base = segment.base_offset
+            durability.on_names_changed()
 
-    One fsync of `log_dir` is enough for all directories that were created before it. Raises OSError.
+
+def _snapshot_at_end(log: LogState) -> int:
+    """Writes a snapshot at the log end.
+
+    Returns the offset of the previous flush's snapshot, which may be deleted when the new one is durable. -1 if
+    there is none, or if it belongs to a segment.
     """
-    if number > log_dir.partition_dirs_synced:
-        created = log_dir.partition_dirs_created
-        directory.sync_parent()
-        log_dir.partition_dirs_synced = max(log_dir.partition_dirs_synced, created)
+    state = log.producer_state
+    previous = max(state.snapshots.offsets, default=-1)
+    if not needs_snapshot(state, log.segments) or state.take_snapshot() is None:
+        return -1
+    return -1 if previous in log.segments else previous
+
+
+def complete_flush(log: LogState, job: FlushJob, *, now_ms: int) -> None:
+    """Raises the recovery point after a job has run. Raises KafkaStorageError if the job has failed."""
+    if job.error is not None:
+        log.durability.sealed[:0] = job.sealed
+        log.producer_state.snapshots.unsynced[:0] = job.snapshots
+    complete_sync(log, job)
+    log.last_flush_ms = now_ms
+    if job.truncations == log._truncations and job.offset > log.recovery_point:
+        log.recovery_point = min(job.offset, log.log_end_offset)
+        for segment in job.sealed:
+            segment.release_descriptors(is_durable=True)
+    if job.obsolete_snapshot >= 0:
+        try:
+            log.producer_state.snapshots.delete(job.obsolete_snapshot)
+        except OSError as error:
+            log.log_dir.io_error(f"deleting a producer snapshot of {log.topic_partition}", error)
+
+
+def flush(log: LogState, *, now_ms: int) -> None:
+    """Makes all records durable, in this thread. Raises KafkaStorageError."""
+    job = begin_flush(log)
+    if job is not None:
+        job.run()
+        complete_flush(log, job, now_ms=now_ms)
+
+
+def begin_sync(log: LogState, *, with_new_epochs: bool = True) -> FlushJob | None:
+    """A job for all that an append or a truncation waits for. It syncs no records. None if there is nothing to do.
+
+    No append waits for new epochs, so a job that is awaited leaves them out. Raises KafkaStorageError.
+    """
+    log.log_dir.check()
+    durability = log.durability
+    job = FlushJob(log, 0)
+    if with_new_epochs or durability.has_stale_epochs:
+        job.epochs = log.leader_epoch_cache.begin_write(log.log_end_offset, is_stale=durability.has_stale_epochs)
+    job.checkpoints, durability.checkpoints = durability.checkpoints, []
+    durability.has_stale_epochs = False
+    if durability.is_blocking:
+        job.changes = durability.changes
+    return job if job.changes or job.epochs is not None or job.checkpoints else None
+
+
+def complete_sync(log: LogState, job: FlushJob) -> None:
+    """Takes the result of a job. Raises KafkaStorageError. After a failed fsync the directory stays offline."""
+    if job.error is not None:
+        report = log.log_dir.io_error if job.is_writing else log.log_dir.sync_error
+        raise report(f"flushing {log.topic_partition}", job.error) from job.error
+    if job.epochs is not None:
+        log.leader_epoch_cache.complete_write(job.epochs)
+
+
+def wait_for_disk(log: LogState, wait: bool) -> None:
+    """Runs the job of `begin_sync` in this thread. Without `wait` it raises DiskWaitError instead."""
+    if not wait:
+        raise DiskWaitError(f"{log.topic_partition} has to wait for the disk")
+    job = begin_sync(log, with_new_epochs=False)
+    if job is not None:
+        job.run()
+        complete_sync(log, job)
+
+
+def prepare_append(log: LogState, leader_epoch: int, first_offset: int, wait: bool = True) -> None:
+    """Records the epoch of the next batch, and waits for the files that must be durable before its records.
+
+    An append calls it if `_unsynced` is set or the epoch is not the latest one. After it has returned, it does not
+    wait for later epochs of the same append. Raises KafkaStorageError, and without `wait` DiskWaitError.
+    """
+    epochs, durability = log.leader_epoch_cache, log.durability
+    log._unsynced = True
+    if leader_epoch >= 0:
+        epochs.assign(leader_epoch, first_offset)
+    if epochs.has_stale_entries(log.log_end_offset):
+        durability.has_stale_epochs = True
+        wait_for_disk(log, wait)
+    elif durability.is_blocking:
+        wait_for_disk(log, wait)
+    log._unsynced = False
+    if epochs.dirty:
+        # Recovery rebuilds the new epoch from its records, so no append waits for the file.
+        log.log_dir.unsynced_partitions[log.topic_partition] = None

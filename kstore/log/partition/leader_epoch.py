@@ -1,7 +1,7 @@
 """Leader epoch cache of one partition: the start offset of each leader epoch.
 
 Entries increase in both epoch and start offset. Followers use it to find where to truncate (KIP-101, KIP-279;
-LeaderEpochFileCache.java; rules epoch-before-append, divergence-check and truncation-point).
+LeaderEpochFileCache.java; rules epoch-before-recovery-point, divergence-check and truncation-point).
 
     0            version of leader-epoch-checkpoint
     2            number of entries
@@ -21,6 +21,7 @@ from kstore.log.storage.checkpoint_file import (
     parse_entries,
     parse_numbers,
 )
+from kstore.log.storage.disk_space import NO_SPACE
 from kstore.model import LONG_MAX
 
 UNDEFINED_EPOCH = -1
@@ -81,18 +82,48 @@ def _below(entries: list[EpochEntry], end_offset: int) -> list[EpochEntry]:
     return [entry for entry in entries if entry.start_offset < end_offset]
 
 
+def _has_same_epochs(stored: list[EpochEntry], entries: list[EpochEntry]) -> bool:
+    """True if `stored` is equal to `entries`, which is not empty, or becomes so when its start is moved forward."""
+    return (
+        bool(stored) and stored[0].epoch == entries[0].epoch and stored[0] <= entries[0] and stored[1:] == entries[1:]
+    )
+
+
+def _format(entries: list[EpochEntry]) -> bytes:
+    return format_entries(f"{epoch} {start_offset}" for epoch, start_offset in entries)
+
+
+class EpochWrite:
+    """A replacement of the file. Any thread may run it, but only one at a time for each cache."""
+
+    __slots__ = ("_cache", "entries", "version")
+
+    def __init__(self, cache: "LeaderEpochCache", entries: list[EpochEntry], version: int) -> None:
+        self._cache = cache
+        self.entries = entries
+        self.version = version
+
+    def run(self) -> None:
+        """Writes the file, unless this or a later version was written. Raises OSError."""
+        cache = self._cache
+        if self.version > cache._written_version:
+            cache._store.replace_file(LEADER_EPOCH_CHECKPOINT, _format(self.entries))
+            cache._written_version = self.version
+
+
 class LeaderEpochCache(LeaderEpochFields):
     """The start offset of each leader epoch. `latest_epoch` is -1 if no epoch is known.
 
-    Changes stay in memory until `flush`. A new epoch must be flushed before its first record is written, so that the
-    file never lacks an epoch that has records (rule epoch-before-append). A truncation may be flushed later, because
-    loading the log removes stale entries again.
+    Changes stay in memory until a write. Recovery adds the epochs of the records above the recovery point, so a new
+    epoch must be written only before the recovery point passes its first record (rule epoch-before-recovery-point).
+    But recovery does not remove an entry whose records were truncated and replaced by others. So such an entry must
+    leave the file before the next append (rule no-stale-epoch).
 
     `dirty` is true if the file must be written. It is false again after a change that was undone: loading an empty log
     removes its epoch, and the leader adds it again.
     """
 
-    __slots__ = ("_is_durable", "_store", "_stored", "dirty", "entries")
+    __slots__ = ("_is_durable", "_store", "_stored", "_version", "_writes", "_written_version", "dirty", "entries")
 
     def __init__(self, store: EpochStore) -> None:
         self._store = store
@@ -102,6 +133,9 @@ class LeaderEpochCache(LeaderEpochFields):
         # Content of the file. `_is_durable` is true if it is known to be fsynced.
         self._stored = self.entries
         self._is_durable = False
+        # Writes that have begun since then. After a crash the file may have the content of any of them.
+        self._writes: tuple[EpochWrite, ...] = ()
+        self._version = self._written_version = 0
 
     def load(self, *, is_durable: bool = False) -> None:
         """Reads the file. Raises CorruptCheckpointError, OSError."""
@@ -125,19 +159,73 @@ class LeaderEpochCache(LeaderEpochFields):
         self._set(list(entries))
         return True
 
-    def flush(self, *, sync: bool = True) -> None:
-        """Writes the changes to the file. Raises OSError."""
+    def flush(self) -> None:
+        """Writes the changes to the file in this thread. For the loading of a log. Raises OSError."""
         if self.dirty:
-            lines = (f"{epoch} {start_offset}" for epoch, start_offset in self.entries)
-            self._store.replace_file(LEADER_EPOCH_CHECKPOINT, format_entries(lines), sync=sync)
-            self._on_stored(is_durable=sync)
+            self._store.replace_file(LEADER_EPOCH_CHECKPOINT, _format(self.entries))
+            self._on_stored(is_durable=True)
+
+    def flush_if_space(self) -> None:
+        """As `flush`, but a full disk leaves the changes to the next write, so that the log can be read."""
+        try:
+            self.flush()
+        except OSError as error:
+            if error.errno not in NO_SPACE:
+                raise
+
+    def begin_write(self, log_end_offset: int, *, is_stale: bool = False) -> EpochWrite | None:
+        """A write of the epochs that have records. None if the file has them, unless it `is_stale`.
+
+        A moved log start alone is not written, because loading the log moves it again.
+        """
+        if not self.dirty and not self._writes and not is_stale:
+            return None
+        entries = _below(self.entries, log_end_offset)
+        if not is_stale and (not entries or all(_has_same_epochs(each, entries) for each in self._contents())):
+            return None
+        return self._begin(entries)
+
+    def begin_last_write(self, log_end_offset: int) -> EpochWrite | None:
+        """The write before the log is closed, if one is needed."""
+        return self._begin(self.entries) if self.has_changed_below(log_end_offset) else None
+
+    def _begin(self, entries: list[EpochEntry]) -> EpochWrite:
+        if not self._writes or self._writes[-1].entries != entries:
+            self._version += 1
+            self._writes += (EpochWrite(self, entries, self._version),)
+        return self._writes[-1]
+
+    def complete_write(self, write: EpochWrite) -> None:
+        """Takes note of a write that has run without an error."""
+        if write in self._writes:
+            self._writes = self._writes[self._writes.index(write) + 1 :]
+            self._stored, self._is_durable = write.entries, True
+            self._set(self.entries)
+
+    def _contents(self) -> list[list[EpochEntry]]:
+        """All contents that the file may have after a crash."""
+        return [self._stored, *(write.entries for write in self._writes)]
+
+    def has_stale_entries(self, log_end_offset: int) -> bool:
+        """True if the file may have an entry that contradicts records of the latest epoch at the log end."""
+        if not self.dirty and not self._writes:
+            return False
+        return any(
+            each[-1].epoch > self.latest_epoch
+            or (each[-1].start_offset >= log_end_offset and each[-1] != self.entries[-1])
+            for each in self._contents()
+            if each
+        )
 
     def has_changed_below(self, log_end_offset: int) -> bool:
         """True if the file lacks a change that matters to the next start.
 
         Loading the log removes epochs without records, which start at the log end.
         """
-        return self.dirty and _below(self.entries, log_end_offset) != _below(self._stored, log_end_offset)
+        if not self.dirty and not self._writes:
+            return False
+        entries = _below(self.entries, log_end_offset)
+        return any(_below(each, log_end_offset) != entries for each in self._contents())
 
     def _on_stored(self, *, is_durable: bool) -> None:
         self._stored = self.entries

@@ -114,8 +114,8 @@ def _load_once(options: LoadOptions) -> LoadedLog:
     active.roll_jitter_ms = roll_jitter(options.config)
 
     epochs.truncate_from_end(log_end_offset)
-    epochs.truncate_from_start(log_start_offset)
     log_start_offset = max(log_start_offset, segments.first.base_offset)
+    epochs.truncate_from_start(log_start_offset)
     state.snapshots.delete_strays(segments.base_offsets)
     if clean_shutdown and not state.snapshots.offsets:
         # A clean shutdown writes a snapshot unless there were no idempotent producers, or an old version ran. There
@@ -309,7 +309,7 @@ def _load_leader_epochs(directory: Directory, segments: Segments, *, is_durable:
                         epochs.assign(header.partition_leader_epoch, header.base_offset)
         except (CorruptRecordError, UnsupportedForMessageFormatError) as damage:
             logger.warning("%s: leader epochs behind a damaged batch are unknown: %s", directory.path, damage)
-        epochs.flush()
+        epochs.flush_if_space()
     return epochs
 
 

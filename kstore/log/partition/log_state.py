@@ -11,33 +11,29 @@ from threading import Lock
 
 from kstore._native.batches.record import ABORT_MARKER
 from kstore._native.hot_fields import LogFields
-from kstore.errors import InconsistentTopicIdError, OffsetOutOfRangeError
+from kstore.errors import OffsetOutOfRangeError
 from kstore.log.config import LogConfig
 from kstore.log.partition.append import AppendRules
+from kstore.log.partition.durability import Durability
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.loading import LoadedLog
 from kstore.log.producers.producer_entry import ProducerEntry
 from kstore.log.segment.segment import Segment
-from kstore.log.storage.directory import PARTITION_METADATA, format_partition_metadata
-from kstore.model import LONG_MAX, uuid_to_text
+from kstore.model import LONG_MAX
 
 
 class LogState(LogFields):
     __slots__ = (
-        "_durable_end_offset",
-        "_flush_lock",
         "_flush_messages",
         "_lso_position",
         "_lso_segment",
-        "_name_number",
-        "_names_unsynced",
-        "_sealed",
         "_tail_offset",
         "_tail_position",
         "_tail_segment",
         "config",
         "directory",
+        "durability",
         "first_dirty_offset",
         "future_segments",
         "last_flush_ms",
@@ -47,7 +43,7 @@ class LogState(LogFields):
         "segments",
     )
 
-    def __init__(self, options: LoadOptions, loaded: LoadedLog, *, topic_id: bytes | None) -> None:
+    def __init__(self, options: LoadOptions, loaded: LoadedLog) -> None:
         # --- location; only a rename changes `directory.path` ---
         self.directory = options.directory
         # Replaced by a DetachedLogDir when the log is deleted or moved.
@@ -61,7 +57,7 @@ class LogState(LogFields):
         self.segments = loaded.segments
         # Always `segments.active`. Kept here because each append needs it.
         self._active = loaded.segments.active
-        # Has an epoch for each record, and on disk before the record (rule epoch-before-append).
+        # Has an epoch for each record (rule epoch-before-recovery-point).
         self.leader_epoch_cache = loaded.leader_epochs
         # Covers all records below the log end (rule producer-state).
         self.producer_state = loaded.producer_state
@@ -93,24 +89,11 @@ class LogState(LogFields):
         # --- durability ---
         # All records below it are fsynced, with the indexes of sealed segments. Only a completed flush raises it.
         self.recovery_point = loaded.recovery_point
-        # Log end offset up to which the last stop made every file durable; -1 once files have changed other than by an
-        # append. A stop at the same offset has nothing to do.
-        self._durable_end_offset = loaded.log_end_offset if loaded.is_durable else -1
         self.last_flush_ms = options.now_ms
-        # Segments sealed since the last flush. Their indexes are not durable yet.
-        self._sealed: list[Segment] = []
-        # Serializes fsyncs of this log, because the kernel reports a lost page only once.
-        self._flush_lock = Lock()
-        # True if topic id or leader epochs must be written before the next append.
-        self._unsynced = loaded.is_new
-        # True if the names of files or of the directory must be fsynced too. Implies `_unsynced`.
-        self._names_unsynced = loaded.is_new
-        # This was the n-th partition directory created in `log_dir`; 0 if it existed before.
-        self._name_number = 0
-        if loaded.is_new:
-            self.log_dir.partition_dirs_created += 1
-            self._name_number = self.log_dir.partition_dirs_created
-            self.log_dir.unsynced_partitions.append(self.topic_partition)
+        # Changed by `flush`, `rolling` and `partition_log`.
+        self.durability = Durability(loaded.log_end_offset if loaded.is_durable else -1)
+        # True if the next append must call `prepare_append`, also in the same leader epoch. Only that clears it.
+        self._unsynced = True
 
         # --- truncation and compaction ---
         # Number of truncations. A thread that reads the log compares it to find out that its work is void.
@@ -125,11 +108,9 @@ class LogState(LogFields):
 
         # Sets `config`, and `_rules` and `_flush_messages`, which are derived from it.
         self.update_config(options.config)
-        if topic_id is not None:
-            self.assign_topic_id(topic_id)
         self._update_first_unstable_offset()
 
-    # --- configuration and identity ---
+    # --- configuration ---
 
     def update_config(self, config: LogConfig) -> None:
         self.config = config
@@ -140,26 +121,6 @@ class LogState(LogFields):
         self.flushes_by_time_only = config.flush_messages == LONG_MAX
         if config.flush_ms < LONG_MAX:
             self.log_dir.has_flush_interval = True
-
-    def assign_topic_id(self, topic_id: bytes) -> None:
-        """Sets the topic id. Raises InconsistentTopicIdError if the log belongs to another topic of the same name."""
-        if self.topic_id == topic_id:
-            return
-        if self.topic_id is not None:
-            raise InconsistentTopicIdError(
-                f"the log of {self.topic_partition} belongs to the topic with id {uuid_to_text(self.topic_id)},"
-                f" not to {uuid_to_text(topic_id)}"
-            )
-        self.topic_id = topic_id
-        self._durable_end_offset = -1
-        content = format_partition_metadata(uuid_to_text(topic_id))
-        try:
-            # Fsync the file now only if the log has records, because a torn file would then count as damage. In an
-            # empty log the first append makes it durable.
-            self.directory.replace_file(PARTITION_METADATA, content, sync=self.log_end_offset > 0)
-        except OSError as error:
-            raise self.log_dir.io_error(f"writing partition metadata of {self.topic_partition}", error) from error
-        self._unsynced = self._names_unsynced = True
 
     @property
     def size_in_bytes(self) -> int:
@@ -300,17 +261,6 @@ class LogState(LogFields):
         self.producer_state.on_log_start_offset(offset)
         self._update_first_unstable_offset()
         return True
-
-    def assign_epoch_start_offset(self, leader_epoch: int, offset: int) -> None:
-        """Records the epoch of a newly elected leader. The next append makes it durable (rule epoch-before-append)."""
-        if self.leader_epoch_cache.assign(leader_epoch, offset) and self.leader_epoch_cache.dirty:
-            self._unsynced = self._names_unsynced = True
-
-    def copy_epochs_from(self, other: "LogState") -> None:
-        """Copies the leader epochs of `other`, which has the same records. The records alone do not show an epoch in
-        which nothing was appended."""
-        if self.leader_epoch_cache.replace_entries(other.leader_epoch_cache.entries):
-            self._unsynced = self._names_unsynced = True
 
     @property
     def latest_epoch(self) -> int:

@@ -1,9 +1,9 @@
-"""Appending to a log as leader and as follower, and rolling segments.
+"""Appending to a log as leader and as follower.
 
 Order of an append (UnifiedLog.append; rule append-order):
 
-1. Check the batch, and assign its offsets.
-2. Record the leader epoch.
+1. Check the batch.
+2. Record the leader epoch, and assign the offsets.
 3. Roll the segment if it is full.
 4. Check the producer state, which finds duplicates.
 5. Write the batch.
@@ -12,7 +12,6 @@ Order of an append (UnifiedLog.append; rule append-order):
 An append that fails changes nothing, except that the log may have rolled.
 """
 
-import logging
 from typing import TYPE_CHECKING
 
 from kstore._native.batches.batch import RecordBatch
@@ -27,17 +26,15 @@ from kstore.errors import (
     RecordListTooLargeError,
 )
 from kstore.log.partition.append import CLIENT, REPLICATION, CheckedBatch, LogAppendInfo, check, single_batch, stamp
-from kstore.log.partition.flush import NAMED_FILES, sync_name
+from kstore.log.partition.flush import prepare_append
 from kstore.log.partition.log_state import LogState
-from kstore.log.producers.producer_replay import apply_batch, take_snapshot
-from kstore.log.segment.segment import MAX_RELATIVE_OFFSET, Segment, create_segment
-from kstore.log.storage.directory import SEGMENT_SUFFIXES, file_name
+from kstore.log.partition.rolling import roll_for
+from kstore.log.producers.producer_replay import apply_batch
+from kstore.log.segment.segment import MAX_RELATIVE_OFFSET, Segment
 from kstore.model import NO_PARTITION_LEADER_EPOCH, NO_TIMESTAMP
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
-
-logger = logging.getLogger(__name__)
 
 
 class UnexpectedAppendOffsetError(KafkaError):
@@ -69,7 +66,7 @@ def append_as_leader(
     leader may still have its first batches.
 
     Without `wait` a batch that is slow to check raises SlowBatchError. Another thread then checks it, and its
-    result is passed as `checked`.
+    result is passed as `checked`. A log that needs an fsync first raises DiskWaitError.
 
     Raises CorruptRecordError, InvalidRecordError, InvalidTimestampError, MessageTooLargeError,
     RecordListTooLargeError, OutOfOrderSequenceError, InvalidProducerEpochError, InvalidTxnStateError,
@@ -83,15 +80,16 @@ def append_as_leader(
         batch = check(single_batch(records, position, size), rules, now_ms=now_ms, origin=origin, wait=wait)
     else:
         batch = checked.batch
+    if leader_epoch != log.leader_epoch_cache.latest_epoch or log._unsynced:
+        # This comes before the buffer is changed, because the batch is checked again after a DiskWaitError.
+        prepare_append(log, leader_epoch, first_offset, wait)
     stamp(batch, rules, base_offset=first_offset, leader_epoch=leader_epoch, now_ms=now_ms)
     batch_size = batch.size_in_bytes
     last_offset = batch.last_offset
     max_timestamp = batch.max_timestamp
-    if leader_epoch != log.leader_epoch_cache.latest_epoch or log._unsynced:
-        _sync_before_append(log, leader_epoch, first_offset)
     segment = log._active
     if not segment.fits(batch_size, last_offset, max_timestamp, now_ms):
-        segment = _roll_for(log, batch_size, first_offset, now_ms)
+        segment = roll_for(log, batch_size, first_offset, now_ms)
 
     producer_id = batch.producer_id
     if producer_id >= 0:
@@ -129,13 +127,20 @@ def append_as_leader(
 
 
 def append_as_follower(
-    log: LogState, records: "Buffer", position: int = 0, size: int = -1, *, leader_epoch: int, now_ms: int
+    log: LogState,
+    records: "Buffer",
+    position: int = 0,
+    size: int = -1,
+    *,
+    leader_epoch: int,
+    now_ms: int,
+    wait: bool = True,
 ) -> LogAppendInfo:
     """Appends fetched batches unchanged, after checking every CRC.
 
     A torn batch at the end is dropped. So are the first batch whose epoch is above `leader_epoch`, the epoch of the
     fetch request, and all batches after it (rule no-later-epoch). Raises CorruptRecordError,
-    UnexpectedAppendOffsetError, KafkaStorageError.
+    UnexpectedAppendOffsetError, KafkaStorageError, and without `wait` DiskWaitError.
     """
     log.log_dir.check()
     limit = -1 if size < 0 else position + size
@@ -152,11 +157,13 @@ def append_as_follower(
             f"{log.topic_partition}: offsets {first_offset} to {next_offset - 1} do not fit into one segment"
         )
     for epoch, start_offset in batches.epochs:
-        log.leader_epoch_cache.assign(epoch, start_offset)
-    _sync_before_append(log, NO_PARTITION_LEADER_EPOCH, first_offset)
+        if epoch != log.leader_epoch_cache.latest_epoch or log._unsynced:
+            prepare_append(log, epoch, start_offset, wait)
+    if log._unsynced:
+        prepare_append(log, NO_PARTITION_LEADER_EPOCH, first_offset, wait)
     segment = log._active
     if not segment.fits(valid_bytes, next_offset - 1, batches.max_timestamp, now_ms):
-        segment = _roll_for(log, valid_bytes, first_offset, now_ms)
+        segment = roll_for(log, valid_bytes, first_offset, now_ms)
     start = segment.size
     index_state = batches.index_points(
         start,
@@ -218,36 +225,6 @@ def _append_error(log: LogState, error: OSError) -> KafkaError:
     return log.log_dir.io_error(f"appending records to {log.topic_partition}", error)
 
 
-def _sync_before_append(log: LogState, leader_epoch: int, offset: int) -> None:
-    """Makes topic id and leader epochs durable before the first record that needs them."""
-    if leader_epoch != NO_PARTITION_LEADER_EPOCH:
-        log.leader_epoch_cache.assign(leader_epoch, offset)
-    try:
-        # The epochs of a new log are synced below, together with its other files.
-        log.leader_epoch_cache.flush(sync=not log._names_unsynced)
-    except OSError as error:
-        log._unsynced = True  # The next append tries again, because the epoch is in memory but not on disk.
-        raise _append_error(log, error) from error
-    if log._names_unsynced:
-        try:
-            for name in NAMED_FILES:
-                log.directory.sync_file(name)
-            log.directory.sync()
-            sync_name(log.directory, log.log_dir, log._name_number)
-        except OSError as error:
-            raise log.log_dir.sync_error(f"syncing the directory of {log.topic_partition}", error) from error
-    log._unsynced = log._names_unsynced = False
-
-
-def _roll_for(log: LogState, size: int, first_offset: int, now_ms: int) -> Segment:
-    """Rolls to a new segment for `size` bytes. Raises RecordListTooLargeError, KafkaStorageError."""
-    if size > log.config.segment_bytes:
-        raise RecordListTooLargeError(
-            f"{log.topic_partition}: {size} bytes exceed segment.bytes={log.config.segment_bytes}"
-        )
-    return roll(log, now_ms=now_ms, expected_next_offset=first_offset)
-
-
 def _check_producer(
     log: LogState, batch: RecordBatch, offset: int, origin: str, *, previous_leader_may_hold_batches: bool
 ) -> BatchMetadata | None:
@@ -295,61 +272,3 @@ def _update_producer(log: LogState, batch: RecordBatch, segment: Segment, positi
     apply_batch(state, batch, segment.base_offset, position, now_ms=now_ms)
     if state.ongoing or state.unreplicated or log.first_unstable_offset >= 0:
         log._update_first_unstable_offset()
-
-
-def roll(log: LogState, *, now_ms: int, expected_next_offset: int = 0) -> Segment:
-    """Seals the active segment and creates the next one. Raises KafkaStorageError."""
-    new_offset = max(expected_next_offset, log.log_end_offset)
-    active = log._active
-    if active.size == 0 and active.base_offset == new_offset:
-        return active
-    if new_offset <= active.base_offset:
-        raise AssertionError(
-            f"{log.topic_partition}: cannot roll to offset {new_offset}, below the active segment's"
-            f" {active.base_offset}"
-        )
-    try:
-        for suffix in SEGMENT_SUFFIXES:
-            if log.directory.delete(file_name(new_offset, suffix)):
-                logger.warning(
-                    "%s: deleted %s, which had the name of a new segment's file",
-                    log.topic_partition,
-                    file_name(new_offset, suffix),
-                )
-        log._durable_end_offset = -1
-        segment = create_segment(log.directory, new_offset, log.config, now_ms)
-    except OSError as error:
-        raise log.log_dir.io_error(f"rolling a segment of {log.topic_partition}", error) from error
-    try:
-        active.seal()
-    except OSError as error:
-        # Index entries that could not be written stay in memory. The next flush writes them.
-        log.log_dir.io_error(f"sealing a segment of {log.topic_partition}", error)
-    log.segments.add(segment)
-    log._sealed.append(active)
-    log._active = segment
-    # Write a producer snapshot at the new base offset, so that recovery can start there.
-    log.producer_state.map_end_offset = new_offset
-    take_snapshot(log.producer_state, log.log_dir)
-    if log.high_watermark == log.log_end_offset:
-        log._set_high_watermark(log.high_watermark)
-    log.log_dir.unflushed_partitions.append(log.topic_partition)
-    return segment
-
-
-def skip_to(log: LogState, offset: int, *, now_ms: int) -> None:
-    """Moves the log end forward to `offset`, because the log that is copied has no records in between.
-
-    Raises KafkaStorageError.
-    """
-    # Roll a segment at `offset`, so that its base offset gives the log end after a restart.
-    roll(log, now_ms=now_ms, expected_next_offset=offset)
-    log.log_end_offset = offset
-
-
-def copy_state_from(log: LogState, other: LogState) -> None:
-    """Copies everything but the records, which are the same, from another log. Raises OSError."""
-    log.copy_epochs_from(other)
-    log.producer_state.copy_from(other.producer_state)
-    log._update_first_unstable_offset()
-    log.first_dirty_offset = other.first_dirty_offset

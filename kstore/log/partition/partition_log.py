@@ -3,23 +3,25 @@
 One thread owns a log, so it needs no locks. Slow work is a job for another thread (`begin_flush`), or is queued in
 `log_dir` (files to unlink). An I/O error takes the whole log directory offline. A full disk only refuses the operation.
 
-`LogState` has all attributes. Reading and appending are functions on it, in `log_reader` and `log_writer`.
+`LogState` has all attributes. Reading, appending, rolling and flushing are functions on it, in `log_reader`,
+`log_writer`, `rolling` and `flush`.
 """
 
 import logging
 from itertools import pairwise
 
-from kstore.errors import NotCachedError
+from kstore.errors import InconsistentTopicIdError, NotCachedError
 from kstore.log.config import LogConfig
-from kstore.log.partition import log_reader, log_writer
-from kstore.log.partition.flush import NAMED_FILES, FlushJob
+from kstore.log.partition import flush, log_reader, log_writer, rolling
+from kstore.log.partition.flush import wait_for_disk
+from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.loading import load
 from kstore.log.partition.log_reader import HIGH_WATERMARK, LOG_END, TXN_COMMITTED, FetchData
 from kstore.log.partition.log_state import LogState
 from kstore.log.partition.log_writer import UnexpectedAppendOffsetError
 from kstore.log.partition.retention import SegmentFacts, deletable_segments, future_segments
-from kstore.log.producers.producer_replay import needs_snapshot, rebuild_producer_state, take_snapshot
+from kstore.log.producers.producer_replay import rebuild_producer_state, take_snapshot
 from kstore.log.segment.segment import Segment, create_segment
 from kstore.log.segment.segment_reader import TimestampAndOffset
 from kstore.log.storage.checkpoint_file import (
@@ -29,11 +31,17 @@ from kstore.log.storage.checkpoint_file import (
     RECOVERY_POINT_CHECKPOINT,
 )
 from kstore.log.storage.delay import Delay
-from kstore.log.storage.directory import DELETED_SUFFIX, SWAP_SUFFIX, DiskDirectory
+from kstore.log.storage.directory import (
+    DELETED_SUFFIX,
+    PARTITION_METADATA,
+    SWAP_SUFFIX,
+    DiskDirectory,
+    format_partition_metadata,
+)
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import DeletedFiles, LogDir
-from kstore.model import TopicPartition
+from kstore.model import TopicPartition, uuid_to_text
 
 logger = logging.getLogger(__name__)
 
@@ -62,9 +70,16 @@ class PartitionLog(LogState):
 
     append_as_leader = log_writer.append_as_leader
     append_as_follower = log_writer.append_as_follower
-    roll = log_writer.roll
-    skip_to = log_writer.skip_to
-    copy_state_from = log_writer.copy_state_from
+    roll = rolling.roll
+    roll_for = rolling.roll_for
+    skip_to = rolling.skip_to
+
+    prepare_append = flush.prepare_append
+    begin_sync = flush.begin_sync
+    complete_sync = flush.complete_sync
+    begin_flush = flush.begin_flush
+    complete_flush = flush.complete_flush
+    flush = flush.flush
 
     @classmethod
     def open(
@@ -105,15 +120,66 @@ class PartitionLog(LogState):
             producer_id_expiration_ms,
             is_durable,
         )
-        log = cls(options, load(options), topic_id=topic_id)
+        loaded = load(options)
+        log = cls(options, loaded)
+        if loaded.is_new or loaded.recovered_from_crash:
+            # A process that was killed may not have synced the files that it created.
+            log.durability.require_own_name(log_dir)
+        if loaded.is_new:
+            log_dir.unsynced_partitions[topic_partition] = None
+        if topic_id is not None:
+            log.assign_topic_id(topic_id)
         if log_dir.space.was_refused:
             # The next flush writes the index entries for which recovery found no space.
-            log._sealed = [segment for segment in log.segments if segment.is_writable and segment is not log._active]
+            log.durability.sealed = [each for each in log.segments if each.is_writable and each is not log._active]
         return log
 
     def leave_short_path(self) -> None:
         """Makes the next append take the general path, through `Partition.append_as_leader`."""
         self._unsynced = True
+
+    # --- identity and leader epochs ---
+
+    def assign_topic_id(self, topic_id: bytes) -> None:
+        """Sets the topic id. Raises InconsistentTopicIdError if the log belongs to another topic of the same name."""
+        if self.topic_id == topic_id:
+            return
+        if self.topic_id is not None:
+            raise InconsistentTopicIdError(
+                f"the log of {self.topic_partition} belongs to the topic with id {uuid_to_text(self.topic_id)},"
+                f" not to {uuid_to_text(topic_id)}"
+            )
+        self.topic_id = topic_id
+        content = format_partition_metadata(uuid_to_text(topic_id))
+        self.durability.require_identity()
+        self.log_dir.unsynced_partitions[self.topic_partition] = None
+        self._unsynced = True
+        if self.log_end_offset > 0:
+            # A job replaces the file with an fsync, because a torn file beside records would count as damage.
+            self.durability.topic_id_file = content
+            return
+        try:
+            self.directory.replace_file(PARTITION_METADATA, content, sync=False)
+        except OSError as error:
+            raise self.log_dir.io_error(f"writing partition metadata of {self.topic_partition}", error) from error
+
+    def assign_epoch_start_offset(self, leader_epoch: int, offset: int) -> None:
+        """Records the epoch of a newly elected leader (rule epoch-before-append)."""
+        if self.leader_epoch_cache.assign(leader_epoch, offset):
+            self._unsynced = True
+
+    def copy_epochs_from(self, other: LogState) -> None:
+        """Copies the leader epochs of `other`, which has the same records. The records alone do not show an epoch in
+        which nothing was appended."""
+        if self.leader_epoch_cache.replace_entries(other.leader_epoch_cache.entries):
+            self._unsynced = True
+
+    def copy_state_from(self, other: LogState) -> None:
+        """Copies everything but the records, which are the same, from another log. Raises OSError."""
+        self.copy_epochs_from(other)
+        self.producer_state.copy_from(other.producer_state)
+        self._update_first_unstable_offset()
+        self.first_dirty_offset = other.first_dirty_offset
 
     # --- compaction ---
 
@@ -135,37 +201,37 @@ class PartitionLog(LogState):
         self._remove_suffix(new)
 
     def _remove_suffix(self, segment: Segment) -> None:
+        self.durability.on_names_changed()
         try:
             segment.change_suffix("")
         except OSError as error:
             raise self.log_dir.fail(f"replacing segments of {self.topic_partition}", error) from error
 
-    def finish_replacements(self) -> None:
-        """Completes replacements that an aborted compaction left with a `.swap` suffix. Raises KafkaStorageError."""
+    def finish_replacements(self, *, wait: bool = True) -> None:
+        """Completes replacements that an aborted compaction left with a `.swap` suffix.
+
+        Raises KafkaStorageError, and without `wait` DiskWaitError.
+        """
         unfinished = [segment for segment in self.segments if segment.suffix]
-        if not unfinished:
-            return
-        try:
-            self.directory.sync()
-        except OSError as error:
-            raise self.log_dir.sync_error(f"replacing segments of {self.topic_partition}", error) from error
+        if unfinished and self.durability.changes > self.durability.synced:
+            self._require_names()
+            wait_for_disk(self, wait)
         for segment in unfinished:
             self._remove_suffix(segment)
 
-    def _discard_compacted_segments(self) -> None:
+    def _discard_compacted_segments(self, wait: bool) -> None:
         """Deletes segments that a running compaction has finished but not yet installed, before a truncation.
 
         They contain records that the truncation removes. Loading the log after a crash would install them over newer
-        records. Raises OSError, KafkaStorageError.
+        records. Raises OSError, KafkaStorageError, DiskWaitError.
         """
-        self.finish_replacements()
+        self.finish_replacements(wait=wait)
         with self.rewrite_lock:
             self._truncations += 1
-            swaps = [name for name in self.directory.names() if name.endswith(SWAP_SUFFIX)]
-            for name in swaps:
-                self.directory.delete(name)
-            if swaps:
-                self._sync_names()
+            for name in self.directory.names():
+                if name.endswith(SWAP_SUFFIX):
+                    self._require_names()
+                    self.directory.delete(name)
 
     # --- retention and truncation ---
 
@@ -244,7 +310,7 @@ class PartitionLog(LogState):
     def _remove_segments(self, segments: list[Segment], now_ms: int, *, keep_snapshot_at: int = -1) -> None:
         """Removes segments. Their files are renamed now and unlinked later, because readers may use them."""
         names: list[str] = []
-        self._durable_end_offset = -1
+        self.durability.on_names_changed()
         try:
             for segment in segments:
                 self.segments.remove(segment)
@@ -286,11 +352,12 @@ class PartitionLog(LogState):
         self.producer_state.snapshots.delete(offset)
         return None
 
-    def truncate_to(self, offset: int, *, now_ms: int) -> bool:
+    def truncate_to(self, offset: int, *, now_ms: int, wait: bool = True) -> bool:
         """Removes all records from `offset` on. False if there were none (rule truncation-point).
 
         If `offset` is inside a batch, the whole batch is removed. Raises KafkaStorageError, and CorruptRecordError with
-        nothing removed.
+        nothing removed. Without `wait` it raises DiskWaitError if it needs an fsync; whole segments above `offset` may
+        be removed by then.
         """
         self.log_dir.check()
         if offset < 0:
@@ -298,9 +365,10 @@ class PartitionLog(LogState):
         if offset >= self.log_end_offset:
             # Remove an epoch without records, which is left if this broker led and appended nothing.
             self.leader_epoch_cache.truncate_from_end(self.log_end_offset)
+            self._unsynced = True
             return False
         if self.segments.first.base_offset > offset:
-            self.truncate_fully_and_start_at(offset, now_ms=now_ms)
+            self.truncate_fully_and_start_at(offset, now_ms=now_ms, wait=wait)
             return True
         survivor = self.segments.floor(offset)
         try:
@@ -309,18 +377,22 @@ class PartitionLog(LogState):
                 survivor.translate_offset(offset)
         except OSError as error:
             raise self.log_dir.io_error(f"truncating {self.topic_partition}", error) from error
+        self._prepare_truncation(offset, min(offset, self.log_start_offset), wait)
         logger.info("%s: truncating to offset %d, log_end_offset=%d", self.topic_partition, offset, self.log_end_offset)
+        above = self.segments.above(offset)
         with self.log_dir.space.loan():
+            if above:
+                # The later segments must be gone for good before this one is cut, or a crash would leave a gap.
+                self._remove_segments(above, now_ms)
+                self._require_names()
+                if not wait:
+                    self._truncate(above[0].base_offset, now_ms)
+                wait_for_disk(self, wait)
             self._truncate(offset, now_ms)
         return True
 
     def _truncate(self, offset: int, now_ms: int) -> None:
-        self._durable_end_offset = -1
-        self._prepare_truncation(offset, min(offset, self.log_start_offset))
-        above = self.segments.above(offset)
-        self._remove_segments(above, now_ms)
-        if above:
-            self._sync_names()
+        """Ends the log at `offset`, in its last segment."""
         active = self._active = self.segments.active
         try:
             active.become_writable()
@@ -330,15 +402,23 @@ class PartitionLog(LogState):
             raise self.log_dir.fail(f"truncating {self.topic_partition}", error) from error
         self._after_truncation(offset, min(offset, self.log_start_offset), now_ms)
 
-    def truncate_fully_and_start_at(self, offset: int, *, now_ms: int, log_start_offset: int | None = None) -> None:
-        """Deletes all records. The next record will have offset `offset`."""
+    def truncate_fully_and_start_at(
+        self, offset: int, *, now_ms: int, log_start_offset: int | None = None, wait: bool = True
+    ) -> None:
+        """Deletes all records. The next record will have offset `offset`.
+
+        Raises KafkaStorageError, and without `wait` DiskWaitError with nothing deleted.
+        """
         self.log_dir.check()
+        log_start_offset = offset if log_start_offset is None else log_start_offset
+        self._prepare_truncation(offset, log_start_offset, wait)
         logger.info("%s: deleting all records and starting at offset %d", self.topic_partition, offset)
         with self.log_dir.space.loan():
-            self._start_at(offset, offset if log_start_offset is None else log_start_offset, now_ms)
+            self._start_at(offset, log_start_offset, now_ms)
+        if wait:
+            wait_for_disk(self, wait)
 
     def _start_at(self, offset: int, log_start_offset: int, now_ms: int) -> None:
-        self._prepare_truncation(offset, log_start_offset)
         self._remove_segments(list(self.segments), now_ms)
         try:
             segment = create_segment(self.directory, offset, self.config, now_ms)
@@ -348,39 +428,46 @@ class PartitionLog(LogState):
             self.producer_state.truncate_fully_and_start_at(offset)
         except OSError as error:
             raise self.log_dir.fail(f"truncating {self.topic_partition}", error) from error
-        self._sync_names()
+        self._require_names()
         self._after_truncation(offset, log_start_offset, now_ms)
 
-    def _prepare_truncation(self, end_offset: int, log_start_offset: int) -> None:
+    def _prepare_truncation(self, end_offset: int, log_start_offset: int, wait: bool) -> None:
         """Lowers all checkpoints to the truncation point before anything is removed.
 
         Otherwise, if the machine crashes before the next checkpoint, records that are appended after the truncation
         would count as flushed, committed, deleted or compacted.
         """
-        checkpoints = self.log_dir.checkpoints
-        last = self.segments.floor(end_offset)
         try:
             # Check for free file descriptors first, because without them the truncation would stop half-way.
             self.directory.check_descriptors(TRUNCATION_DESCRIPTORS)
-            self._discard_compacted_segments()
-            checkpoints[RECOVERY_POINT_CHECKPOINT].lower(self.topic_partition, end_offset)
-            # Lower the checkpointed high watermark to the new log end (rule watermark-checkpoint).
-            checkpoints[HIGH_WATERMARK_CHECKPOINT].lower(self.topic_partition, end_offset)
-            checkpoints[LOG_START_OFFSET_CHECKPOINT].lower(self.topic_partition, log_start_offset)
-            # The new active segment counts as dirty (LogCleanerManager.maybeTruncateCheckpoint).
-            clean_offset = end_offset if last is None else last.base_offset
-            checkpoints[CLEANER_OFFSET_CHECKPOINT].lower(self.topic_partition, clean_offset)
+            self._discard_compacted_segments(wait)
         except OSError as error:
             raise self.log_dir.io_error(f"truncating {self.topic_partition}", error) from error
+        last = self.segments.floor(end_offset)
+        limits = {
+            RECOVERY_POINT_CHECKPOINT: end_offset,
+            # Lower the checkpointed high watermark to the new log end (rule watermark-checkpoint).
+            HIGH_WATERMARK_CHECKPOINT: end_offset,
+            LOG_START_OFFSET_CHECKPOINT: log_start_offset,
+            # The new active segment counts as dirty (LogCleanerManager.maybeTruncateCheckpoint).
+            CLEANER_OFFSET_CHECKPOINT: end_offset if last is None else last.base_offset,
+        }
+        checkpoints = self.log_dir.checkpoints
+        lowered = [checkpoints[name].begin_lowering(self.topic_partition, limit) for name, limit in limits.items()]
+        self.durability.checkpoints = [replacement for replacement in lowered if replacement is not None]
+        if self.durability.checkpoints or self.durability.is_blocking:
+            wait_for_disk(self, wait)
 
-    def _sync_names(self) -> None:
-        """Makes renames and deletions durable, so that old segments do not reappear beside new ones after a crash."""
-        try:
-            self.directory.sync()
-        except OSError as error:
-            raise self.log_dir.fail(f"truncating {self.topic_partition}", error) from error
+    def _require_names(self) -> None:
+        """Makes appends wait until renames and deletions are durable, so that old segments do not reappear beside new
+        records after a crash."""
+        self.durability.require_names()
+        self._unsynced = True
 
     def _after_truncation(self, end_offset: int, log_start_offset: int, now_ms: int) -> None:
+        self._unsynced = True  # The epoch file may have stale entries now.
+        self.durability.on_names_changed()
+        self.durability.txn_index_base = -1
         self.log_end_offset = end_offset
         self.log_start_offset = log_start_offset
         self.recovery_point = min(self.recovery_point, end_offset)
@@ -400,130 +487,7 @@ class PartitionLog(LogState):
     def remove_expired_producers(self, now_ms: int) -> int:
         return self.producer_state.remove_expired(now_ms)
 
-    # --- flush, close, delete ---
-
-    def begin_flush(self, *, up_to: int | None = None, closing: bool = False) -> FlushJob | None:
-        """A job that makes all records below `up_to`, or below the log end, durable. None if they already are."""
-        self.log_dir.check()
-        offset = self.log_end_offset if up_to is None else min(up_to, self.log_end_offset)
-        if offset <= self.recovery_point and not closing:
-            return None
-        segments = self.segments.between(self.recovery_point, offset)
-        if closing and self._active not in segments:
-            segments.append(self._active)
-        # Also flush a segment that was sealed exactly at the recovery point: it has no new records, but new index
-        # entries.
-        segments = [s for s in self._sealed if self.segments.get(s.base_offset) is s and s not in segments] + segments
-        # Makes renames since the last flush durable. A deleted segment must not reappear below the recovery point,
-        # because recovery would not check it.
-        sync_directory = self._active.base_offset >= self.recovery_point
-        names: list[str] = []
-        obsolete_snapshot = -1
-        try:
-            for segment in segments:
-                segment.flush_indexes()
-                if segment is not self._active or closing:
-                    names += segment.file_names()[1:]
-                    sync_directory |= segment.txn_index.exists
-                elif segment.txn_index.exists:
-                    # Sync the active transaction index too, because recovery does not rebuild its entries below the
-                    # recovery point.
-                    names.append(segment.txn_index.name)
-                    sync_directory = True
-            if not closing or self.leader_epoch_cache.has_changed_below(self.log_end_offset):
-                self.leader_epoch_cache.flush()
-            if offset == self.log_end_offset and self.producer_state.map_end_offset == offset:
-                # Write a producer snapshot, so that recovery can start here instead of at the segment's base offset.
-                obsolete_snapshot = self._snapshot_at_end()
-            snapshots = self.producer_state.snapshots.unsynced
-            names += self.producer_state.snapshots.take_unsynced()
-            if closing:
-                names += NAMED_FILES if self._names_unsynced else ()
-                sync_directory |= self._names_unsynced or self._durable_end_offset < 0
-        except OSError as error:
-            raise self.log_dir.io_error(f"flushing {self.topic_partition}", error) from error
-        sealed, self._sealed = self._sealed, []
-        return FlushJob(
-            self.directory,
-            self.log_dir,
-            self._flush_lock,
-            offset,
-            [segment.records for segment in segments],
-            names,
-            sync_directory=sync_directory,
-            truncations=self._truncations,
-            obsolete_snapshot=obsolete_snapshot,
-            name_number=self._name_number if closing and self._names_unsynced else 0,
-            sealed=sealed,
-            snapshots=snapshots,
-        )
-
-    def _snapshot_at_end(self) -> int:
-        """Writes a snapshot at the log end.
-
-        Returns the offset of the previous flush's snapshot, which may be deleted when the new one is durable. -1 if
-        there is none, or if it belongs to a segment.
-        """
-        state = self.producer_state
-        previous = max(state.snapshots.offsets, default=-1)
-        if not needs_snapshot(state, self.segments) or state.take_snapshot() is None:
-            return -1
-        self._durable_end_offset = -1
-        if previous in self.segments:
-            return -1
-        return previous
-
-    def complete_flush(self, job: FlushJob, *, now_ms: int) -> None:
-        """Raises the recovery point after a job has run. After a failed fsync the directory stays offline."""
-        if job.error is not None:
-            self._sealed[:0] = job.sealed
-            self.producer_state.snapshots.unsynced[:0] = job.snapshots
-            raise self.log_dir.sync_error(f"flushing {self.topic_partition}", job.error) from job.error
-        self.last_flush_ms = now_ms
-        if job.truncations == self._truncations and job.offset > self.recovery_point:
-            self.recovery_point = min(job.offset, self.log_end_offset)
-            for segment in job.sealed:
-                segment.release_descriptors(is_durable=True)
-        if job.obsolete_snapshot >= 0:
-            try:
-                self.producer_state.snapshots.delete(job.obsolete_snapshot)
-            except OSError as error:
-                self.log_dir.io_error(f"deleting a producer snapshot of {self.topic_partition}", error)
-
-    def flush(self, *, now_ms: int) -> None:
-        """Makes all records durable, in this thread. Raises KafkaStorageError."""
-        job = self.begin_flush()
-        if job is not None:
-            job.run()
-            self.complete_flush(job, now_ms=now_ms)
-
-    def begin_initial_sync(self) -> FlushJob | None:
-        """A job that makes the files of a new log durable before the first append. None if they are."""
-        self.log_dir.check()
-        if not self._names_unsynced:
-            return None
-        try:
-            self.leader_epoch_cache.flush(sync=self.log_end_offset > 0)
-        except OSError as error:
-            raise self.log_dir.io_error(f"preparing {self.topic_partition}", error) from error
-        return FlushJob(
-            self.directory,
-            self.log_dir,
-            self._flush_lock,
-            0,
-            [],
-            list(NAMED_FILES),
-            sync_directory=True,
-            truncations=self._truncations,
-            name_number=self._name_number,
-        )
-
-    def complete_initial_sync(self, job: FlushJob) -> None:
-        """Takes the result of the job from `begin_initial_sync`."""
-        if job.error is not None:
-            raise self.log_dir.sync_error(f"preparing {self.topic_partition}", job.error) from job.error
-        self._names_unsynced = False
-        self._unsynced = self.leader_epoch_cache.dirty
+    # --- closing ---
 
     def release_descriptors(self) -> None:
         """Closes file descriptors that the next access opens again. The one for appends stays open."""
@@ -545,7 +509,7 @@ class PartitionLog(LogState):
     def _is_durable(self) -> bool:
         """True if a clean shutdown has nothing to flush, because no file has changed since the last one."""
         return (
-            self._durable_end_offset == self.log_end_offset
+            self.durability.end_offset == self.log_end_offset
             and not self._active.has_rebuilt_indexes
             and not self.producer_state.snapshots.unsynced
             and not self.leader_epoch_cache.has_changed_below(self.log_end_offset)
@@ -558,12 +522,13 @@ class PartitionLog(LogState):
         this log then makes the same files durable.
         """
         self.recovery_point = closed.recovery_point
-        if closed._names_unsynced:
-            self._unsynced = self._names_unsynced = True
-            self.log_dir.unsynced_partitions.append(self.topic_partition)
+        self.durability.on_names_changed()
+        if closed.durability.is_blocking:
+            self.durability.require_identity()
+        self.log_dir.unsynced_partitions[self.topic_partition] = None
         if job is not None:
             sealed = [self.segments.get(segment.base_offset) for segment in job.sealed]
-            self._sealed[:0] = [segment for segment in sealed if segment is not None]
+            self.durability.sealed[:0] = [segment for segment in sealed if segment is not None]
             self.producer_state.snapshots.unsynced[:0] = job.snapshots
 
     def close(self) -> None:

@@ -128,7 +128,7 @@ class Recovery:
                 continue
             self.remove(following, keep_files=end_offset < self.recovery_point)
             break
-        self.epochs.flush()
+        self.epochs.flush_if_space()
 
     def _complete_indexes(self, segment: Segment, end_offset: int) -> None:
         """Completes the indexes of a sealed segment that ends at `end_offset`. Its batches are trusted."""

@@ -78,8 +78,8 @@ class DeletedFiles(NamedTuple):
 
 
 class LogDir(LogDirFields):
-    """One log directory. Partitions leave work for the background tasks here: `unsynced_partitions` have files whose
-    names are not durable yet, `unflushed_partitions` have a sealed segment to flush, and `files_to_unlink` are deleted
+    """One log directory. Partitions leave work for the background tasks here: `unsynced_partitions` have a topic id or
+    leader epochs to sync, `unflushed_partitions` have a sealed segment to flush, and `files_to_unlink` are deleted
     after a delay.
 
     `partition_dirs_synced` is the number of partition directories that existed at the last fsync of this directory.
@@ -109,7 +109,7 @@ class LogDir(LogDirFields):
         self.recent_records = RecentRecords()
         # True if recovery removed whole batches.
         self.has_lost_batches = False
-        self.unsynced_partitions: list[TopicPartition] = []
+        self.unsynced_partitions: dict[TopicPartition, None] = {}
         self.partition_dirs_created = 0
         self.partition_dirs_synced = 0
         self.unflushed_partitions: list[TopicPartition] = []

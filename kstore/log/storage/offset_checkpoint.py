@@ -4,8 +4,8 @@ An offset in the file is never above the true one, even if the machine crashes a
 lowered before the log is truncated, and removed before another log gets the same name. (Kafka writes the file after the
 truncation, in LogManager.truncateTo.)
 
-A thread may be replacing the file at that time. `lower` and `write` then wait for it, or cancel it if it has not
-started.
+Threads may be replacing the file at that time. So the owner looks at all contents that the file may get, and needs no
+lock, for which it would wait as long as an fsync takes.
 """
 
 import os
@@ -15,25 +15,28 @@ from threading import Lock
 from kstore.log.storage.checkpoint_file import read_offsets, write_offsets
 from kstore.model import TopicPartition
 
+# More pending replacements are merged, because a full disk may refuse them for a long time.
+MAX_PENDING = 8
+
 
 class OffsetCheckpoint:
     """A checkpoint file with one offset per partition. `offsets` is the content of the file. Only one thread uses the
     object, but any thread may call `Replacement.run`.
 
-    Each replacement has a version. Only the latest one is written.
+    Each replacement has a version. Only the latest one is written, so many partitions share one write.
     """
 
-    __slots__ = ("_is_known", "_lock", "_pending", "_version", "name", "offsets", "path")
+    __slots__ = ("_is_known", "_lock", "_pending", "_version", "_written_version", "name", "offsets", "path")
 
     def __init__(self, directory: str, name: str) -> None:
         self.name = name
         self.path = os.path.join(directory, name)
         self.offsets: Mapping[TopicPartition, int] = {}
-        # Content of a replacement that may not be written yet.
-        self._pending: Mapping[TopicPartition, int] = {}
+        # Replacements that may not be written yet, the latest one last.
+        self._pending: tuple[Replacement, ...] = ()
         # False until the file was read or written, because `offsets` may differ from it.
         self._is_known = False
-        self._version = 0
+        self._version = self._written_version = 0
         self._lock = Lock()
 
     def read(self) -> Mapping[TopicPartition, int]:
@@ -42,47 +45,58 @@ class OffsetCheckpoint:
         self._is_known = True
         return self.offsets
 
+    def _contents(self) -> list[Mapping[TopicPartition, int]]:
+        """All contents that the file may have now or later, the latest one last."""
+        # The version is read first, because a thread sets it after `offsets`.
+        written_version = self._written_version
+        self._pending = tuple(each for each in self._pending if each.version > written_version)
+        return [self.offsets, *(each.offsets for each in self._pending)]
+
     def is_equal_to(self, offsets: Mapping[TopicPartition, int]) -> bool:
-        return self._is_known and self.offsets == offsets
+        return self._is_known and all(each == offsets for each in self._contents())
+
+    def has_entry(self, topic_partition: TopicPartition) -> bool:
+        """True if the file has an entry for a partition, or may get one from a pending replacement."""
+        return any(topic_partition in each for each in self._contents())
 
     def begin_replacement(self, offsets: Mapping[TopicPartition, int]) -> "Replacement":
         """A replacement of the file, for another thread. The caller must not change `offsets` afterwards."""
+        contents = self._contents()
+        if self._pending and contents[-1] == offsets:
+            return self._pending[-1]
         self._version += 1
-        self._pending = offsets
-        return Replacement(self, offsets, self._version)
+        replacement = Replacement(self, offsets, self._version)
+        if len(self._pending) >= MAX_PENDING:
+            # No thread starts to write these any more, so only their highest offsets matter.
+            highest: dict[TopicPartition, int] = {}
+            for each in contents[1:]:
+                highest |= {key: offset for key, offset in each.items() if offset >= highest.get(key, 0)}
+            self._pending = (Replacement(self, highest, self._version - 1), replacement)
+        else:
+            self._pending += (replacement,)
+        return replacement
+
+    def begin_lowering(self, topic_partition: TopicPartition, offset: int) -> "Replacement | None":
+        """A replacement after which the entry of a partition is not above `offset`. None if that is certain already."""
+        contents = self._contents()
+        if all(each.get(topic_partition, 0) <= offset for each in contents):
+            return None
+        latest = contents[-1]
+        is_low = latest.get(topic_partition, 0) <= offset
+        return self.begin_replacement(latest if is_low else {**latest, topic_partition: offset})
 
     def write(self, offsets: Mapping[TopicPartition, int]) -> None:
         """Replaces the file in this thread. Raises OSError."""
+        self.begin_replacement(offsets).run()
+
+    def _write_latest(self, version: int) -> None:
         with self._lock:
-            self._replace_now(offsets)
-
-    def lower(self, topic_partition: TopicPartition, offset: int) -> None:
-        """Lowers the entry of a partition to `offset` if it is higher. Raises OSError."""
-        with self._lock:
-            if max(self.offsets.get(topic_partition, 0), self._pending.get(topic_partition, 0)) > offset:
-                self._replace_now({**self.offsets, topic_partition: offset})
-
-    def has_entry(self, topic_partition: TopicPartition) -> bool:
-        """True if the file has an entry for a partition, or will have one after a pending replacement."""
-        # Take the lock to wait for a replacement that is being written. Its entries are in `offsets` then.
-        with self._lock:
-            return topic_partition in self.offsets or topic_partition in self._pending
-
-    def _replace_now(self, offsets: Mapping[TopicPartition, int]) -> None:
-        # The new version cancels pending replacements.
-        self._version += 1
-        self._pending = {}
-        self._replace(offsets)
-
-    def _replace(self, offsets: Mapping[TopicPartition, int]) -> None:
-        write_offsets(self.path, offsets)
-        self.offsets = offsets
-        self._is_known = True
-
-    def _replace_at(self, version: int, offsets: Mapping[TopicPartition, int]) -> None:
-        with self._lock:
-            if version == self._version:
-                self._replace(offsets)
+            if version > self._written_version:
+                latest = self._pending[-1]
+                write_offsets(self.path, latest.offsets)
+                self.offsets = latest.offsets
+                self._is_known = True
+                self._written_version = latest.version
 
 
 class Replacement:
@@ -94,5 +108,5 @@ class Replacement:
         self.version = version
 
     def run(self) -> None:
-        """Writes the file unless something newer was written; may run in any thread. Raises OSError."""
-        self.checkpoint._replace_at(self.version, self.offsets)
+        """Returns when the file has this content or a later one; may run in any thread. Raises OSError."""
+        self.checkpoint._write_latest(self.version)

@@ -6,22 +6,27 @@ Kafka: ReplicaFetcherManager.scala, AbstractFetcherManager.scala.
 import asyncio
 import logging
 from collections.abc import Iterator
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore._native.java_hash import java_hash
 from kstore.client.broker_client import BrokerClient
 from kstore.client.connection import Response
 from kstore.cluster.image import ClusterImage
-from kstore.errors import BrokerUnreachableError, InvalidRequestError, KafkaStorageError
+from kstore.errors import BrokerUnreachableError, InvalidRequestError, KafkaError
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest
 from kstore.replica.fetcher import FETCH_VERSION, LIST_OFFSETS_VERSION, Fetcher, FetchLimits
+from kstore.replica.partition import Partition
 from kstore.server.interfaces import ClusterBroker
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
 
 log = logging.getLogger(__name__)
+
+# How long the other partitions of a fetcher wait for a flush.
+FLUSH_WAIT_MS = 50
 
 
 class FetcherKey(NamedTuple):
@@ -191,8 +196,9 @@ class FetchTask:
                 self._logged_error = ""
                 now_ms, monotonic_ms = context.clock.now_ms(), context.clock.monotonic_ms()
                 context.deliver(self.fetcher.on_fetch_response(response, now_ms=now_ms, monotonic_ms=monotonic_ms))
-            await self._flush()
             await self._request_bounds()
+            self._sync()
+            await self._flush()
             if request is None:
                 await self._pause(context.config.replica_fetch_backoff_ms)
         except (BrokerUnreachableError, InvalidRequestError) as error:
@@ -206,17 +212,45 @@ class FetchTask:
             self.fetcher.on_request_failed(context.clock.monotonic_ms())
             await self._pause(context.config.replica_fetch_backoff_ms)
 
+    def _sync(self) -> None:
+        """Starts the fsyncs that appends and truncations wait for."""
+        for partition in self.fetcher.take_blocked():
+            self._context.flusher.when_writable(partition, partial(self._on_sync, partition))
+
+    def _on_sync(self, partition: Partition, error: KafkaError | None) -> None:
+        context = self._context
+        now_ms, monotonic_ms = context.clock.now_ms(), context.clock.monotonic_ms()
+        context.deliver(self.fetcher.on_sync_ended(partition, error, now_ms=now_ms, monotonic_ms=monotonic_ms))
+        self._has_work.set()
+
     async def _flush(self) -> None:
-        """Flushes for `flush.messages` before the next fetch reports the records as replicated."""
-        for partition in self.fetcher.take_unflushed():
-            try:
-                await self._context.flusher.flush_follower(partition)
-            except KafkaStorageError as error:
-                if partition.log.log_dir.failure is None:
-                    self.fetcher.on_flush_refused(partition)
-                    continue
-                log.error("%s: replication stopped: %s", partition.topic_partition, error)
-                self.fetcher.mark_failed(partition.topic_partition)
+        """Flushes for `flush.messages` before a fetch reports the records as replicated.
+
+        The next fetch waits for FLUSH_WAIT_MS at most, and then leaves these partitions out.
+        """
+        unflushed = self.fetcher.take_unflushed()
+        if not unflushed:
+            return
+        waiting: asyncio.Future[None] = self._context.loop.create_future()
+
+        def go_on() -> None:
+            if not waiting.done():
+                waiting.set_result(None)
+
+        def on_done(errors: dict[Partition, KafkaError]) -> None:
+            monotonic_ms = self._context.clock.monotonic_ms()
+            for partition in unflushed:
+                self.fetcher.on_flush_ended(partition, errors.get(partition), monotonic_ms=monotonic_ms)
+            if len(errors) < len(unflushed):
+                self._has_work.set()
+            go_on()
+
+        self._context.flusher.flush_followers(unflushed, on_done)
+        timer = self._context.loop.call_later(FLUSH_WAIT_MS / 1000, go_on)
+        try:
+            await waiting
+        finally:
+            timer.cancel()
 
     async def _send(self, request: FetchRequest) -> Response:
         """Sends a fetch to the leader and returns the response. Raises BrokerUnreachableError, InvalidRequestError."""
@@ -239,7 +273,7 @@ class FetchTask:
         self.fetcher.on_bounds(first, last, now_ms=clock.now_ms(), monotonic_ms=clock.monotonic_ms())
 
     async def _pause(self, delay_ms: int) -> None:
-        """Waits for the delay, or until a partition is added."""
+        """Waits for the delay, or until a partition is added or has finished waiting for the disk."""
         try:
             await asyncio.wait_for(self._has_work.wait(), delay_ms / 1000)
         except TimeoutError:

@@ -4,9 +4,9 @@ API 0, versions 3-12. Versions 0-2 are advertised for librdkafka and refused (KA
 KIP-467 errors of single records, KIP-951 current leader.
 Kafka: KafkaApis.handleProduceRequest, ReplicaManager.appendRecords, ProduceRequest.json.
 
-A request gets its response at once, or after up to four waits: another broker verifies the transaction, a thread checks
-batches that take long to decompress, a flush makes the records durable (`flush.messages`), and with acks=all the high
-watermark has to pass them.
+A request gets its response at once, or after up to five waits: another broker verifies the transaction, a thread checks
+batches that take long to decompress, a new or truncated log is synced, a flush makes the records durable
+(`flush.messages`), and with acks=all the high watermark has to pass them.
 """
 
 import logging
@@ -25,6 +25,7 @@ from kstore.errors import (
     NONE,
     CorruptRecordError,
     DecompressionError,
+    DiskWaitError,
     InvalidProduceError,
     InvalidRecordError,
     InvalidRequiredAcksError,
@@ -52,6 +53,7 @@ from kstore.server.access.actions import WRITE_TOPIC, WRITE_TRANSACTIONAL_ID
 from kstore.server.access.authorizer import Authorizer
 from kstore.server.context import Context
 from kstore.server.requests.purgatory import DelayedRequest
+from kstore.server.responses.failure import fail_request, kept_body
 from kstore.server.responses.leader_hints import PRODUCE_FROM as HINTS_FROM
 from kstore.server.responses.leader_hints import LeaderHints, is_hinted
 from kstore.server.responses.respond import completion, run_for
@@ -134,8 +136,8 @@ class UncommittedAppend(NamedTuple):
 
 
 class SlowAppend(NamedTuple):
-    """A batch that a thread has to check first, or whose transaction another broker has to verify. Its result goes to
-    `results[slot]`."""
+    """A batch that a thread has to check first, whose transaction another broker has to verify, or whose log
+    `needs_disk`. Its result goes to `results[slot]`."""
 
     partition: Partition
     results: list[ProduceResult]
@@ -144,6 +146,7 @@ class SlowAppend(NamedTuple):
     size: int
     check: Callable[[], CheckedBatch] | None = None
     verification: "Verification | None" = None
+    needs_disk: bool = False
 
 
 def create_handler(context: Context) -> OrdinaryProduces:
@@ -258,7 +261,7 @@ class ProduceOperation:
             return PENDING
         self._buffer = None
         if self.unflushed:
-            run_for(context, request, self._flush_and_respond())
+            self._flush_and_respond()
         if self._acks == 0:
             if self.has_failed:
                 self._close_connection()
@@ -376,6 +379,12 @@ class ProduceOperation:
                     assert partition is not None
                     slow.append(SlowAppend(partition, results, len(results), position, size, error.check))
                     results.append(ProduceResult(index))  # replaced later
+                except DiskWaitError:
+                    assert partition is not None
+                    # Start the sync now, so that those of all partitions overlap.
+                    context.flusher.when_writable(partition, None)
+                    slow.append(SlowAppend(partition, results, len(results), position, size, needs_disk=True))
+                    results.append(ProduceResult(index))  # replaced later
             self.topics.append((topic, results))
         return slow
 
@@ -435,7 +444,7 @@ class ProduceOperation:
             if self.has_failed:
                 self._close_connection()
             self._request.complete(None)
-        await self._flush_and_respond()
+        self._flush_and_respond()
 
     async def _ask_coordinator(self, verifications: "Sequence[Verification]") -> None:
         if verifications:
@@ -446,13 +455,16 @@ class ProduceOperation:
     async def _append_slow_batch(self, append: SlowAppend) -> ProduceResult:
         context, partition, check, verification = self._context, append.partition, append.check, append.verification
         buffer: Buffer = self._buffer
-        position, size, checked = append.position, append.size, None
+        position, size, checked, needs_disk = append.position, append.size, None, append.needs_disk
         while True:
             try:
+                if needs_disk:
+                    await context.flusher.until_writable(partition)
                 if check is not None:
                     checked = await context.loop.run_in_executor(context.batch_checks, check)
                     buffer, position, size = checked.batch.buffer, checked.batch.position, checked.batch.size_in_bytes
-                    # The transaction may have ended during the check.
+                if needs_disk or check is not None:
+                    # The transaction may have ended during the wait.
                     verification = self._verify_transaction(partition, append.position, append.size)
                     if verification is not None:
                         await self._ask_coordinator([verification])
@@ -471,7 +483,10 @@ class ProduceOperation:
                     checked=checked,
                 )
             except SlowBatchError as error:
-                check = error.check  # the topic's configuration has changed since the first check
+                check, needs_disk = error.check, False
+                continue
+            except DiskWaitError:
+                check, needs_disk = None, True
                 continue
             except KafkaError as error:
                 return self._on_refusal(*partition.topic_partition, partition, append.position, append.size, error)
@@ -480,15 +495,24 @@ class ProduceOperation:
 
     # --- waiting ---
 
-    async def _flush_and_respond(self) -> None:
+    def _flush_and_respond(self) -> None:
         """Flushes the appended records if `flush.messages` asks for it, and responds when they are committed."""
-        errors: dict[TopicPartition, KafkaError] = {}
-        for partition, end_offset in self.unflushed.items():
+        if not self.unflushed:
+            self._respond_after_flush({})
+            return
+        request, body = self._request, kept_body(self._request)
+
+        def on_done(errors: dict[Partition, KafkaError]) -> None:
             try:
-                await self._context.flusher.flush(partition, end_offset)
-            except KafkaError as error:
-                errors[partition.topic_partition] = error
-                self.uncommitted.pop(partition.topic_partition, None)
+                self._respond_after_flush({partition.topic_partition: error for partition, error in errors.items()})
+            except Exception as error:
+                fail_request(request, error, body)
+
+        self._context.flusher.flush_all(self.unflushed, on_done)
+
+    def _respond_after_flush(self, errors: dict[TopicPartition, KafkaError]) -> None:
+        for key in errors:
+            self.uncommitted.pop(key, None)
         if self._acks == 0:
             if errors:
                 self._request.connection.close("a produce with acks=0 was not flushed")

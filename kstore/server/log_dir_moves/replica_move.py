@@ -189,11 +189,11 @@ class ReplicaMove:
         if self._unflushed > self._tail and not is_durable(source, copy):
             self._begin_flush(copy)
             return False
-        job = copy.begin_initial_sync()
+        job = copy.begin_sync()
         if job is not None:
             # Sync the copy's topic id and epochs. No append has done so yet, but those of the replica may be durable.
             await self._context.loop.run_in_executor(None, job.run)
-            copy.complete_initial_sync(job)
+            copy.complete_sync(job)
             return False
         if behind:
             await self._pace.allowance()

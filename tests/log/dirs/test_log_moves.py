@@ -493,13 +493,14 @@ def test_topic_id_of_a_replica_that_moved_without_records_is_made_durable(manage
     manager.logs[TP].truncate_fully_and_start_at(5, now_ms=NOW)
     copy = manager.moves.begin(TP, str(tmp_path / "b"), NOW)
     assert copy is not None
-    copy_all(manager.logs[TP], copy)
+    copy.skip_to(5, now_ms=NOW)
     manager.tick(NOW, 0)  # a tick does not sync the copy, because it is no partition yet
     moved = manager.moves.complete(TP, NOW)
     jobs = [work.job for work in manager.tick(NOW, 0) if hasattr(work, "job")]
-    assert [(job.directory, job.names, job.sync_directory) for job in jobs] == [
-        (moved.directory, ["partition.metadata", "leader-epoch-checkpoint"], True)
-    ]
+    assert [job.directory for job in jobs] == [moved.directory]
+    assert moved.durability.is_identity_unsynced
+    jobs[0].run()
+    assert not moved.durability.is_identity_unsynced
 
 
 @pytest.mark.parametrize("then", ["goes on", "is stopped", "is killed after a flush"])

@@ -10,7 +10,7 @@ import pytest
 
 from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
-from kstore.log.partition.flush import FlushJob
+from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from tests.log.build import NOW, append, batch, batches_of, checkpoint, create, fill, loaded, offsets_of
@@ -260,22 +260,24 @@ def test_new_partitions_are_made_durable_before_their_first_append_asks(tmp_path
     for log in logs:
         log.assign_epoch_start_offset(3, 0)
     manager.run_due(NOW)
-    assert not any(log._unsynced for log in logs)
     assert logs[0].log_dir.partition_dirs_synced == 5
     for log in logs:
+        log.prepare_append(3, 0, wait=False)
         append(log, batch(), leader_epoch=3)
+    manager.run_due(NOW)
     assert logs[0].directory.read_file("leader-epoch-checkpoint") == b"0\n1\n3 0\n"
 
 
 def test_epoch_assigned_during_the_first_sync_is_kept(tmp_path: Path, managers: MakeManager) -> None:
-    log = create(managers(tmp_path))
-    job = log.begin_initial_sync()
+    manager = managers(tmp_path)
+    log = create(manager)
+    job = log.begin_sync()
     assert job is not None
     log.assign_epoch_start_offset(4, 0)
     job.run()
-    log.complete_initial_sync(job)
-    assert log._unsynced
+    log.complete_sync(job)
     append(log, batch(), leader_epoch=4)
+    manager.run_due(NOW)
     assert log.directory.read_file("leader-epoch-checkpoint") == b"0\n1\n4 0\n"
 
 

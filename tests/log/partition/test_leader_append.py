@@ -35,7 +35,7 @@ LOG_APPEND_TIME, TRANSACTIONAL, CONTROL, DELETE_HORIZON, CODEC = 0x08, 0x10, 0x2
 
 # Attributes that name files and locks, which differ between two logs, and the copy of recent batches, which only the
 # short path makes.
-NOT_COMPARED = {"_tail", "_directory", "_flush_lock", "_store", "directory", "log_dir", "rewrite_lock"}
+NOT_COMPARED = {"_tail", "_directory", "_writes", "lock", "_store", "directory", "log_dir", "rewrite_lock"}
 
 # Modules whose classes have attributes that `__slots__` does not list.
 NATIVE_FIELDS = {hot_fields.__name__, producer_batches.__name__}

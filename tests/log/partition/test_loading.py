@@ -140,6 +140,7 @@ def test_closed_log_is_read_twice() -> None:
     """Once for the format and the time of the first batch, and once for the end."""
     log = MemoryLog.create(TP, now_ms=NOW)
     fill(log, 3)
+    log.flush(now_ms=NOW)
     log.begin_close()
     log.close()
     read: list[str] = []
@@ -210,6 +211,7 @@ def test_missing_leader_epoch_checkpoint_is_rebuilt_from_batches(
     log = load(directory)
     for epoch in (3, 3, 5):
         append(log, batch(), leader_epoch=epoch)
+    log.flush(now_ms=NOW)
     log.begin_close()
     log.close()
     file = directory / "leader-epoch-checkpoint"

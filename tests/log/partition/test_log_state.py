@@ -119,7 +119,7 @@ def test_names_and_topic_id_are_durable_before_the_first_append() -> None:
     log = MemoryLog.create(TP, now_ms=NOW, topic_id=ID)
     assert log.memory.syncs == []
     append(log, batch())
-    assert {"partition.metadata", "leader-epoch-checkpoint", ".", ".."} <= set(log.memory.syncs)
+    assert log.memory.syncs == ["partition.metadata", ".", ".."]
     log.memory.syncs.clear()
     append(log, batch())
     assert log.memory.syncs == []

@@ -92,10 +92,11 @@ def test_new_epoch_is_noted_where_it_begins(make_log: MakeLog) -> None:
     assert log.latest_epoch == 5
 
 
-def test_epoch_is_durable_before_its_first_record(make_log: MakeLog) -> None:
+def test_epoch_is_durable_before_the_recovery_point_passes_its_first_record(make_log: MakeLog) -> None:
     log = make_log()
     log.assign_epoch_start_offset(3, 0)
     append(log, batch(), leader_epoch=3)
+    log.flush(now_ms=NOW)
     assert log.directory.read_file("leader-epoch-checkpoint") == b"0\n1\n3 0\n"
     assert not log.leader_epoch_cache.dirty
 

@@ -343,6 +343,7 @@ def test_flush_syncs_every_file_that_a_restart_trusts(make_log: MakeLog) -> None
         *(f"{base:020d}.log" for base in (0, 3, 6)),
         *(f"{base:020d}.{suffix}" for base in (0, 3) for suffix in ("index", "timeindex")),
         *(f"{offset:020d}.snapshot" for offset in (3, 6, 8)),
+        "leader-epoch-checkpoint",
         ".",
     }
 

@@ -20,8 +20,14 @@ def checkpoint(tmp_path: Path) -> OffsetCheckpoint:
 
 def said(checkpoint: OffsetCheckpoint) -> dict[TopicPartition, int]:
     found = read_offsets(checkpoint.path)
-    assert checkpoint.is_equal_to(found)
+    assert checkpoint.offsets == found
     return found
+
+
+def lower(checkpoint: OffsetCheckpoint, topic_partition: TopicPartition, offset: int) -> None:
+    replacement = checkpoint.begin_lowering(topic_partition, offset)
+    if replacement is not None:
+        replacement.run()
 
 
 def test_file_is_replaced_when_the_replacement_runs(checkpoint: OffsetCheckpoint) -> None:
@@ -35,7 +41,7 @@ def test_file_is_replaced_when_the_replacement_runs(checkpoint: OffsetCheckpoint
 def test_lowered_entry_is_not_overwritten_by_a_pending_replacement(checkpoint: OffsetCheckpoint) -> None:
     """A replacement that began before the entry was lowered must not restore the old offset."""
     replacement = checkpoint.begin_replacement({ONE: 9, TWO: 2})
-    checkpoint.lower(ONE, 4)
+    lower(checkpoint, ONE, 4)
     replacement.run()
     assert said(checkpoint).get(ONE, 0) <= 4
     checkpoint.begin_replacement({ONE: 9, TWO: 2}).run()
@@ -97,7 +103,7 @@ def test_entry_is_lowered_in_what_is_being_written(
     """The entry is lowered even if its offset is only in a replacement that a thread is writing."""
     checkpoint.write({ONE: 100})
     with BeingWritten(checkpoint, monkeypatch, {ONE: 500, TWO: 2}):
-        checkpoint.lower(ONE, 200)
+        lower(checkpoint, ONE, 200)
     assert said(checkpoint) == {ONE: 200, TWO: 2}
 
 
@@ -124,23 +130,36 @@ def test_content_that_is_being_written_is_replaced(
     assert said(checkpoint) == {ONE: 1}
 
 
-def test_only_the_latest_replacement_is_written(checkpoint: OffsetCheckpoint) -> None:
-    """A superseded replacement must not be written, because `lower` no longer corrects its entries."""
+def test_one_write_serves_all_pending_replacements(checkpoint: OffsetCheckpoint) -> None:
+    keys = [TopicPartition("topic", number) for number in range(30)]
+    checkpoint.write(dict.fromkeys(keys, 9))
+    first, *others = [checkpoint.begin_lowering(key, 4) for key in keys]
+    assert first is not None
+    first.run()
+    assert said(checkpoint) == dict.fromkeys(keys, 4)
+    Path(checkpoint.path).unlink()
+    for replacement in others:
+        assert replacement is not None
+        replacement.run()
+    assert not Path(checkpoint.path).exists()
+
+
+def test_lowering_waits_for_a_higher_offset_that_a_thread_may_still_write(checkpoint: OffsetCheckpoint) -> None:
     checkpoint.write({ONE: 1})
-    earlier = checkpoint.begin_replacement({ONE: 9})
-    later = checkpoint.begin_replacement({ONE: 3})
-    checkpoint.lower(ONE, 4)
-    earlier.run()
-    assert said(checkpoint) == {ONE: 1}
-    later.run()
-    assert said(checkpoint) == {ONE: 3}
+    checkpoint.begin_replacement({ONE: 9})
+    for offset in range(30):
+        checkpoint.begin_replacement({ONE: 3, TWO: offset})
+    assert checkpoint.begin_lowering(ONE, 4) is not None
+    lower(checkpoint, ONE, 4)
+    assert said(checkpoint) == {ONE: 3, TWO: 29}
+    assert checkpoint.begin_lowering(ONE, 4) is None
 
 
 def test_lowering_an_entry_that_is_low_enough_writes_nothing(checkpoint: OffsetCheckpoint) -> None:
     checkpoint.write({ONE: 5})
     Path(checkpoint.path).unlink()
-    checkpoint.lower(ONE, 5)
-    checkpoint.lower(TWO, 0)
+    lower(checkpoint, ONE, 5)
+    lower(checkpoint, TWO, 0)
     assert not Path(checkpoint.path).exists()
 
 

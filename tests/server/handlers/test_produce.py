@@ -14,7 +14,8 @@ from kstore._native.batches.builder import finish_packed
 from kstore._native.checksum import crc32c
 from kstore._native.compression import compress_pieces
 from kstore.clock import ManualClock
-from kstore.log.partition.flush import FlushJob
+from kstore.errors import KafkaStorageError
+from kstore.log.partition.flush_job import FlushJob
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
@@ -460,7 +461,7 @@ def held_flush(monkeypatch):
     run = FlushJob.run
 
     def wait_and_run(job):
-        if "/held" in job.directory.path:
+        if job.records and "/held" in job.directory.path:
             begun.set()
             assert release.wait(30)
         run(job)
@@ -520,11 +521,11 @@ def test_a_flush_wakes_a_waiting_consumer(broker, client, held_flush):
     assert answer.responses[0].partitions[0].high_watermark == 1
 
 
-def test_a_flush_that_breaks_closes_the_connection(client, monkeypatch):
+def test_a_flush_that_breaks_is_a_storage_error(client, monkeypatch):
     client.create_topic("breaks", flush_messages="1")
+    assert client.produce("breaks", GOOD).error_code == NONE
     monkeypatch.setattr(FlushJob, "run", lambda job: 1 / 0)
-    client.send(produce_request({("breaks", 0): GOOD}, acks=1), 9)
-    assert client.is_closed_by_the_broker()
+    assert client.produce("breaks", GOOD).error_code == KafkaStorageError.code
 
 
 def test_internal_topics_are_written_to_by_tools_only(broker, client):

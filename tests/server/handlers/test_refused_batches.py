@@ -8,7 +8,7 @@ import pytest
 from kstore import errors
 from kstore.clock import ManualClock
 from kstore.errors import KafkaError, KafkaStorageError, OutOfOrderSequenceError, RetriableError
-from kstore.log.partition import log_writer
+from kstore.log.partition import log_writer, rolling
 from kstore.log.segment.segment import Segment
 from kstore.replica.leader import Leader
 from kstore.replica.partition import Partition
@@ -95,7 +95,7 @@ def full_disk(producer, patch):
 
 def failed_roll(producer, patch):
     patch.setattr(Segment, "fits", lambda *_arguments: False)
-    patch.setattr(log_writer, "roll", raising(KafkaStorageError("no file descriptor")))
+    patch.setattr(rolling, "roll", raising(KafkaStorageError("no file descriptor")))
     with on_general_path(producer):
         yield KafkaStorageError
 

@@ -220,7 +220,8 @@ def test_a_copy_catches_up_with_a_replica_that_is_written_to_in_every_turn(
     async def load(app: Any) -> bool:
         assert app.context.log_dir_moves.ask({TopicPartition("t", 0): str(there)}) == {TopicPartition("t", 0): None}
         made.append(Load(app, "t", batch(bytes(size), key=None), per_turn=per_turn))
-        return await made[0].run(most_turns=50)
+        # Many short turns pass while a thread syncs the copy.
+        return await made[0].run(most_turns=50 if size > 1000 else 20_000)
 
     assert broker.run(load)
     assert made[0].ends == list(range(10, 10 + per_turn * made[0].turns))
@@ -448,7 +449,7 @@ def test_topic_id_of_an_empty_replica_is_durable_before_the_move(
     is_durable: list[bool] = []
 
     def look(moves: LogMoves, key: TopicPartition, now_ms: int) -> Any:
-        is_durable.append(moves.futures[key].begin_initial_sync() is None)
+        is_durable.append(moves.futures[key].begin_sync() is None)
         return complete(moves, key, now_ms)
 
     monkeypatch.setattr(LogMoves, "complete", look)

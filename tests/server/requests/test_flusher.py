@@ -8,8 +8,15 @@ import pytest
 
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.replica.log_copy import append_to_copy
+from kstore.replica.partition import Partition
 from kstore.server.app import App
 from tests.fix_broker import StartBroker, batch, produce_request
+
+
+async def flush_follower(app: App, partition: Partition) -> None:
+    done: asyncio.Future[object] = asyncio.Future()
+    app.context.flusher.flush_followers([partition], done.set_result)
+    assert await done == {}
 
 
 def test_a_request_that_arrives_as_a_flush_ends_gets_a_new_flush(
@@ -68,7 +75,7 @@ def test_records_of_a_follower_are_durable_after_its_flush(start_broker: StartBr
         partition.append_as_leader(records, 0, len(records), required_acks=1, now_ms=app.clock.now_ms())
         partition.become_follower(leader_id=9, epoch=partition.leader_epoch + 1)
         before = partition.log.recovery_point
-        await app.context.flusher.flush_follower(partition)
+        await flush_follower(app, partition)
         return before, partition.log.recovery_point
 
     assert broker.run(run) == (0, 1)
@@ -90,7 +97,7 @@ def test_a_held_flush_starts_after_the_move_and_flushes_the_new_log(
             partition.become_follower(leader_id=9, epoch=partition.leader_epoch + 1)
         async with flusher.held(source):
             waits = asyncio.ensure_future(
-                flusher.flush(partition, 1) if role == "leader" else flusher.flush_follower(partition)
+                flusher.flush(partition, 1) if role == "leader" else flush_follower(app, partition)
             )
             for _ in range(5):
                 await asyncio.sleep(0)

@@ -1,0 +1,86 @@
+"""The changes of a log's files, besides appended records, that are not durable yet.
+
+Changes of names in the directory are counted. A job notes the count when it begins, and raises `synced` to it when the
+directory is fsynced. So a change during a job is not lost, and two jobs do not sync the same change twice.
+"""
+
+from threading import Lock
+
+from kstore.log.segment.segment import Segment
+from kstore.log.storage.log_dir import LogDir
+from kstore.log.storage.offset_checkpoint import Replacement
+
+
+class Durability:
+    """Only the owner of the log changes the attributes, except `synced`, which a job sets while it holds `lock`."""
+
+    __slots__ = (
+        "changes",
+        "checkpoints",
+        "end_offset",
+        "has_stale_epochs",
+        "identity_change",
+        "lock",
+        "name_number",
+        "required_change",
+        "sealed",
+        "synced",
+        "topic_id_file",
+        "txn_index_base",
+    )
+
+    def __init__(self, end_offset: int) -> None:
+        # Log end offset up to which the last stop made every file durable; -1 once files have changed other than by an
+        # append. A stop at the same offset has nothing to do.
+        self.end_offset = end_offset
+        # Serializes the jobs of this log, because the kernel reports a lost page only once.
+        self.lock = Lock()
+        # Segments sealed since the last flush. Their indexes are not durable yet.
+        self.sealed: list[Segment] = []
+        # The first flush syncs the directory, unless the last stop did and loading has changed nothing.
+        self.changes = 1 if end_offset < 0 else 0
+        self.synced = 0
+        # The last change that an append or a truncation has to wait for.
+        self.required_change = 0
+        # The last change after which the topic id and the directory's own name must be synced.
+        self.identity_change = 0
+        # This was the n-th partition directory created in its log directory; 0 if its name is durable.
+        self.name_number = 0
+        # Content of `partition.metadata` that a job has to write.
+        self.topic_id_file: bytes | None = None
+        # Base offset of the last active segment whose transaction index was counted as a new name.
+        self.txn_index_base = -1
+        # True if an append waits until the epoch file has lost the entries of truncated records.
+        self.has_stale_epochs = False
+        # Lowered checkpoints that a truncation waits for.
+        self.checkpoints: list[Replacement] = []
+
+    @property
+    def is_blocking(self) -> bool:
+        """True if an append or a truncation has to wait for a sync of the directory."""
+        return self.required_change > self.synced
+
+    @property
+    def is_identity_unsynced(self) -> bool:
+        return self.identity_change > self.synced
+
+    def on_names_changed(self) -> None:
+        """Makes the next flush sync the directory."""
+        self.changes += 1
+        self.end_offset = -1
+
+    def require_names(self) -> None:
+        """Holds back appends and truncations until the directory is synced."""
+        self.on_names_changed()
+        self.required_change = self.changes
+
+    def require_identity(self) -> None:
+        """Holds back appends until the topic id is durable (rule topic-id-before-append)."""
+        self.require_names()
+        self.identity_change = self.changes
+
+    def require_own_name(self, log_dir: LogDir) -> None:
+        """As `require_identity`, for a directory whose own name may not be durable either."""
+        log_dir.partition_dirs_created += 1
+        self.name_number = log_dir.partition_dirs_created
+        self.require_identity()

@@ -1,0 +1,73 @@
+"""Rolling a log: the active segment is sealed, and a new one takes its place (UnifiedLog.roll).
+
+A roll waits for no fsync. It leaves the partition in `unflushed_partitions` for the next flush.
+"""
+
+import logging
+
+from kstore.errors import RecordListTooLargeError
+from kstore.log.partition.log_state import LogState
+from kstore.log.producers.producer_replay import take_snapshot
+from kstore.log.segment.segment import Segment, create_segment
+from kstore.log.storage.directory import SEGMENT_SUFFIXES, file_name
+
+logger = logging.getLogger(__name__)
+
+
+def roll_for(log: LogState, size: int, first_offset: int, now_ms: int) -> Segment:
+    """Rolls to a new segment for `size` bytes. Raises RecordListTooLargeError, KafkaStorageError."""
+    if size > log.config.segment_bytes:
+        raise RecordListTooLargeError(
+            f"{log.topic_partition}: {size} bytes exceed segment.bytes={log.config.segment_bytes}"
+        )
+    return roll(log, now_ms=now_ms, expected_next_offset=first_offset)
+
+
+def roll(log: LogState, *, now_ms: int, expected_next_offset: int = 0) -> Segment:
+    """Seals the active segment and creates the next one. Raises KafkaStorageError."""
+    new_offset = max(expected_next_offset, log.log_end_offset)
+    active = log._active
+    if active.size == 0 and active.base_offset == new_offset:
+        return active
+    if new_offset <= active.base_offset:
+        raise AssertionError(
+            f"{log.topic_partition}: cannot roll to offset {new_offset}, below the active segment's"
+            f" {active.base_offset}"
+        )
+    try:
+        for suffix in SEGMENT_SUFFIXES:
+            if log.directory.delete(file_name(new_offset, suffix)):
+                logger.warning(
+                    "%s: deleted %s, which had the name of a new segment's file",
+                    log.topic_partition,
+                    file_name(new_offset, suffix),
+                )
+        log.durability.on_names_changed()
+        segment = create_segment(log.directory, new_offset, log.config, now_ms)
+    except OSError as error:
+        raise log.log_dir.io_error(f"rolling a segment of {log.topic_partition}", error) from error
+    try:
+        active.seal()
+    except OSError as error:
+        # Index entries that could not be written stay in memory. The next flush writes them.
+        log.log_dir.io_error(f"sealing a segment of {log.topic_partition}", error)
+    log.segments.add(segment)
+    log.durability.sealed.append(active)
+    log._active = segment
+    # Write a producer snapshot at the new base offset, so that recovery can start there.
+    log.producer_state.map_end_offset = new_offset
+    take_snapshot(log.producer_state, log.log_dir)
+    if log.high_watermark == log.log_end_offset:
+        log._set_high_watermark(log.high_watermark)
+    log.log_dir.unflushed_partitions.append(log.topic_partition)
+    return segment
+
+
+def skip_to(log: LogState, offset: int, *, now_ms: int) -> None:
+    """Moves the log end forward to `offset`, because the log that is copied has no records in between.
+
+    Raises KafkaStorageError.
+    """
+    # Roll a segment at `offset`, so that its base offset gives the log end after a restart.
+    roll(log, now_ms=now_ms, expected_next_offset=offset)
+    log.log_end_offset = offset

@@ -1,0 +1,84 @@
+"""The threads that wait for fsyncs, so that the event loop never does.
+
+Work that an append or a response waits for is urgent. It starts before all other work, and has threads that the other
+work cannot occupy. A network disk takes about as long for 16 simultaneous fsyncs as for one.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple, TypeVar
+
+from kstore.isolation import isolated
+from kstore.server.lazy_threads import LazyThreads
+
+THREADS = 32
+BACKGROUND_THREADS = 16
+
+Result = TypeVar("Result")
+
+
+def resolve(future: "asyncio.Future[Result]", result: Result) -> None:
+    if not future.done():
+        future.set_result(result)
+
+
+class DiskWork(NamedTuple):
+    """`run` is called in a thread, and then `on_done` on the event loop, with the exception of `run` if any."""
+
+    run: Callable[[], object]
+    on_done: Callable[[BaseException | None], object]
+
+
+class DiskThreads:
+    """Only the event loop calls the methods. A thread is started when all others are busy."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        self._threads = LazyThreads("disk", THREADS)
+        self._urgent: deque[DiskWork] = deque()
+        self._background: deque[DiskWork] = deque()
+        self._running = 0
+        self._running_in_background = 0
+        self._idle: asyncio.Event | None = None
+
+    def submit(self, work: DiskWork, *, is_urgent: bool) -> None:
+        (self._urgent if is_urgent else self._background).append(work)
+        self._start()
+
+    async def run(self, function: Callable[[], object], *, is_urgent: bool = True) -> None:
+        """Calls `function` in a thread, and raises its exception."""
+        done: asyncio.Future[BaseException | None] = self._loop.create_future()
+        self.submit(DiskWork(function, partial(resolve, done)), is_urgent=is_urgent)
+        if (error := await done) is not None:
+            raise error
+
+    async def close(self) -> None:
+        """Waits for all work, because a file must not be closed during its fsync."""
+        while self._running:
+            self._idle = asyncio.Event()
+            await self._idle.wait()
+        self._threads.close()
+
+    def _start(self) -> None:
+        while self._running < THREADS:
+            if self._urgent:
+                work, is_background = self._urgent.popleft(), False
+            elif self._background and self._running_in_background < BACKGROUND_THREADS:
+                work, is_background = self._background.popleft(), True
+            else:
+                return
+            self._running += 1
+            self._running_in_background += is_background
+            running = self._loop.run_in_executor(self._threads, work.run)
+            running.add_done_callback(partial(self._on_done, work, is_background))
+
+    def _on_done(self, work: DiskWork, is_background: bool, ended: "asyncio.Future[object]") -> None:
+        self._running -= 1
+        self._running_in_background -= is_background
+        with isolated("completing work of a disk thread"):
+            work.on_done(asyncio.CancelledError() if ended.cancelled() else ended.exception())
+        self._start()
+        if self._idle is not None and not self._running:
+            self._idle.set()
