@@ -68,10 +68,10 @@ test-fast: $(VENV)/.test ## the unit tests, in under a minute
 	    tests/replica tests/test_*.py
 
 # Kafka and kstore side by side: SHORT=1 for a quick look, KAFKA=kafka-4.3.0, ONLY=produce-16k,start. KSTORE=../other
-# compares with the kstore of another clone instead.
+# compares with the kstore of another clone instead. With SLOW_DISK=1 every fsync takes 10 ms.
 bench-kafka: $(VENV)/.test ## Kafka and kstore side by side
 	@$(PYTHON) tests/setup/prepare.py packages jars
-	$(BIN)/python -m benchmarks.side_by_side $(if $(SHORT),--short) $(if $(KAFKA),--kafka $(KAFKA)) $(if $(ONLY),--only $(ONLY)) $(if $(PINNED),--pinned) $(if $(KSTORE),--against $(KSTORE))
+	$(BIN)/python -m benchmarks.side_by_side $(if $(SHORT),--short) $(if $(KAFKA),--kafka $(KAFKA)) $(if $(ONLY),--only $(ONLY)) $(if $(PINNED),--pinned) $(if $(SLOW_DISK),--slow-disk) $(if $(KSTORE),--against $(KSTORE))
 
 # A process that appends is killed with -9 so many times (20 in `make test`).
 ROUNDS ?= 1000

@@ -21,7 +21,12 @@ from benchmarks.side_by_side.cells import CELLS, FULL, SHORT, Contest, Figure, S
 from benchmarks.side_by_side.cluster import both as both_clusters
 from benchmarks.side_by_side.load import BROKER_CPU, Placement, Run, build_programs
 from benchmarks.side_by_side.machine import pin
+from benchmarks.side_by_side.partitions import contest as partitions
+from benchmarks.side_by_side.partitions import steps
+from benchmarks.side_by_side.partitions.clients import build_jar
+from benchmarks.side_by_side.partitions.loads import LOADS
 from benchmarks.side_by_side.report import verdict, write
+from benchmarks.side_by_side.slow_disk import Disk
 from benchmarks.side_by_side.workloads import CLUSTER_WORKLOADS, WORKLOADS, WorkloadContest, WorkloadScale
 from tests.judge import home
 
@@ -29,6 +34,8 @@ OTHERS = {"start": start_times, "memory": memory, "recovery": recovery}
 NEEDED_GB = 20
 RESULTS = home.REPOSITORY / "benchmarks" / "results"
 KAFKA_WITH_ZOOKEEPER = "kafka-3.9.1"
+PARTITION_CELLS = [*LOADS, *steps.STEPS]
+GROUPS = {"partitions": PARTITION_CELLS, "steps": list(steps.STEPS)}
 
 
 def say(text: str) -> None:
@@ -39,8 +46,10 @@ def chosen(only: str | None, kafka: str) -> list[str]:
     names = [*(cell.name for cell in CELLS), *OTHERS, *(workload.name for workload in WORKLOADS), *growth.CELLS]
     names += [*(cell.name for cell in tls_cells.CELLS), "acls"]
     if kafka == KAFKA_WITH_ZOOKEEPER:
-        names += [*cluster_cells.CELLS, *(workload.name for workload in CLUSTER_WORKLOADS)]
-    wanted = only.split(",") if only else names
+        names += [*cluster_cells.CELLS, *(workload.name for workload in CLUSTER_WORKLOADS), *PARTITION_CELLS]
+    else:
+        names += [load.name for load in LOADS.values() if load.brokers == 1]
+    wanted = [name for word in only.split(",") for name in GROUPS.get(word, [word])] if only else names
     unknown = set(wanted) - set(names)
     if unknown:
         sys.exit(f"bench-kafka: no such cell for {kafka}: {', '.join(sorted(unknown))}; there are {', '.join(names)}")
@@ -117,6 +126,18 @@ def cluster_contest(
     return figures, contest.runs, contest.discarded
 
 
+def partition_contest(
+    kafka: str, workplace: Path, scale: partitions.PartitionScale, wanted: list[str]
+) -> tuple[list[Figure], dict[str, dict[str, list[Run]]], int]:
+    contest = partitions.LoadContest(kafka, workplace, scale, say)
+    figures = [figure for load in LOADS.values() if load.name in wanted for figure in contest.measure(load)]
+    if any(name in wanted for name in steps.STEPS):
+        figures += steps.measure(
+            kafka, workplace, wanted, rounds=scale.step_rounds, warm_up_seconds=scale.step_warm_up_seconds, say=say
+        )
+    return figures, contest.runs, contest.discarded
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(prog="bench-kafka")
     parser.add_argument("--short", action="store_true")
@@ -124,6 +145,7 @@ def main() -> int:
     parser.add_argument("--only", help="cells, with commas between them")
     parser.add_argument("--against", type=Path, help="another clone of kstore, built there, in Kafka's place")
     parser.add_argument("--pinned", action="store_true", help="brokers on CPU 0, the client on CPU 1")
+    parser.add_argument("--slow-disk", action="store_true", help="every fsync of a broker takes 10 ms")
     parser.add_argument("--directory", type=Path, help="where brokers keep their data; build/bench by default")
     arguments = parser.parse_args()
     why_not = home.why_kafka_cannot_run()
@@ -132,6 +154,7 @@ def main() -> int:
     wanted = chosen(arguments.only, arguments.kafka)
     if arguments.pinned:
         Placement.pin_clients()
+    Disk.is_slow = arguments.slow_disk
     other = f"{CHECKOUT}{arguments.against.resolve()}" if arguments.against else arguments.kafka
     scale = SHORT if arguments.short else FULL
     parent = arguments.directory or home.REPOSITORY / "build" / "bench"
@@ -139,6 +162,7 @@ def main() -> int:
     if shutil.disk_usage(parent).free < NEEDED_GB * 1e9:
         sys.exit(f"bench-kafka: less than {NEEDED_GB} GB free in {parent}")
     build_programs()
+    build_jar()
     # As an installation has it: a checkout compiles its modules at each start where Python is told to keep none.
     compileall.compile_dir(home.REPOSITORY / "kstore", quiet=1)
     with tempfile.TemporaryDirectory(dir=parent) as name:
@@ -153,7 +177,9 @@ def main() -> int:
         of_acls = acl_cost.measure(growth.Growth({}, workplace, workload_scale, say)) if "acls" in wanted else []
         cluster_scale = cluster_cells.SHORT if arguments.short else cluster_cells.FULL
         of_clusters = cluster_contest(other, workplace, cluster_scale, wanted)
-    marks = [mark for mark in ("pinned", "short") if getattr(arguments, mark)]
+        partition_scale = partitions.SHORT if arguments.short else partitions.FULL
+        of_partitions = partition_contest(other, workplace, partition_scale, wanted)
+    marks = [mark.replace("_", "-") for mark in ("pinned", "slow_disk", "short") if getattr(arguments, mark)]
     # A comparison of two versions of kstore is no result to keep.
     results, first = (parent, "kstore") if arguments.against else (RESULTS, arguments.kafka)
     reports = (
@@ -162,6 +188,7 @@ def main() -> int:
         ([first, "workloads", *marks], workload_scale._asdict(), *of_workloads),
         (["kstore", "acls", *marks], workload_scale._asdict(), of_acls, {}, 0),
         ([first, "clusters", *marks], cluster_scale._asdict(), *of_clusters),
+        ([first, "partitions", *marks], partition_scale._asdict(), *of_partitions),
     )
     for words, scale_of, figures_of, runs_of, discarded_of in reports:
         if figures_of:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from kafka.protocol.admin import DeleteTopicsRequest
 
+from benchmarks.side_by_side.slow_disk import Disk
 from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
@@ -53,14 +54,22 @@ def make_broker(name: str, directory: Path, overrides: Mapping[str, str] | None 
         return server
     version = name.removeprefix("kafka-")
     settings = KAFKA_SETTINGS | settings
-    return KafkaBroker(version, directory, heap="1g", jvm_flags=KAFKA_FLAGS, log_level="WARN", overrides=settings)
+    return KafkaBroker(
+        version,
+        directory,
+        heap="1g",
+        jvm_flags=KAFKA_FLAGS,
+        log_level="WARN",
+        overrides=settings,
+        environment=environment_of(name),
+    )
 
 
 def environment_of(name: str) -> dict[str, str]:
-    """Has Python import kstore from the other clone, and nothing from the current directory."""
+    """Chooses the disk. For a checkout, Python imports kstore from there and nothing from the current directory."""
     if not name.startswith(CHECKOUT):
-        return {}
-    return {"PYTHONPATH": name.removeprefix(CHECKOUT), "PYTHONSAFEPATH": "1"}
+        return Disk.environment()
+    return Disk.environment() | {"PYTHONPATH": name.removeprefix(CHECKOUT), "PYTHONSAFEPATH": "1"}
 
 
 def warm_up_seconds(broker: Broker, of_kafka: float) -> float:

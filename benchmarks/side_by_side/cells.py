@@ -50,10 +50,11 @@ class Figure(NamedTuple):
     unit: str
     kafka: list[float]
     kstore: list[float]
-    reach: float
-    aim: float
+    reach: float | None
+    aim: float | None
     absolute: bool = False
     notes: str = ""
+    is_more_better: bool = False
 
 
 class LoadCell(NamedTuple):

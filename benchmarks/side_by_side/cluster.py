@@ -57,6 +57,7 @@ class Cluster:
             jvm_flags=(f"-Xms{KAFKA_HEAP}", *flags),
             log_level="WARN",
             overrides=CLUSTER_SETTINGS,
+            environment=environment_of(self.version),
         )
 
     @property
@@ -122,12 +123,16 @@ class Cluster:
 
     # --- topics ---
 
-    @contextmanager
-    def topic(self, name: str, assignment: list[list[int]], **config: str) -> Iterator[str]:
-        """A topic with two in-sync replicas at least, deleted with its files in the end."""
+    def create_topic(self, name: str, assignment: list[list[int]], **config: str) -> None:
+        """Creates a topic that needs two in-sync replicas."""
         configs = {"min.insync.replicas": "2", "file.delete.delay.ms": "100", **config}
         new = NewTopic(name, len(assignment), replica_assignment=assignment, config=configs)
         self._administer(lambda admin: admin.create_topics([new], request_timeout=60)[name])
+
+    @contextmanager
+    def topic(self, name: str, assignment: list[list[int]], **config: str) -> Iterator[str]:
+        """A topic with all replicas in sync, deleted with its files in the end."""
+        self.create_topic(name, assignment, **config)
         self.wait_for_isr(name)
         try:
             yield name

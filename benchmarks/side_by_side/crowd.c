@@ -8,6 +8,8 @@
  * standard input it sends records for so long, waits until every group has read all of them, and prints a
  * line of JSON. It ends with its standard input.
  *
+ * With groups=0 a run ends when all records are acknowledged, and has no latencies.
+ *
  * A record begins with its number and the time at which it was due, so that a latency is that from the
  * schedule of the producer to the application of the consumer, and a slow broker does not hide its delays.
  */
@@ -189,6 +191,19 @@ static void wait_for_records(int64_t wanted) {
     }
 }
 
+static void on_delivery(rd_kafka_t *client, const rd_kafka_message_t *message, void *opaque) {
+    (void)client, (void)opaque;
+    if (message->err)
+        fail("delivery", rd_kafka_err2str(message->err));
+}
+
+static void wait_for_acknowledgements(void) {
+    for (int64_t i = 0; i < options.producers; i++) {
+        if (rd_kafka_flush(producers[i], PATIENCE_S * 1000) != RD_KAFKA_RESP_ERR_NO_ERROR)
+            fail("flush", "records are not acknowledged");
+    }
+}
+
 static void forget_latencies(void) {
     for (int64_t i = 0; i < options.groups; i++) {
         pthread_mutex_lock(&groups[i].lock);
@@ -224,6 +239,8 @@ static void run(double seconds) {
             usleep((useconds_t)wait);
         send_record(sent++, due);
     }
+    if (options.groups == 0)
+        wait_for_acknowledgements();
     wait_for_records(sent);
     int64_t took = now_us() - started;
     sum_latencies(&latency);
@@ -231,9 +248,12 @@ static void run(double seconds) {
         duplicates += groups[i].duplicates;
     printf("{\"records\": %" PRId64 ", \"bytes\": %" PRId64
            ", \"seconds\": %.6f, \"client_cpu_seconds\": %.6f, "
-           "\"duplicates\": %" PRId64 ", ",
+           "\"duplicates\": %" PRId64,
            count, count * options.size, (double)took / 1e6, cpu_seconds() - cpu, duplicates);
-    print_latencies(&latency);
+    if (options.groups > 0) {
+        printf(", ");
+        print_latencies(&latency);
+    }
     printf("}\n");
     fflush(stdout);
 }
@@ -270,12 +290,14 @@ int main(int count, char **words) {
     for (int i = 1; i < count; i++)
         read_option(words[i], config);
     if (options.producers < 1 || options.producers > MOST_CLIENTS || options.consumers < 1 ||
-        options.consumers > MOST_CLIENTS || options.groups < 1 || options.groups > MOST_GROUPS)
+        options.consumers > MOST_CLIENTS || options.groups < 0 || options.groups > MOST_GROUPS)
         fail("options", "too many or too few clients");
     if (options.size < (int64_t)sizeof(struct head) || options.size > 1 << 20 || options.rate < 1)
         fail("options", "size from 16 to 1048576 bytes, rate 1 or more");
     for (int64_t i = 0; i < options.groups; i++)
         start_group(&groups[i], i, config);
+    if (options.groups == 0)
+        rd_kafka_conf_set_dr_msg_cb(config, on_delivery);
     for (int64_t i = 0; i < options.producers; i++)
         producers[i] = make_client(config, RD_KAFKA_PRODUCER);
     wait_for_groups();

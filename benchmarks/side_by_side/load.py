@@ -15,7 +15,12 @@ from benchmarks.side_by_side.machine import ProcessTimes, machine_times, process
 from tests.judge import home
 from tests.judge.java import java_command
 
-LIBRARIES = {"load": ["-lrdkafka"], "wire": [], "crowd": ["-lrdkafka", "-lpthread"]}  # of each program in C
+LINKER_FLAGS = {  # of each program in C
+    "load": ["-lrdkafka"],
+    "wire": [],
+    "crowd": ["-lrdkafka", "-lpthread"],
+    "slow_disk.so": ["-shared", "-fPIC", "-ldl"],
+}
 BROKER_CPU, CLIENT_CPU = 0, 1  # with --pinned
 FLAGS = ["-std=c11", "-D_GNU_SOURCE", "-O2", "-Wall", "-Wextra", "-Wconversion", "-Werror"]
 
@@ -34,6 +39,10 @@ class Run(NamedTuple):
     latency_us: dict[str, int]
     sum: str
     sendfile_cpu: float = 0.0  # of a bare sendfile of the same bytes, where a cell measures it
+    # Only the loads in `partitions` measure these.
+    compiler_cpu: float = 0.0  # the part of the brokers' CPU time that the JVM's compilers took
+    requests: int = 0
+    resident_mb: float = 0.0  # of the largest broker, at the end
 
     @property
     def broker_cpu(self) -> float:
@@ -71,8 +80,8 @@ def program(name: str) -> Path:
 
 def build_programs() -> None:
     here = Path(__file__).parent
-    for name, libraries in LIBRARIES.items():
-        source, built = here / f"{name}.c", program(name)
+    for name, libraries in LINKER_FLAGS.items():
+        source, built = (here / name).with_suffix(".c"), program(name)
         built.parent.mkdir(exist_ok=True)
         newest = max(source.stat().st_mtime, (here / "measure.h").stat().st_mtime)
         if built.exists() and built.stat().st_mtime > newest:

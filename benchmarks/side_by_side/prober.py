@@ -24,18 +24,20 @@ GONE = (OSError, CommandError)
 class Prober:
     """`away` is a broker that is not asked any more."""
 
-    def __init__(self, cluster: Cluster, topic: str) -> None:
+    def __init__(self, cluster: Cluster, topic: str, timestamp_ms: int = 0, timeout_s: float = TIMEOUT_S) -> None:
+        """The records have the present time, unless `timestamp_ms` is given."""
+        self._timeout_s = timeout_s
         self._addresses = {number: ("127.0.0.1", broker.port) for number, broker in cluster.brokers.items()}
         self._topic = topic
         self._links: dict[int, BrokerConnection] = {}
         self._leaders: dict[int, int] = {}
-        self._records = batch([(int(time.time() * 1000), None, b"x" * 100)])
+        self._records = batch([(timestamp_ms or int(time.time() * 1000), None, b"x" * 100)])
         self.away: int | None = None
 
     def first_acks(self, partitions: list[int]) -> dict[int, float]:
         """When each partition acknowledged a record for the first time from now on."""
         waiting, acks = set(partitions), dict[int, float]()
-        deadline = time.monotonic() + TIMEOUT_S
+        deadline = time.monotonic() + self._timeout_s
         while waiting and time.monotonic() < deadline:
             self._look()
             by_leader: dict[int, list[int]] = {}
@@ -49,19 +51,19 @@ class Prober:
                 time.sleep(BACK_OFF_S)
         if waiting:
             raise RuntimeError(
-                f"partitions {sorted(waiting)[:5]} of {self._topic} acknowledge nothing for {TIMEOUT_S:g} s"
+                f"partitions {sorted(waiting)[:5]} of {self._topic} acknowledge nothing for {self._timeout_s:g} s"
             )
         return acks
 
     def next_ack(self, partition: int) -> float:
         """When the next record is acknowledged, sent to the leader that is known as long as it is one."""
-        deadline = time.monotonic() + TIMEOUT_S
+        deadline = time.monotonic() + self._timeout_s
         while time.monotonic() < deadline:
             if self._produce(self._leaders.get(partition, -1), [partition]):
                 return time.monotonic()
             time.sleep(BACK_OFF_S)
             self._look()
-        raise RuntimeError(f"{self._topic}-{partition} acknowledges nothing for {TIMEOUT_S:g} s")
+        raise RuntimeError(f"{self._topic}-{partition} acknowledges nothing for {self._timeout_s:g} s")
 
     def _look(self) -> None:
         """Metadata, of the first broker that answers."""
@@ -84,7 +86,7 @@ class Prober:
             return []
         data = [ProduceRequest.PartitionProduceData(index=index, records=self._records) for index in partitions]
         topics = [ProduceRequest.TopicProduceData(name=self._topic, partition_data=data)]
-        request = ProduceRequest(acks=-1, timeout_ms=int(TIMEOUT_S * 1000), topic_data=topics)
+        request = ProduceRequest(acks=-1, timeout_ms=int(self._timeout_s * 1000), topic_data=topics)
         try:
             answer: Any = self._link(leader).send(request, PRODUCE_VERSION)
         except GONE:
@@ -94,7 +96,7 @@ class Prober:
 
     def _link(self, number: int) -> BrokerConnection:
         if number not in self._links:
-            self._links[number] = BrokerConnection(self._addresses[number], TIMEOUT_S)
+            self._links[number] = BrokerConnection(self._addresses[number], self._timeout_s)
         return self._links[number]
 
     def _forget(self, number: int) -> None:

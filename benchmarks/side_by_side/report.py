@@ -12,14 +12,24 @@ from benchmarks.side_by_side.cells import FIGURES, Figure
 from benchmarks.side_by_side.growth import FIGURES as GROWTH_FIGURES
 from benchmarks.side_by_side.load import Run
 from benchmarks.side_by_side.machine import describe
+from benchmarks.side_by_side.partitions.contest import FIGURES as LOAD_FIGURES
+from benchmarks.side_by_side.partitions.steps import FIGURES as STEP_FIGURES
+from benchmarks.side_by_side.slow_disk import Disk
 from benchmarks.side_by_side.statistics import ratio_of_pairs
 from benchmarks.side_by_side.workloads import FIGURES as WORKLOAD_FIGURES
 
-ORDER = {name: place for place, name in enumerate((*FIGURES, *WORKLOAD_FIGURES, *GROWTH_FIGURES, *ACL_FIGURES))}
+ALL_FIGURES = (*FIGURES, *WORKLOAD_FIGURES, *GROWTH_FIGURES, *ACL_FIGURES, *LOAD_FIGURES, *STEP_FIGURES)
+ORDER = {name: place for place, name in enumerate(ALL_FIGURES)}
 
 
 # A word of the file's name -> the subject of its page.
-SUBJECTS = {"workloads": "Ordinary clients", "clusters": "Three brokers", "tls": "TLS", "acls": "ACLs"}
+SUBJECTS = {
+    "workloads": "Ordinary clients",
+    "clusters": "Three brokers",
+    "tls": "TLS",
+    "acls": "ACLs",
+    "partitions": "Many partitions",
+}
 
 
 def number(value: float) -> str:
@@ -39,13 +49,20 @@ def spread(values: list[float]) -> str:
 def verdict(figure: Figure) -> str:
     """How the figure compares with its goals, for the terminal."""
     value = median(figure.kstore) if figure.absolute else ratio_of_pairs(figure.kafka, figure.kstore).median
-    outcome = "aim reached" if value <= figure.aim else "reached" if value <= figure.reach else "short"
-    return f"{figure.name}: {number(value)}, {outcome} (to reach {number(figure.reach)}, aim {number(figure.aim)})"
+    if figure.reach is None:
+        return f"{figure.name}: {number(value)}"
+
+    def is_met(goal: float | None) -> bool:
+        return goal is not None and (value >= goal if figure.is_more_better else value <= goal)
+
+    outcome = "aim reached" if is_met(figure.aim) else "reached" if is_met(figure.reach) else "short"
+    aim = "" if figure.aim is None else f", aim {number(figure.aim)}"
+    return f"{figure.name}: {number(value)}, {outcome} (to reach {number(figure.reach)}{aim})"
 
 
 def line(figure: Figure) -> str:
     interval = "-"
-    if figure.kafka:
+    if any(figure.kafka):
         ratio = ratio_of_pairs(figure.kafka, figure.kstore)
         interval = f"{ratio.median:.3f} [{ratio.low:.3f}, {ratio.high:.3f}]"
     cells = [figure.title, figure.unit, spread(figure.kafka), spread(figure.kstore), interval]
@@ -116,6 +133,7 @@ def write(
     facts = {
         "kafka": kafka,
         **describe(),
+        **({"disk": "every fsync takes 10 ms"} if Disk.is_slow else {}),
         "scale": ", ".join(f"{key} {value:g}" for key, value in scale.items()),
     }
     directory.mkdir(parents=True, exist_ok=True)

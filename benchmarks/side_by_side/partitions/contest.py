@@ -1,0 +1,184 @@
+"""Runs one of the loads on Kafka and on kstore in turn (A B B A), and makes the figures of the report."""
+
+import os
+import time
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack
+from pathlib import Path
+from statistics import median
+from typing import NamedTuple
+
+from benchmarks.side_by_side.cells import STOLEN_LIMIT, Figure
+from benchmarks.side_by_side.load import BROKER_CPU, Placement, Run
+from benchmarks.side_by_side.machine import pin
+from benchmarks.side_by_side.partitions.clients import KeyedClients, null_brokers
+from benchmarks.side_by_side.partitions.counters import can_count_system_calls, system_calls_per_record
+from benchmarks.side_by_side.partitions.loads import LOADS, UNLIMITED, Goal, Load, Side
+from benchmarks.side_by_side.workloads import SIDES
+from tests.judge.kafka import KafkaBroker
+
+# Kafka is warm when its JIT compilers take less than this part of its CPU time.
+WARM_COMPILER_PART = 0.03
+# The report has a warning if they took more than this part in the measured runs.
+COLD_COMPILER_PART = 0.1
+WARM_UP_RUN_S = 5.0
+COUNTED_RUN_S = 3.0
+CEILING_RUN_S = 3.0
+SUFFIXES = ("", "-compiled", "-user", "-system", "-rate", "-requests", "-calls", "-memory")
+FIGURES = tuple(f"{name}{suffix}" for name in LOADS for suffix in SUFFIXES)
+
+
+class PartitionScale(NamedTuple):
+    pairs: int
+    seconds: float  # of each run
+    warm_up_seconds: float  # of Kafka, at most
+    step_rounds: int
+    step_warm_up_seconds: float
+
+
+FULL = PartitionScale(5, 10, 240, 3, 40)
+SHORT = PartitionScale(2, 5, 30, 1, 5)
+
+
+class LoadContest:
+    def __init__(self, kafka: str, workplace: Path, scale: PartitionScale, say: Callable[[str], None]) -> None:
+        self.versions = {"kafka": kafka, "kstore": "kstore"}
+        self.workplace = workplace
+        self.scale = scale
+        self.say = say
+        self.runs: dict[str, dict[str, list[Run]]] = {}
+        self.discarded = 0
+
+    def measure(self, load: Load) -> list[Figure]:
+        with ExitStack() as stack:
+            clients = stack.enter_context(KeyedClients(self.workplace / "clients.log"))
+            sides: dict[str, Side] = {}
+            for name, version in self.versions.items():
+                side = Side(version, load, self.workplace / f"{load.name}-{name}", clients)
+                sides[name] = stack.enter_context(side.running())
+                if Placement.is_pinned:
+                    for pid in side.pids:
+                        pin(pid, BROKER_CPU)
+            calls = {name: self._warm_up(side) for name, side in sides.items()}
+            runs = self.runs[load.name] = self._run_pairs(load, sides)
+            ceiling = producer_ceiling(clients, load) if load.rate == UNLIMITED else None
+        return figures(load, runs, calls, ceiling)
+
+    def _warm_up(self, side: Side) -> list[float]:
+        """Ends with the run that counts system calls, and returns their number per record if perf is usable."""
+        is_jvm = isinstance(side.brokers[0], KafkaBroker)
+        self.say(f"{side.load.name}: warming up {side.brokers[0].name}")
+        deadline = time.monotonic() + (self.scale.warm_up_seconds if is_jvm else 0)
+        is_warm = False
+        while not is_warm:
+            # Without a rate limit, a topic is replaced after a few runs because it would fill the disk.
+            with side.loaded() as run:
+                for _ in range(3 if side.load.rate == UNLIMITED else 100):
+                    found = side.observe(run, WARM_UP_RUN_S)
+                    self.say(f"{summary(found)}, the JIT compilers {found.compiler_cpu / found.seconds:.2f}")
+                    is_warm = found.compiler_cpu < WARM_COMPILER_PART * found.broker_cpu or time.monotonic() > deadline
+                    if is_warm:
+                        break
+                if is_warm and can_count_system_calls():
+                    return [system_calls_per_record(side.pids, lambda: run(COUNTED_RUN_S))]
+        return []
+
+    def _run_pairs(self, load: Load, sides: Mapping[str, Side]) -> dict[str, list[Run]]:
+        runs: dict[str, list[Run]] = {name: [] for name in SIDES}
+        for number in range(self.scale.pairs):
+            for name in SIDES if number % 2 == 0 else reversed(SIDES):
+                run = self._run_quietly(sides[name])
+                runs[name].append(run)
+                self.say(f"{load.name} {number + 1}/{self.scale.pairs}: {name} {summary(run)}")
+        return runs
+
+    def _run_quietly(self, side: Side) -> Run:
+        """Repeats the run once if the host took more than 1 % of the machine away."""
+        with side.loaded() as run:
+            found = side.observe(run, self.scale.seconds)
+            if found.stolen_part > STOLEN_LIMIT:
+                self.discarded += 1
+                found = side.observe(run, self.scale.seconds)
+        return found
+
+
+def producer_ceiling(clients: KeyedClients, load: Load) -> float:
+    """Records per second of the producer alone, against brokers that store nothing."""
+    with (
+        null_brokers(load.brokers, "ceiling", load.partitions) as bootstrap,
+        clients.connected(bootstrap, "ceiling", load.partitions, reads=False),
+    ):
+        return max(rate_of(clients.run(None, CEILING_RUN_S, UNLIMITED, load.window)) for _ in range(2))
+
+
+def rate_of(run: Run) -> float:
+    return run.records / run.seconds
+
+
+def cpu_without_compilers(run: Run) -> float:
+    return (run.broker_cpu - run.compiler_cpu) / run.records * 1e6
+
+
+def summary(run: Run) -> str:
+    return (
+        f"{run.cpu_us_per_record:.1f} us CPU per record (user {run.broker_user / run.records * 1e6:.1f}, "
+        f"system {run.broker_system / run.records * 1e6:.1f}), {rate_of(run):,.0f} records/s, "
+        f"{run.requests / run.records:.3g} requests per record, {run.resident_mb:.0f} MB; "
+        f"others used {run.other_cpus:.1f} CPUs"
+    )
+
+
+def figures(
+    load: Load, runs: Mapping[str, list[Run]], calls: Mapping[str, list[float]], ceiling: float | None
+) -> list[Figure]:
+    def figure(suffix: str, title: str, unit: str, value: Callable[[Run], float], goal: Goal | None = None) -> Figure:
+        kafka, kstore = ([value(run) for run in runs[side]] for side in SIDES)
+        return Figure(f"{load.name}{suffix}", title, unit, kafka, kstore, *(goal or (None, None)))
+
+    letter = load.title.split(".")[0]
+    cpu = figure("", load.title, "broker CPU us per record", lambda run: run.cpu_us_per_record, load.cpu_goal)
+    found = [
+        cpu._replace(notes=cpu_notes(load, runs, is_counted=bool(calls["kstore"]))),
+        figure("-compiled", f"{letter}: CPU without the JIT compilers", "us per record", cpu_without_compilers),
+        figure("-user", f"{letter}: user time", "us per record", lambda run: run.broker_user / run.records * 1e6),
+        figure("-system", f"{letter}: system time", "us per record", lambda run: run.broker_system / run.records * 1e6),
+    ]
+    if ceiling is not None and load.rate_goal is not None:
+        rate = figure("-rate", f"{letter}: throughput", "records/s", rate_of, load.rate_goal)
+        found.append(rate._replace(is_more_better=True, notes=ceiling_notes(load.rate_goal, runs, ceiling)))
+    title = f"{letter}: Produce and Fetch requests"
+    found.append(figure("-requests", title, "per record", lambda run: run.requests / run.records))
+    if calls["kstore"]:
+        title = f"{letter}: system calls"
+        found.append(Figure(f"{load.name}-calls", title, "per record", calls["kafka"], calls["kstore"], None, None))
+    found.append(
+        figure("-memory", f"{letter}: resident memory of the largest broker", "MB", lambda run: run.resident_mb)
+    )
+    return found
+
+
+def cpu_notes(load: Load, runs: Mapping[str, list[Run]], *, is_counted: bool) -> str:
+    notes = []
+    if compiler := sum(run.compiler_cpu for run in runs["kafka"]):
+        part = compiler / sum(run.broker_cpu for run in runs["kafka"])
+        warning = ", so Kafka was NOT WARM and the ratios favour kstore" if part > COLD_COMPILER_PART else ""
+        notes.append(f"the JIT compilers took {100 * part:.0f} % of Kafka's CPU time{warning}")
+    if load.rate != UNLIMITED:
+        slowest = min(rate_of(run) for of_side in runs.values() for run in of_side)
+        notes.append(f"the slowest run had {slowest:,.0f} of {load.rate:,} records/s")
+    if not is_counted:
+        notes.append("system calls were not counted, because `perf stat` is missing or not permitted")
+    return "; ".join(notes)
+
+
+def ceiling_notes(goal: Goal, runs: Mapping[str, list[Run]], ceiling: float) -> str:
+    """Says whether the clients can exceed the goal. The consumer's limit comes from its CPU time."""
+    cpus = 1 if Placement.is_pinned else len(os.sched_getaffinity(0))
+    of_cpus = cpus * median(run.records / run.client_cpu for run in runs["kstore"])
+    needed = goal.reach * median(map(rate_of, runs["kafka"]))
+    outcome = "can exceed" if min(ceiling, of_cpus) > needed else "CANNOT reach"
+    return (
+        f"the clients alone {outcome} {goal.reach:g} times Kafka's rate, {needed:,.0f} records/s. "
+        f"The producer sends {ceiling:,.0f} to brokers that store nothing, and producer and consumer would use all "
+        f"{cpus} CPUs at {of_cpus:,.0f}"
+    )

@@ -1,0 +1,153 @@
+"""The loads A to D: each request carries small batches for many partitions, as it does when records have keys."""
+
+import itertools
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
+from typing import NamedTuple
+
+from benchmarks.side_by_side.brokers import Broker, make_broker, remove, topic
+from benchmarks.side_by_side.cluster import Cluster, rotated
+from benchmarks.side_by_side.crowd import Crowd
+from benchmarks.side_by_side.load import Run
+from benchmarks.side_by_side.machine import memory_mb
+from benchmarks.side_by_side.partitions.clients import KeyedClients
+from benchmarks.side_by_side.partitions.counters import RequestCounter, compiler_seconds
+
+UNLIMITED = 0
+VALUE_BYTES = 500
+# The first second of a client has its connections, its fetch sessions and the first write to each partition.
+LEAD_IN_S = 1.0
+
+RunOnce = Callable[[float], Run]  # for so many seconds
+
+
+class Goal(NamedTuple):
+    """Ratios of kstore's figure to Kafka's."""
+
+    reach: float
+    aim: float | None
+
+
+class Load(NamedTuple):
+    name: str
+    title: str
+    brokers: int
+    partitions: int
+    rate: int  # records per second
+    cpu_goal: Goal | None
+    rate_goal: Goal | None = None
+    is_java: bool = True
+    flushes: bool = False
+    window: int = UNLIMITED  # records that may be unacknowledged
+
+
+REPLICATED = "three brokers, three replicas, 120 partitions, Java clients with random keys"
+FLUSHED = "one broker, flush.messages=1, 16 partitions, Java clients with random keys"
+SPARSE = "three brokers, three replicas, 250 partitions, librdkafka, linger.ms=0"
+# Without a limit the records queue in the producer until its batches are full, and keys make no difference.
+WINDOW = 1000
+LOADS = {
+    load.name: load
+    for load in (
+        Load("load-a", f"A. {REPLICATED}, 1,000 records/s", 3, 120, 1000, Goal(0.4, 0.25)),
+        Load("load-b", f"B. {REPLICATED}, no rate limit", 3, 120, UNLIMITED, Goal(0.5, 0.3), Goal(1.3, 1.6)),
+        Load(
+            "load-b-small",
+            f"B with small batches. {REPLICATED}, at most {WINDOW:,} unacknowledged records",
+            3,
+            120,
+            UNLIMITED,
+            Goal(0.5, 0.3),
+            Goal(1.3, 1.6),
+            window=WINDOW,
+        ),
+        Load("load-c", f"C. {SPARSE}, 200 records/s", 3, 250, 200, Goal(0.3, 0.2), is_java=False),
+        Load("load-d", f"D. {FLUSHED}, 1,000 records/s", 1, 16, 1000, Goal(0.6, 0.4), flushes=True),
+        Load(
+            "load-d-max",
+            f"D at full speed. {FLUSHED}, no rate limit",
+            1,
+            16,
+            UNLIMITED,
+            None,
+            Goal(2.5, None),
+            flushes=True,
+        ),
+    )
+}
+
+
+class Side:
+    """The brokers of one version (see `make_broker`) under one load."""
+
+    def __init__(self, version: str, load: Load, directory: Path, clients: KeyedClients) -> None:
+        self.load = load
+        self._directory = directory
+        self._clients = clients
+        self._cluster = Cluster(version, directory) if load.brokers > 1 else None
+        self.brokers: list[Broker] = (
+            list(self._cluster.brokers.values()) if self._cluster else [make_broker(version, directory / "broker")]
+        )
+        self._counters = [RequestCounter(broker) for broker in self.brokers]
+        self._topic_numbers = itertools.count()
+
+    @property
+    def bootstrap(self) -> str:
+        return ",".join(broker.bootstrap for broker in self.brokers)
+
+    @property
+    def pids(self) -> tuple[int, ...]:
+        return tuple(broker.pid for broker in self.brokers)
+
+    @contextmanager
+    def running(self) -> Iterator["Side"]:
+        self._directory.mkdir(parents=True, exist_ok=True)
+        try:
+            (self._cluster or self.brokers[0]).start()
+            yield self
+        finally:
+            if self._cluster:
+                self._cluster.end()
+            else:
+                self.brokers[0].kill()
+                remove(self.brokers[0])
+
+    @contextmanager
+    def loaded(self) -> Iterator[RunOnce]:
+        """A new topic with connected clients. Deleting it keeps its pages from being written in the other's run."""
+        with self._topic() as name, self._connected(name) as run:
+            run(LEAD_IN_S)
+            yield run
+
+    def observe(self, run: RunOnce, seconds: float) -> Run:
+        """Adds the requests, the compilers' CPU time and the memory to a run."""
+        requests, compiler = self._requests(), compiler_seconds(self.pids)
+        found = run(seconds)
+        return found._replace(
+            compiler_cpu=compiler_seconds(self.pids) - compiler,
+            requests=self._requests() - requests,
+            resident_mb=max(memory_mb(pid) for pid in self.pids),
+        )
+
+    def _requests(self) -> int:
+        return sum(counter.read() for counter in self._counters)
+
+    def _topic(self) -> AbstractContextManager[str]:
+        name = f"{self.load.name}-{next(self._topic_numbers):03}"
+        configs = {"flush.messages": "1"} if self.load.flushes else {}
+        if self._cluster:
+            return self._cluster.topic(name, rotated(self.load.partitions), **configs)
+        return topic(self.brokers[0], name, self.load.partitions, **configs)
+
+    @contextmanager
+    def _connected(self, name: str) -> Iterator[RunOnce]:
+        load = self.load
+        if load.is_java:
+            with self._clients.connected(self.bootstrap, name, load.partitions):
+                yield lambda seconds: self._clients.run(self, seconds, load.rate, load.window)
+            return
+        options = {"producers": 1, "groups": 0, "partitions": load.partitions, "rate": load.rate, "size": VALUE_BYTES}
+        settings = {"acks": "all", "linger__ms": 0, "sticky__partitioning__linger__ms": 0}
+        with Crowd(self, self._directory / "crowd.log", topic=name, **options, **settings) as crowd:
+            yield crowd.run
