@@ -32,6 +32,9 @@ cdef extern from "ks_varint.h" nogil:
     uint8_t *ks_write_varint32(uint8_t *p, int32_t value)
     uint8_t *ks_write_varint64(uint8_t *p, int64_t value)
 
+cdef extern from "ks_crc32c.h" nogil:
+    uint32_t ks_crc32c(uint32_t before, const uint8_t *p, size_t size)
+
 cdef extern from "ks_frame.h" nogil:
     int32_t ks_frame_claim(const uint8_t *p)
     int64_t ks_frame_length(const uint8_t *p, size_t available, int64_t max)

@@ -133,6 +133,12 @@ def test_read_only_buffers_are_not_written_to() -> None:
     batch.set_timestamps(0, batch.max_timestamp)  # nothing to write
 
 
+def test_checksum_is_right_on_both_sides_of_the_size_from_which_the_package_computes_it() -> None:
+    for size in range(960, 990):
+        data = make_batch(1, size=size)
+        assert int.from_bytes(data[17:21], "big") == crc32c(bytes(data[21:]))
+
+
 def test_a_wrong_checksum_is_reported_with_offset_and_position() -> None:
     data = bytearray(3) + make_batch(base_offset=77)
     data[-1] ^= 1
