@@ -11,7 +11,7 @@ EDITABLE := $(BIN)/pip install --quiet --no-build-isolation --config-settings ed
 install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
     'import tomllib; print(*tomllib.load(open("pyproject.toml", "rb"))["project"]["optional-dependencies"]["$(1)"])')
 
-SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/*/*.p[xy][dx] kstore/_native/_os_build.py) setup.py pyproject.toml
+SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/*/*.p[xy][dx]) setup.py pyproject.toml
 
 .DEFAULT_GOAL := build
 .PHONY: help build run test test-fast test-slow stubs docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-figures clean
@@ -23,7 +23,7 @@ $(VENV)/.created: pyproject.toml
 	@$(PYTHON) tests/setup/prepare.py compiler
 	$(PYTHON) -m venv $(VENV)
 	$(BIN)/pip install --quiet --upgrade pip
-	$(BIN)/pip install --quiet "setuptools>=77" "cython>=3.1" "cffi>=1.17"
+	$(BIN)/pip install --quiet "setuptools>=77" "cython>=3.1"
 	touch $@
 
 # Bytecode as after a normal installation. With PYTHONDONTWRITEBYTECODE every start would compile the sources again.

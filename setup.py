@@ -174,5 +174,4 @@ if __name__ == "__main__":
         if core_sources
         else [],
         ext_modules=[extension(source) for source in modules],
-        cffi_modules=[f"{NATIVE}/_os_build.py:ffibuilder"] if (ROOT / NATIVE / "_os_build.py").exists() else [],
     )

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from kstore._native import _os
+from tests import page_cache
 
 ATTEMPTS = 2000
 LINUX = tuple(int(part) for part in platform.release().split("-")[0].split(".")[:2])
@@ -37,7 +37,7 @@ def evict_file(path: Path) -> None:
         for _ in range(ATTEMPTS):
             os.fsync(descriptor)  # whatever is dirty is not dropped
             os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
-            if not _os.cached_pages(descriptor, 0, size):
+            if not page_cache.cached_pages(descriptor, 0, size):
                 return
             time.sleep(0.005)  # a page may be in use for a moment
     finally:
@@ -50,7 +50,7 @@ def read_page(path: Path, position: int) -> bool:
     descriptor = os.open(path, os.O_RDONLY)
     try:
         os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_RANDOM)
-        if _os.cached_pages(descriptor, position, 1):
+        if page_cache.cached_pages(descriptor, position, 1):
             return False
         return os.pread(descriptor, 1, position) != b""
     finally:
@@ -59,7 +59,7 @@ def read_page(path: Path, position: int) -> bool:
 
 def read_one_more_page(*paths: Path) -> None:
     """Brings in the first page of these files that is not cached."""
-    pages = ((path, position) for path in paths for position in range(0, path.stat().st_size, _os.PAGE_SIZE))
+    pages = ((path, position) for path in paths for position in range(0, path.stat().st_size, page_cache.PAGE_SIZE))
     assert any(read_page(path, position) for path, position in pages), "all of them are cached"
 
 

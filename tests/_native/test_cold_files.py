@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from kstore._native import _os
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.index import OffsetIndex, TimeIndex
 from kstore.errors import NotCachedError
+from tests import page_cache
 from tests._native.sample_batches import make_batch
 from tests._native.storage.test_index import (
     BASE,
@@ -151,7 +151,7 @@ def test_one_cold_page_in_the_middle_of_a_slice_is_noticed(cold_path: Path) -> N
     hole = 100 * 4096
     os.pread(descriptor, hole, 0)
     os.pread(descriptor, 1 << 20, hole + 4096)
-    assert not _os.cached_pages(descriptor, hole, 1)
+    assert not page_cache.cached_pages(descriptor, hole, 1)
     os.close(descriptor)
     assert not log.slice(0, 1 << 20).is_cached()
     assert not log.slice(hole - 10, 4096).is_cached()
