@@ -76,11 +76,15 @@ def layers() -> dict[str, int]:
 def listed_order(package: Path) -> list[str]:
     """The files of a package in the order of its docstring; empty when it gives none."""
     docstring = ast.get_docstring(ast.parse((package / "__init__.py").read_text())) or ""
-    listed = re.search(r"in dependency order: ([\w,\s]+)\.", docstring)
+    listed = re.search(r"in\s+dependency\s+order:\s+([\w,\s]+)\.", docstring, re.IGNORECASE)
     return re.split(r",\s+", listed[1].replace("\n", " ").strip()) if listed else []
 
 
 PACKAGES = sorted(source.parent for source in KSTORE.rglob("__init__.py"))
+# These have one module for each API, and no list.
+BY_API = [KSTORE / "protocol" / "messages", KSTORE / "server" / "handlers"]
+# The top-level package lists layers instead.
+ORDERED_PACKAGES = [package for package in PACKAGES if package not in (KSTORE, *BY_API)]
 
 
 def test_each_package_and_shared_module_has_a_layer() -> None:
@@ -113,12 +117,14 @@ def test_files_import_only_earlier_files_of_their_package(package: Path) -> None
                 assert order.index(other) < order.index(own), f"{own} imports {other}, which is listed later"
 
 
-@pytest.mark.parametrize("package", PACKAGES, ids=lambda package: module_name(package / "__init__.py"))
+@pytest.mark.parametrize("package", ORDERED_PACKAGES, ids=lambda package: module_name(package / "__init__.py"))
 def test_package_order_lists_all_files(package: Path) -> None:
     order = listed_order(package)
     files = {source.stem for source in package.iterdir() if source.suffix in (".py", ".pyx")} - {"__init__"}
-    packages = {inner.name for inner in PACKAGES if inner.parent == package and package != KSTORE}
-    assert not order or files | packages <= set(order), "list it in the docstring of the package's __init__.py"
+    packages = {inner.name for inner in PACKAGES if inner.parent == package}
+    assert order, "end the docstring of the package's __init__.py with: In dependency order: a, b, c."
+    assert not (files | packages) - set(order), "list it in the docstring of the package's __init__.py"
+    assert not set(order) - {source.stem for source in package.iterdir()}, "the list names a file that does not exist"
 
 
 @pytest.mark.parametrize("package", PACKAGES, ids=lambda package: module_name(package / "__init__.py"))
