@@ -3,15 +3,29 @@
 Each returns False if that is not possible, for example because OpenSSL is linked into the interpreter.
 """
 
-import ctypes
 import ssl
 import sys
 from functools import cache
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from cffi import FFI
 
 # Up to this version, the SSL_CTX pointer is known to be the first field of an SSLContext (Modules/_ssl.c).
 LAST_KNOWN_PYTHON = (3, 14)
 SSL_CTRL_SET_SESS_CACHE_MODE = 44
 SSL_CTRL_SET_DH_AUTO = 118
+
+DECLARATIONS = """
+    typedef struct ssl_ctx_st SSL_CTX;
+    typedef struct stack_st_X509_NAME X509_NAMES;
+
+    unsigned long OpenSSL_version_num(void);
+    int SSL_CTX_set_ciphersuites(SSL_CTX *context, const char *names);
+    long SSL_CTX_ctrl(SSL_CTX *context, int command, long number, void *pointer);
+    X509_NAMES *SSL_load_client_CA_file(const char *path);
+    void SSL_CTX_set_client_CA_list(SSL_CTX *context, X509_NAMES *names);
+"""
 
 
 def set_tls13_suites(context: ssl.SSLContext, names: list[str]) -> bool:
@@ -24,14 +38,14 @@ def enable_dhe(context: ssl.SSLContext) -> bool:
     library = _library()
     if library is None:
         return False
-    return bool(library.SSL_CTX_ctrl(_pointer(context), SSL_CTRL_SET_DH_AUTO, ctypes.c_long(1), None))
+    return bool(library.SSL_CTX_ctrl(_pointer(context), SSL_CTRL_SET_DH_AUTO, 1, _ffi().NULL))
 
 
 def disable_session_cache(context: ssl.SSLContext) -> bool:
     """Turns off OpenSSL's session cache, which would keep up to 20,480 sessions of TLS 1.2 after their connections."""
     library = _library()
     if library is not None:
-        library.SSL_CTX_ctrl(_pointer(context), SSL_CTRL_SET_SESS_CACHE_MODE, ctypes.c_long(0), None)
+        library.SSL_CTX_ctrl(_pointer(context), SSL_CTRL_SET_SESS_CACHE_MODE, 0, _ffi().NULL)
     return library is not None
 
 
@@ -41,22 +55,33 @@ def announce_authorities(context: ssl.SSLContext, pem_path: str) -> bool:
     if library is None:
         return False
     names = library.SSL_load_client_CA_file(pem_path.encode())
-    library.SSL_CTX_set_client_CA_list(_pointer(context), ctypes.c_void_p(names))
-    return names is not None
+    library.SSL_CTX_set_client_CA_list(_pointer(context), names)
+    return bool(names)
 
 
 @cache
-def _library() -> ctypes.CDLL | None:
+def _ffi() -> "FFI":
+    """Imports cffi on first use, because its C parser would slow the start of a broker without TLS."""
+    from cffi import FFI
+
+    ffi = FFI()
+    ffi.cdef(DECLARATIONS)
+    return ffi
+
+
+@cache
+def _library() -> Any:
+    """The functions of `DECLARATIONS`, or None."""
     if sys.implementation.name != "cpython" or sys.version_info[:2] > LAST_KNOWN_PYTHON:
         return None
     try:
-        library = ctypes.CDLL(getattr(sys.modules["_ssl"], "__file__", None))
-        library.SSL_load_client_CA_file.restype = ctypes.c_void_p
-        library.OpenSSL_version_num.restype = ctypes.c_ulong
+        library: Any = _ffi().dlopen(getattr(sys.modules["_ssl"], "__file__", None))
+        # A missing symbol raises AttributeError.
+        is_same = library.OpenSSL_version_num() == ssl.OPENSSL_VERSION_NUMBER and library.SSL_load_client_CA_file
     except (OSError, AttributeError):
         return None
-    return library if library.OpenSSL_version_num() == ssl.OPENSSL_VERSION_NUMBER else None
+    return library if is_same else None
 
 
-def _pointer(context: ssl.SSLContext) -> ctypes.c_void_p:
-    return ctypes.c_void_p.from_address(id(context) + object.__basicsize__)
+def _pointer(context: ssl.SSLContext) -> Any:
+    return _ffi().cast("SSL_CTX **", id(context) + object.__basicsize__)[0]
