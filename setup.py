@@ -3,6 +3,7 @@
 KSTORE_STRICT=1    warnings are errors in our own C (set by the Makefile, not for users' compilers)
 KSTORE_SANITIZE=1  AddressSanitizer and UBSan in C and Cython (`make sanitize`)
 KSTORE_PROFILE=1   keep frame pointers, for perf
+KSTORE_UNOPTIMIZED=1  -O0, for the fastest build (the simulator's mutants)
 """
 
 import os
@@ -29,8 +30,11 @@ CORES = len(os.sched_getaffinity(0))
 STRICT = os.environ.get("KSTORE_STRICT") == "1"
 SANITIZE = os.environ.get("KSTORE_SANITIZE") == "1"
 PROFILE = os.environ.get("KSTORE_PROFILE") == "1"
+UNOPTIMIZED = os.environ.get("KSTORE_UNOPTIMIZED") == "1"
 
 optimize = ["-O1", "-g", "-fno-omit-frame-pointer"] if SANITIZE else ["-O2", "-g0"]
+if UNOPTIMIZED:
+    optimize += ["-O0"]
 if PROFILE:
     optimize += ["-g", "-fno-omit-frame-pointer"]
 sanitizers = ["-fsanitize=address,undefined", "-fno-sanitize-recover=undefined"] if SANITIZE else []

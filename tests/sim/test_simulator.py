@@ -2,7 +2,6 @@
 
 import io
 import json
-import multiprocessing
 import os
 import random
 import subprocess
@@ -77,8 +76,8 @@ def test_the_same_seed_gives_the_same_trace_with_any_object_addresses() -> None:
 def broken(rule: str, seeds: range) -> str | None:
     """Returns the first violation with the mutant of a rule. A child process keeps the mutant out of other tests."""
     (mutant,) = [each for each in MUTANTS if each.rule == rule]
-    with multiprocessing.get_context("fork").Pool(1, initializer=mutant.apply) as pool:
-        return pool.apply(first_violation, (seeds,))
+    with mutant.prepared() as start, start(1) as process:
+        return process.submit(first_violation, seeds).result()
 
 
 def first_violation(seeds: range) -> str | None:

@@ -1,18 +1,17 @@
 """Runs the simulator over seeds until each mutant is found, and writes the table."""
 
 import argparse
-import contextlib
-import multiprocessing
 import os
 import sys
 import time
+from concurrent.futures import Future
+from concurrent.futures.process import BrokenProcessPool
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from tests.sim.mutants.mutant import Mutant
+from tests.sim.mutants.checks import failing_test, violation_of
+from tests.sim.mutants.mutant import Mutant, StartProcesses
 from tests.sim.mutants.rules import MUTANTS
-from tests.sim.plan import plan_of
-from tests.sim.world import simulate
 
 TABLE = Path("tests/sim/mutants/table.md")
 FIRST_SEED = 1
@@ -26,25 +25,24 @@ class Found(NamedTuple):
     seconds: float
 
 
-def apply(mutant: Mutant) -> None:
-    mutant.apply()
-
-
-def violation_of(seed: int) -> tuple[int, str | None]:
-    return seed, simulate(plan_of(seed)).violation
-
-
-def search(mutant: Mutant, *, most: int, jobs: int) -> Found:
+def search(mutant: Mutant, start: StartProcesses, *, most: int, jobs: int) -> Found:
     began = time.monotonic()
-    context = multiprocessing.get_context("fork")
-    count = 0
-    with context.Pool(jobs, initializer=apply, initargs=(mutant,)) as pool:
-        for seed, violation in pool.imap_unordered(violation_of, range(FIRST_SEED, FIRST_SEED + most)):
-            count += 1
+    with start(jobs) as processes:
+        runs = [processes.submit(violation_of, FIRST_SEED + number) for number in range(most)]
+        for number, run in enumerate(runs):
+            violation = result_of(run)
             if violation is not None:
-                pool.terminate()
-                return Found(mutant, seed, count, violation, time.monotonic() - began)
-    return Found(mutant, None, count, "", time.monotonic() - began)
+                processes.shutdown(cancel_futures=True)
+                return Found(mutant, FIRST_SEED + number, number + 1, violation, time.monotonic() - began)
+    return Found(mutant, None, most, "", time.monotonic() - began)
+
+
+def result_of(check: Future[str] | Future[str | None]) -> str | None:
+    """Broken native code can crash its process, which also reveals the mutant."""
+    try:
+        return check.result()
+    except BrokenProcessPool:
+        return "the process crashed"
 
 
 # The tests that run for a mutant that names none.
@@ -56,41 +54,18 @@ TESTS = (
 )
 
 
-class FirstFailure:
-    """A pytest plugin that records the name of the first failed test."""
-
-    def __init__(self) -> None:
-        self.name = ""
-
-    def pytest_runtest_logreport(self, report: Any) -> None:
-        if report.failed and not self.name:
-            self.name = report.nodeid
+def ask_named_tests(mutant: Mutant, start: StartProcesses) -> str | None:
+    with start(1) as process:
+        return result_of(process.submit(failing_test, mutant.named_tests or TESTS))
 
 
-def failing_test(mutant: Mutant) -> str:
-    """Returns the first named test that fails. Call it in a child process, because the mutant cannot be undone."""
-    import pytest
-
-    mutant.apply()
-    plugin = FirstFailure()
-    with open(os.devnull, "w") as nowhere, contextlib.redirect_stdout(nowhere):
-        options = ["-q", "-x", "-n0", "-p", "no:cacheprovider", "-m", "not kafka and not slow"]
-        pytest.main([*options, *(mutant.named_tests or TESTS)], plugins=[plugin])
-    return plugin.name
-
-
-def ask_named_tests(mutant: Mutant) -> str:
-    with multiprocessing.get_context("fork").Pool(1) as pool:
-        return pool.apply(failing_test, (mutant,))
-
-
-def row(found: Found) -> str:
+def row(found: Found, start: StartProcesses) -> str:
     mutant = found.mutant
     if found.seed is not None:
         first_line = found.violation.splitlines()[0].replace("|", "/")
         by, seeds = f"the simulator: {first_line[:110]}", str(found.seeds)
     else:
-        test = ask_named_tests(mutant)
+        test = ask_named_tests(mutant, start)
         by, seeds = f"`{test}`" if test else "nobody", f"not in {found.seeds}" if found.seeds else "-"
     return f"| {mutant.rule} | {mutant.broken} | {by} | {seeds} |"
 
@@ -122,8 +97,9 @@ def main(arguments: list[str] | None = None) -> int:
     rows = read_rows(options.table)
     missed = 0
     for mutant in wanted:
-        found = search(mutant, most=options.most, jobs=options.jobs)
-        rows[mutant.rule] = row(found)
+        with mutant.prepared() as start:
+            found = search(mutant, start, most=options.most, jobs=options.jobs)
+            rows[mutant.rule] = row(found, start)
         missed += "| nobody |" in rows[mutant.rule]
         print(f"{rows[mutant.rule]} {found.seconds:.0f} s", flush=True)
         write_table(options.table, rows)
