@@ -21,7 +21,7 @@ from kstore.cluster.metadata_replay import KRAFT_VERSION, MAX_BATCH_BYTES, Metad
 from kstore.cluster.quorum_state import QuorumState, read_quorum_state, write_quorum_state
 from kstore.cluster.records import ImageBuilder, encode_at_level
 from kstore.cluster.snapshot import SnapshotId, find_snapshots, remove_unfinished, write_snapshot
-from kstore.errors import KafkaError, RecordListTooLargeError
+from kstore.errors import DiskWaitError, KafkaError, RecordListTooLargeError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.partition.append import COORDINATOR
@@ -61,6 +61,30 @@ class MetadataWrite:
     def run(self) -> None:
         if self.job is not None:
             self.job.run()
+
+
+class Preparation:
+    """The fsyncs before the first change after a start. Call `run` in any thread, then
+    `MetadataLog.complete_preparation`."""
+
+    __slots__ = ("error", "job", "log", "state")
+
+    def __init__(self, log: PartitionLog, state: QuorumState | None, job: FlushJob | None) -> None:
+        self.log = log
+        self.state = state
+        self.job = job
+        self.error: OSError | None = None
+
+    def run(self) -> None:
+        with self.log.log_dir.space.loan():
+            try:
+                if self.state is not None:
+                    write_quorum_state(self.log.directory.path, self.state)
+            except OSError as error:
+                self.error = error
+                return
+            if self.job is not None:
+                self.job.run()
 
 
 class SnapshotWrite:
@@ -296,18 +320,33 @@ class MetadataLog:
         self.image = write.image
 
     def _lead(self) -> None:
-        """Writes our leader epoch to quorum-state before the first record of this epoch."""
-        if self._leads:
-            return
+        preparation = self.begin_preparation()
+        if preparation is not None:
+            preparation.run()
+            self.complete_preparation(preparation)
+
+    def begin_preparation(self) -> Preparation | None:
+        """The fsyncs that the next `append` would wait for; None if there are none. They write our leader epoch to
+        quorum-state before the first record of this epoch. Raises KafkaStorageError."""
         self._log.log_dir.check()
-        node_id = self._controller.node_id
-        version = self._quorum.version if self._quorum else int(KRAFT_VERSION in self._control)
-        state = QuorumState(self.epoch, node_id, version, (node_id,))
+        job = state = None
         try:
-            write_quorum_state(self.directory, state)
-        except OSError as error:
-            raise self._log.log_dir.io_error("writing quorum-state", error) from error
+            self._log.prepare_append(self.epoch, self._log.log_end_offset, wait=False)
+        except DiskWaitError:
+            job = self._log.begin_sync(with_new_epochs=False)
+        if not self._leads:
+            node_id = self._controller.node_id
+            version = self._quorum.version if self._quorum else int(KRAFT_VERSION in self._control)
+            state = QuorumState(self.epoch, node_id, version, (node_id,))
+        return None if job is None and state is None else Preparation(self._log, state, job)
+
+    def complete_preparation(self, preparation: Preparation) -> None:
+        """Raises KafkaStorageError if it has failed."""
+        if preparation.error is not None:
+            raise self._log.log_dir.io_error("writing quorum-state", preparation.error) from preparation.error
         self._leads = True
+        if preparation.job is not None:
+            self._log.complete_sync(preparation.job)
 
     # --- snapshots ---
 

@@ -180,7 +180,7 @@ class LocalHost(Guard):
                 if partition in self._flushing:
                     self._flushed.wait()
                     continue
-                job = log.begin_flush()
+                job = log.begin_flush(is_awaited=log.must_flush)
                 if job is None:
                     return  # truncated meanwhile
                 self._flushing.add(partition)

@@ -8,19 +8,21 @@ import asyncio
 import contextlib
 import logging
 from asyncio.tasks import sleep
-from collections import deque
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 from kstore.isolation import isolated
 from kstore.log.cleaner.cleaner import CleaningWork
-from kstore.log.dirs.background_work import FlushWork, RetentionWork, Work
+from kstore.log.dirs.background_work import FlushWork, RetentionWork, SyncWork, Work
 from kstore.log.dirs.incarnation import end_incarnation
 from kstore.log.dirs.space_check import SpaceCheck
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.disk_space import RESERVE_BYTES
 from kstore.server.context import Context
 from kstore.server.network.listener import SWEEP_MS, Listeners
+from kstore.server.requests.disk_threads import DiskWork, resolve
+from kstore.server.time_slices import TimeSlices
 from kstore.server.topics.catalog import Topics
 from kstore.server.topics.metadata_snapshot import write_snapshot
 
@@ -31,8 +33,6 @@ SPACE_CHECK_MS = 500
 MOST_CLEANERS = 64
 METADATA_CHECK_MS = 1000
 CLEANER_CHECK_MS = 250
-# Work of a tick that runs in a thread for this long is then completed on the event loop.
-RUN_MS = 20
 
 
 def space_checks(context: Context) -> list[SpaceCheck]:
@@ -94,22 +94,21 @@ class Tasks:
         """Runs the flushes, checkpoints, retention and deletions that are due, and takes the partitions of failed
         directories offline."""
         replicas, clock = self._context.replicas, self._context.clock
-        waiting: deque[Work] = deque()
-        for work in replicas.logs.tick(clock.now_ms(), clock.monotonic_ms()):
-            if isinstance(work, RetentionWork):
-                self._retentions[work.log] = work
-            else:
-                waiting.append(work)
+        due = replicas.logs.tick(clock.now_ms(), clock.monotonic_ms())
+        slices = TimeSlices(self._context.deliver.end_turn)
+        # Flushes and syncs run at the same time. Other work keeps its order, because the checkpoints have one.
+        syncs: list[Work] = [work for work in due if isinstance(work, FlushWork | SyncWork)]
+        others = [work for work in due if not isinstance(work, FlushWork | SyncWork | RetentionWork)]
+        running = self._start_work([*([others] if others else []), *([work] for work in syncs)])
+        while replicas.logs.has_pending_retention and not self._stopping:
+            await slices.give_way()
+            due += replicas.logs.continue_retention(clock.now_ms())
+        self._retentions.update((work.log, work) for work in due if isinstance(work, RetentionWork))
         if self._retentions and self._retaining is None:
             self._retaining = self._context.loop.create_task(self._retain())
-        while waiting:
-            if self._stopping:
-                return  # Logs are flushed when they are closed, and the next start finds what is left to delete.
-            for work in await self._context.loop.run_in_executor(None, self._run_some, waiting):
-                with isolated("completing %s", type(work).__name__):
-                    work.complete(clock.now_ms())
-                    if isinstance(work, FlushWork):
-                        self._tell_of_flush(work)
+        await running
+        if self._stopping:
+            return
         for path, topic_partitions in replicas.logs.take_failed_dirs().items():
             self._context.deliver(replicas.take_offline(topic_partitions, f"log directory {path} has failed"))
             if self._context.cluster is not None:
@@ -133,23 +132,41 @@ class Tasks:
         else:
             context.require_cluster().full_disk_handover.check(has_space_again=has_space_again)
 
-    def _run_some(self, waiting: deque[Work]) -> list[Work]:
-        """Runs work in a thread until `RUN_MS` have passed, and returns it.
+    def _start_work(self, groups: list[list[Work]]) -> "asyncio.Future[None]":
+        """Runs each group in a disk thread, after all work that requests wait for. The future ends with the last."""
+        done: asyncio.Future[None] = self._context.loop.create_future()
+        remaining = len(groups)
 
-        A switch between threads costs more than the sync of a small file, and there may be thousands.
-        """
-        done: list[Work] = []
-        clock = self._context.clock
-        end_ms = clock.monotonic_ms() + RUN_MS
-        while waiting and (not done or clock.monotonic_ms() < end_ms):
-            work = waiting.popleft()
+        def complete(finished: list[Work], _error: BaseException | None) -> None:
+            nonlocal remaining
+            for work in finished:
+                with isolated("completing %s", type(work).__name__):
+                    work.complete(self._context.clock.now_ms())
+                    if isinstance(work, FlushWork):
+                        self._tell_of_flush(work)
+            remaining -= 1
+            if not remaining:
+                resolve(done, None)
+
+        for group in groups:
+            finished: list[Work] = []
+            work = DiskWork(partial(self._run_group, group, finished), partial(complete, finished))
+            self._context.disk_threads.submit(work, is_urgent=False)
+        if not groups:
+            done.set_result(None)
+        return done
+
+    def _run_group(self, group: list[Work], finished: list[Work]) -> None:
+        """Runs in a thread, and adds the work that has run to `finished`."""
+        for work in group:
+            if self._stopping:
+                return  # Logs are flushed when they are closed, and the next start finds what is left to delete.
             with isolated("running %s", type(work).__name__):
                 if isinstance(work, FlushWork):
                     self._context.flusher.run_measured(work)
                 else:
                     work.run()
-                done.append(work)
-        return done
+                finished.append(work)
 
     async def _retain(self) -> None:
         """Runs the retention of the waiting logs, one after the other."""

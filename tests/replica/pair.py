@@ -130,7 +130,10 @@ class Broker:
         effects = self.fetcher.on_fetch_response(
             FetchResponse(responses=[topic]), now_ms=NOW, monotonic_ms=monotonic_ms
         )
-        return effects + sync_blocked(self.fetcher, monotonic_ms)
+        effects += sync_blocked(self.fetcher, monotonic_ms)
+        if data.diverging_epoch.epoch >= 0:
+            sync(self.log)  # The next append would wait for it, and need another fetch.
+        return effects
 
     def content(self) -> bytes:
         return b"".join(file.read_bytes() for file in sorted(self.directory.glob("*.log")))

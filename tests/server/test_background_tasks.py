@@ -14,7 +14,7 @@ from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterC
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.rate_limited_logger import RateLimitedLogger
-from kstore.server.background_tasks import RUN_MS, Tasks
+from kstore.server.background_tasks import Tasks
 from kstore.server.responses import new_producer_id
 from kstore.server.topics import catalog
 from tests.fix_broker import batch
@@ -153,7 +153,7 @@ def test_failed_directory_ends_the_incarnation_and_is_reported(start_broker, tmp
         broker.call(lambda app: setattr(app.context, "cluster", None))
 
 
-def test_short_work_shares_a_thread_call_and_slow_work_is_completed_at_once(broker, monkeypatch):
+def test_work_other_than_flushes_keeps_its_order_in_one_thread(broker, monkeypatch):
     class Piece:
         def __init__(self, name, milliseconds=0):
             self.name, self.milliseconds = name, milliseconds
@@ -171,9 +171,9 @@ def test_short_work_shares_a_thread_call_and_slow_work_is_completed_at_once(brok
     def tend(app):
         monkeypatch.setattr(app.context, "clock", clock)
         tick = app.logs.tick
-        app.logs.tick = lambda *now: [Piece("a"), Piece("b", RUN_MS), Piece("c")]
+        app.logs.tick = lambda *now: [Piece("a"), Piece("b", 100), Piece("c")]
         app.context.loop.call_soon(setattr, app.logs, "tick", tick)
         return app.tasks.tend_logs()
 
     broker.run(tend)
-    assert events == ["run a", "run b", "complete a", "complete b", "run c", "complete c"]
+    assert events == ["run a", "run b", "run c", "complete a", "complete b", "complete c"]

@@ -11,7 +11,7 @@ from collections.abc import Container, Mapping
 from errno import ENOENT
 from typing import TYPE_CHECKING, NamedTuple
 
-from kstore.errors import KafkaError, KafkaStorageError, KstoreError, NotCachedError
+from kstore.errors import DiskWaitError, KafkaError, KafkaStorageError, KstoreError, NotCachedError
 from kstore.log.cleaner.cleanable import Cleanable, LogFacts, SegmentFacts, cleanable
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.cleaner.steps import RENAME, SWAP, WAIT, SyncFailedError
@@ -169,7 +169,11 @@ class LogCleaner:
         log, part = found
         try:
             # Finish pending segment replacements, because the previous cleaning may have ended between SWAP and RENAME.
-            log.finish_replacements()
+            log.finish_replacements(wait=False)
+        except DiskWaitError:
+            log.log_dir.unsynced_partitions[log.topic_partition] = None
+            self._rest = Delay(now_ms, self.config.backoff_ms)
+            return None
         except KafkaStorageError:
             self._rest = Delay(now_ms, self.config.backoff_ms)
             return None

@@ -7,7 +7,7 @@ cleaner-offset-checkpoint          records below it are compacted
 """
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from kstore.log.dirs.background_work import CheckpointWork
 from kstore.log.partition.partition_log import PartitionLog
@@ -106,3 +106,11 @@ class Checkpoints:
         for name, checkpoint in log_dir.checkpoints.items():
             if checkpoint.has_entry(topic_partition):
                 checkpoint.write(self._offsets(log_dir, name))
+
+    def begin_removal(self, log_dir: LogDir, keys: Sequence[TopicPartition]) -> list[CheckpointWork]:
+        """`remove_entries` for partitions that do not exist, as work for another thread."""
+        return [
+            CheckpointWork(log_dir, checkpoint.begin_replacement(self._offsets(log_dir, name)))
+            for name, checkpoint in log_dir.checkpoints.items()
+            if checkpoint.has_any_entry(keys)
+        ]

@@ -7,11 +7,12 @@ directory, or to the one with the fewest partitions (LogManager.getOrCreateLog, 
 import logging
 import os
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 
 from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
+from kstore.log.dirs.background_work import CheckpointWork
 from kstore.log.dirs.checkpoints import Checkpoints, logs_in
 from kstore.log.dirs.deleted_partitions import DeletedPartitions, rename_for_delete
 from kstore.log.dirs.load_dirs import IsStray, LogDirLoader, PartitionDir
@@ -208,6 +209,14 @@ class LogTable:
             self.logs[topic_partition] = log
             return log
         raise KafkaStorageError(f"no log directory can take {topic_partition}")
+
+    def prepare_creation(self, keys: Iterable[TopicPartition]) -> list[CheckpointWork]:
+        """Work that removes the checkpoint entries of deleted partitions with these names, to run in this order.
+
+        `get_or_create` would do it otherwise, and wait for the disk.
+        """
+        missing = [key for key in keys if key not in self.logs and key not in self.offline]
+        return [work for log_dir in self.live_dirs for work in self._checkpoints.begin_removal(log_dir, missing)]
 
     def _candidates(self, dirs: list[LogDir], directory_id: bytes | None, path: str) -> list[LogDir]:
         """Directories for a new partition: the requested one first, or else sorted by their number of partitions.

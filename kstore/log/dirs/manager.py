@@ -10,6 +10,7 @@ import os
 from collections import Counter, deque
 from collections.abc import Iterable, Sequence
 from functools import partial
+from itertools import islice
 
 from kstore.errors import KafkaError, KafkaStorageError, NotCachedError
 from kstore.isolation import isolated
@@ -62,8 +63,12 @@ class LogManager(LogTable):
 
     # Maximum number of flushes that a tick begins. Each costs the owner's thread some tens of microseconds.
     FLUSHES_PER_TICK = 16
+    # Maximum number of syncs that a tick begins in each directory. An append does not wait for the next tick.
+    SYNCS_PER_TICK = 1024
     # Maximum number of logs whose unused files a tick closes. It looks at each of their segments.
     RELEASES_PER_TICK = 256
+    # Maximum number of logs that one slice of retention looks at. Each may roll a segment and rename its files.
+    RETENTIONS_PER_SLICE = 16
 
     def __init__(
         self,
@@ -96,6 +101,7 @@ class LogManager(LogTable):
         self.broker_epoch = broker_epoch
         self.flushing: set[PartitionLog] = set()
         self._to_flush: deque[PartitionLog] = deque()
+        self._to_retain: deque[PartitionLog] = deque()
         self._flush_round_open = False
         self._flush_delays: Delays[PartitionLog] = Delays()
         self._idle_segments = IdleSegments()
@@ -129,7 +135,8 @@ class LogManager(LogTable):
                 with isolated("%s: expiring producers", log.topic_partition):
                     log.remove_expired_producers(now_ms)
         if self._is_due("retention", monotonic_ms):
-            work += self._delete_old_segments(self.logs.values(), now_ms)
+            self._to_retain = self._to_retain or deque(self.logs.values())
+        work += self.continue_retention(now_ms)
         if self._is_due("full_disk", monotonic_ms):
             work += self._free_space(now_ms)
         if self._is_due("idle_segments", monotonic_ms) and self.cleaner.config.enable:
@@ -157,6 +164,16 @@ class LogManager(LogTable):
         work += start_offsets
         work += self._deletions(now_ms, monotonic_ms)
         return work
+
+    @property
+    def has_pending_retention(self) -> bool:
+        """True while `continue_retention` has logs left. Later ticks would do them too."""
+        return bool(self._to_retain)
+
+    def continue_retention(self, now_ms: int) -> list[Work]:
+        """Applies retention to the next logs of this round."""
+        count = min(len(self._to_retain), self.RETENTIONS_PER_SLICE)
+        return self._delete_old_segments([self._to_retain.popleft() for _ in range(count)], now_ms)
 
     def _is_due(self, name: str, monotonic_ms: int) -> bool:
         if monotonic_ms < self._due[name]:
@@ -247,8 +264,8 @@ class LogManager(LogTable):
         """Syncs the files of new partitions, so that their first appends do not wait for it, and new epochs."""
         work: list[Work] = []
         for log_dir in self.live_dirs:
-            created, log_dir.unsynced_partitions = log_dir.unsynced_partitions, {}
-            for topic_partition in created:
+            for topic_partition in list(islice(log_dir.unsynced_partitions, self.SYNCS_PER_TICK)):
+                del log_dir.unsynced_partitions[topic_partition]
                 log = self.logs.get(topic_partition)
                 with isolated("%s: first sync", topic_partition):
                     try:
@@ -308,7 +325,7 @@ class LogManager(LogTable):
     def run_due(self, now_ms: int, monotonic_ms: int | None = None) -> int:
         """Does all work that is due in this thread, and returns how many pieces it was. For tests."""
         done = 0
-        while work := self.tick(now_ms, now_ms if monotonic_ms is None else monotonic_ms):
+        while (work := self.tick(now_ms, now_ms if monotonic_ms is None else monotonic_ms)) or self._to_retain:
             for piece in work:
                 piece.run()
                 piece.complete(now_ms)

@@ -17,6 +17,7 @@ class Durability:
     __slots__ = (
         "changes",
         "checkpoints",
+        "cut_segment",
         "end_offset",
         "has_stale_epochs",
         "identity_change",
@@ -52,6 +53,8 @@ class Durability:
         self.txn_index_base = -1
         # True if an append waits until the epoch file has lost the entries of truncated records.
         self.has_stale_epochs = False
+        # The segment of the last truncation, until it is synced. Appends wait for that.
+        self.cut_segment: Segment | None = None
         # Lowered checkpoints that a truncation waits for.
         self.checkpoints: list[Replacement] = []
 

@@ -122,7 +122,7 @@ def flush(log: LogState, *, now_ms: int) -> None:
 
 
 def begin_sync(log: LogState, *, with_new_epochs: bool = True) -> FlushJob | None:
-    """A job for all that an append or a truncation waits for. It syncs no records. None if there is nothing to do.
+    """A job for all that an append or a truncation waits for. None if there is nothing to do.
 
     No append waits for new epochs, so a job that is awaited leaves them out. Raises KafkaStorageError.
     """
@@ -131,11 +131,18 @@ def begin_sync(log: LogState, *, with_new_epochs: bool = True) -> FlushJob | Non
     job = FlushJob(log, 0)
     if with_new_epochs or durability.has_stale_epochs:
         job.epochs = log.leader_epoch_cache.begin_write(log.log_end_offset, is_stale=durability.has_stale_epochs)
+    cut = job.cut_segment = durability.cut_segment
+    if cut is not None and log.segments.get(cut.base_offset) is cut:
+        # Sync the truncation, or a power loss could bring old records back beside new segments and new epochs.
+        try:
+            job.records.append(cut.records)
+        except OSError as error:
+            raise log.log_dir.io_error(f"flushing {log.topic_partition}", error) from error
     job.checkpoints, durability.checkpoints = durability.checkpoints, []
     durability.has_stale_epochs = False
     if durability.is_blocking:
         job.changes = durability.changes
-    return job if job.changes or job.epochs is not None or job.checkpoints else None
+    return job if job.changes or job.epochs is not None or job.checkpoints or cut is not None else None
 
 
 def complete_sync(log: LogState, job: FlushJob) -> None:
@@ -145,6 +152,8 @@ def complete_sync(log: LogState, job: FlushJob) -> None:
         raise report(f"flushing {log.topic_partition}", job.error) from job.error
     if job.epochs is not None:
         log.leader_epoch_cache.complete_write(job.epochs)
+    if job.cut_segment is not None and job.truncations == log._truncations:
+        log.durability.cut_segment = None
 
 
 def wait_for_disk(log: LogState, wait: bool) -> None:
@@ -170,7 +179,7 @@ def prepare_append(log: LogState, leader_epoch: int, first_offset: int, wait: bo
     if epochs.has_stale_entries(log.log_end_offset):
         durability.has_stale_epochs = True
         wait_for_disk(log, wait)
-    elif durability.is_blocking:
+    elif durability.is_blocking or durability.cut_segment is not None:
         wait_for_disk(log, wait)
     log._unsynced = False
     if epochs.dirty:

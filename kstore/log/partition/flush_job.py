@@ -27,6 +27,7 @@ class FlushJob:
     __slots__ = (
         "changes",
         "checkpoints",
+        "cut_segment",
         "directory",
         "durability",
         "epochs",
@@ -53,6 +54,7 @@ class FlushJob:
         self.changes = 0
         self.epochs: EpochWrite | None = None
         self.checkpoints: Sequence[Replacement] = ()
+        self.cut_segment: Segment | None = None
         self.obsolete_snapshot = -1
         self.sealed: Sequence[Segment] = ()
         self.snapshots: Sequence[int] = ()

@@ -468,6 +468,7 @@ class PartitionLog(LogState):
         self._unsynced = True  # The epoch file may have stale entries now.
         self.durability.on_names_changed()
         self.durability.txn_index_base = -1
+        self.durability.cut_segment = self._active
         self.log_end_offset = end_offset
         self.log_start_offset = log_start_offset
         self.recovery_point = min(self.recovery_point, end_offset)

@@ -9,7 +9,7 @@ lock, for which it would wait as long as an fsync takes.
 """
 
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from threading import Lock
 
 from kstore.log.storage.checkpoint_file import read_offsets, write_offsets
@@ -57,7 +57,10 @@ class OffsetCheckpoint:
 
     def has_entry(self, topic_partition: TopicPartition) -> bool:
         """True if the file has an entry for a partition, or may get one from a pending replacement."""
-        return any(topic_partition in each for each in self._contents())
+        return self.has_any_entry([topic_partition])
+
+    def has_any_entry(self, keys: Sequence[TopicPartition]) -> bool:
+        return any(key in each for each in self._contents() for key in keys)
 
     def begin_replacement(self, offsets: Mapping[TopicPartition, int]) -> "Replacement":
         """A replacement of the file, for another thread. The caller must not change `offsets` afterwards."""

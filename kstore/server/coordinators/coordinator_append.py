@@ -1,12 +1,13 @@
 """Batches that the broker itself appends: records of its coordinators, and markers of transactions."""
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
 from kstore._native.batches.builder import control_batch
 from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
 from kstore.coordinator.writes import Marker
-from kstore.errors import KafkaError, NotLeaderOrFollowerError, RequestTimedOutError
+from kstore.errors import DiskWaitError, KafkaError, NotLeaderOrFollowerError, RequestTimedOutError
 from kstore.log.partition.append import COORDINATOR
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
@@ -56,13 +57,27 @@ class CoordinatorAppend:
         self.error: KafkaError | None = None
         self.is_done = False
 
-    def start(self, key: TopicPartition, batch: bytearray, *, leader_epoch: int | None = None) -> None:
-        """Appends the batch. With a `leader_epoch`, the append fails in any other epoch."""
+    def start(
+        self,
+        key: TopicPartition,
+        batch: bytearray,
+        *,
+        leader_epoch: int | None = None,
+        check: Callable[[], None] | None = None,
+    ) -> None:
+        """Appends the batch. With a `leader_epoch`, the append fails in any other epoch. `check` may refuse it with a
+        KafkaError, and is called again after a wait for the disk."""
         context = self._context
         try:
+            if check is not None:
+                check()
             partition = context.replicas.get(*key)
             if leader_epoch is not None and (partition.leader is None or partition.leader.epoch != leader_epoch):
                 raise NotLeaderOrFollowerError(f"{key} has another leader")
+            if self._needs_disk(partition):
+                retry = partial(self.start, key, batch, leader_epoch=leader_epoch, check=check)
+                context.flusher.when_writable(partition, partial(self._on_writable, retry))
+                return
             info, effects = partition.append_as_leader(
                 batch, 0, len(batch), required_acks=self._acks, now_ms=context.clock.now_ms(), origin=COORDINATOR
             )
@@ -75,21 +90,41 @@ class CoordinatorAppend:
         self._since_epoch = partition.leader.since_epoch
         self.base_offset, self._end_offset = info.first_offset, info.last_offset + 1
         if partition.log.must_flush:
-            context.start_task(self._flush(partition))
+            context.flusher.flush_all({partition: self._end_offset}, partial(self._on_flush, partition))
         elif self._is_committed(partition):
             self.is_done = True
         else:
             self._watch(key)
 
+    def _needs_disk(self, partition: Partition) -> bool:
+        """True if the append has to wait for an fsync, or behind earlier appends that do, because order matters."""
+        log, leader = partition.log, partition.leader
+        if leader is None or partition.awaits_epoch:
+            return False  # The append is refused.
+        if self._context.flusher.is_syncing(log):
+            return True
+        try:
+            if log._unsynced:
+                log.prepare_append(leader.epoch, log.log_end_offset, wait=False)
+        except DiskWaitError:
+            return True
+        return False
+
+    def _on_writable(self, retry: Callable[[], None], error: KafkaError | None) -> None:
+        self.error = error
+        if error is None:
+            retry()
+        if error is not None or self.is_done:
+            # Finish in the next turn, because `on_done` may append records, which must not overtake waiting ones.
+            self.is_done = False
+            self._context.loop.call_soon(self._finish)
+
     def _is_committed(self, partition: Partition) -> bool:
         return self._acks != ALL_REPLICAS or partition.log.high_watermark >= self._end_offset
 
-    async def _flush(self, partition: Partition) -> None:
-        """Waits until the records are on disk, as `flush.messages` requires."""
-        try:
-            await self._context.flusher.flush(partition, self._end_offset)
-        except KafkaError as error:
-            self.error = error
+    def _on_flush(self, partition: Partition, errors: dict[Partition, KafkaError]) -> None:
+        """Goes on when the records are on disk, as `flush.messages` requires."""
+        self.error = errors.get(partition)
         key = partition.topic_partition
         if self.error is None and not self._has_same_leader(key):
             self.error = NotLeaderOrFollowerError(f"{key} has had another leader since the write")

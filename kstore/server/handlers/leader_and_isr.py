@@ -11,6 +11,7 @@ from kstore.model import TopicPartition
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest, LeaderAndIsrResponse
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
+from kstore.server.time_slices import TimeSlices
 
 
 def handle(context: Context, request: Request) -> object:
@@ -29,15 +30,26 @@ async def answer(context: Context, asked: LeaderAndIsrRequest) -> LeaderAndIsrRe
     # the next one after this response.
     if new_topics:
         await context.require_cluster().config_listener.read_topics(new_topics)
+    states = [(topic, state) for topic in asked.topic_states for state in topic.partition_states]
+    keys = (TopicPartition(topic.topic_name, state.partition_index) for topic, state in states)
+    await context.disk_threads.run_in_order(context.replicas.logs.prepare_creation(keys), context.clock)
+    # Leaders come first, because a follower that fetches from a leader that is not ready waits for its backoff.
+    states.sort(key=lambda each: each[1].leader != context.node_id)
+    error_codes: dict[int, int] = {}
+    slices = TimeSlices(context.deliver.end_turn)
     try:
         handler.check_sender(asked)
+        for topic, state in states:
+            if await slices.give_way():
+                handler.check_sender(asked)  # A new controller may have spoken meanwhile (rule stale-requests).
+            error_codes[id(state)] = apply(context, topic, state)
     except (StaleControllerEpochError, StaleBrokerEpochError) as error:
         return LeaderAndIsrResponse(error_code=error.code)
     topics = []
     for topic in asked.topic_states:
         errors = [
             LeaderAndIsrResponse.LeaderAndIsrPartitionError(
-                partition_index=state.partition_index, error_code=apply(context, topic, state)
+                partition_index=state.partition_index, error_code=error_codes[id(state)]
             )
             for state in topic.partition_states
         ]

@@ -16,7 +16,8 @@ from kstore.errors import (
 from kstore.model import TopicPartition
 from kstore.protocol.messages.stop_replica import StopReplicaRequest, StopReplicaResponse
 from kstore.server.context import Context
-from kstore.server.responses.respond import respond
+from kstore.server.responses.respond import respond_later
+from kstore.server.time_slices import TimeSlices
 
 # No leader epoch, and the epoch of a topic that is being deleted (LeaderAndIsr.NoEpoch, EpochDuringDelete).
 ANY_EPOCH = (-1, -2)
@@ -24,20 +25,29 @@ ANY_EPOCH = (-1, -2)
 
 def handle(context: Context, request: Request) -> object:
     asked = StopReplicaRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    return respond_later(context, request, answer(context, asked))
+
+
+async def answer(context: Context, asked: StopReplicaRequest) -> StopReplicaResponse:
+    handler = context.require_cluster().controller_request_handler
+    errors = []
+    slices = TimeSlices(context.deliver.end_turn)
     try:
-        context.require_cluster().controller_request_handler.check_sender(asked)
+        handler.check_sender(asked)
+        for topic in asked.topic_states:
+            for state in topic.partition_states:
+                if await slices.give_way():
+                    handler.check_sender(asked)  # A new controller may have spoken meanwhile (rule stale-requests).
+                key = TopicPartition(topic.topic_name, state.partition_index)
+                errors.append(
+                    StopReplicaResponse.StopReplicaPartitionError(
+                        topic_name=key.topic, partition_index=key.partition, error_code=stop(context, key, state)
+                    )
+                )
     except (StaleControllerEpochError, StaleBrokerEpochError) as error:
-        return respond(request, StopReplicaResponse(error_code=error.code))
-    errors = [
-        StopReplicaResponse.StopReplicaPartitionError(
-            topic_name=topic.topic_name,
-            partition_index=state.partition_index,
-            error_code=stop(context, TopicPartition(topic.topic_name, state.partition_index), state),
-        )
-        for topic in asked.topic_states
-        for state in topic.partition_states
-    ]
-    return respond(request, StopReplicaResponse(partition_errors=errors))
+        return StopReplicaResponse(error_code=error.code)
+    context.deliver.end_turn()
+    return StopReplicaResponse(partition_errors=errors)
 
 
 def stop(context: Context, key: TopicPartition, state: StopReplicaRequest.StopReplicaPartitionState) -> int:

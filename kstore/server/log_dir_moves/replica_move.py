@@ -12,9 +12,10 @@ event loop. A thread reads data that is not in the page cache.
 import asyncio
 import time
 from asyncio.tasks import sleep
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from kstore.errors import NotCachedError
+from kstore.errors import DiskWaitError, NotCachedError
 from kstore.log.dirs.log_moves import is_durable
 from kstore.log.partition.partition_log import LOG_END, FetchData, PartitionLog
 from kstore.log.segment.page_cache_warmup import warm_page_cache
@@ -87,7 +88,22 @@ class ReplicaMove:
 
     async def _step(self, source: PartitionLog, copy: PartitionLog) -> bool:
         """Copies one piece, or replaces the replica by the copy. Returns False when the move is complete."""
-        truncate_copy(source, copy, now_ms=self._context.clock.now_ms())
+        if not copy.durability.is_blocking:
+            with suppress(DiskWaitError):
+                return await self._try_step(source, copy)
+        await self._sync(copy)
+        return True
+
+    async def _sync(self, copy: PartitionLog) -> bool:
+        """Syncs the copy's topic id and epochs, and what its truncation waits for. False if there was nothing."""
+        job = copy.begin_sync()
+        if job is not None:
+            await self._context.disk_threads.run(job.run, is_urgent=False)
+            copy.complete_sync(job)
+        return job is not None
+
+    async def _try_step(self, source: PartitionLog, copy: PartitionLog) -> bool:
+        truncate_copy(source, copy, now_ms=self._context.clock.now_ms(), wait=False)
         behind = self._bytes_behind(source, copy)
         if 0 <= behind <= self._tail and not self._is_cold:
             return not await self._finish(source, copy, behind)
@@ -132,6 +148,7 @@ class ReplicaMove:
                 max_bytes=SLICE,
                 high_watermark=source.high_watermark,
                 now_ms=self._context.clock.now_ms(),
+                wait=False,
             )
             if not size:
                 return  # the last batch was cut off
@@ -189,11 +206,8 @@ class ReplicaMove:
         if self._unflushed > self._tail and not is_durable(source, copy):
             self._begin_flush(copy)
             return False
-        job = copy.begin_sync()
-        if job is not None:
-            # Sync the copy's topic id and epochs. No append has done so yet, but those of the replica may be durable.
-            await self._context.loop.run_in_executor(None, job.run)
-            copy.complete_sync(job)
+        # The copy's topic id and epochs come first, because those of the replica may be durable.
+        if await self._sync(copy):
             return False
         if behind:
             await self._pace.allowance()
@@ -231,7 +245,7 @@ class ReplicaMove:
         if self._pair() != (source, copy):
             return False
         now_ms = self._context.clock.now_ms()
-        truncate_copy(source, copy, now_ms=now_ms)
+        truncate_copy(source, copy, now_ms=now_ms, wait=False)
         # Once the allowed tail is at its maximum, wait for the disk instead of retrying for ever, because some kernels
         # cannot tell what is in the page cache.
         wait = self._tail == MOST_TAIL
@@ -250,7 +264,12 @@ class ReplicaMove:
                         return False
                     records = records.read()
                 size = append_to_copy(
-                    copy, memoryview(records), max_bytes=PIECE, high_watermark=source.high_watermark, now_ms=now_ms
+                    copy,
+                    memoryview(records),
+                    max_bytes=PIECE,
+                    high_watermark=source.high_watermark,
+                    now_ms=now_ms,
+                    wait=False,
                 )
                 if not size:
                     return False

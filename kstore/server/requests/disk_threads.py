@@ -6,11 +6,13 @@ work cannot occupy. A network disk takes about as long for 16 simultaneous fsync
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NamedTuple, TypeVar
 
+from kstore.clock import Clock
 from kstore.isolation import isolated
+from kstore.log.dirs.background_work import Work
 from kstore.server.lazy_threads import LazyThreads
 
 THREADS = 32
@@ -53,6 +55,12 @@ class DiskThreads:
         self.submit(DiskWork(function, partial(resolve, done)), is_urgent=is_urgent)
         if (error := await done) is not None:
             raise error
+
+    async def run_in_order(self, pieces: Sequence[Work], clock: Clock) -> None:
+        """Runs and completes work of the logs that a request waits for."""
+        for piece in pieces:
+            await self.run(piece.run)
+            piece.complete(clock.now_ms())
 
     async def close(self) -> None:
         """Waits for all work, because a file must not be closed during its fsync."""

@@ -7,9 +7,7 @@ visible only after it is on disk.
 import asyncio
 import contextlib
 import logging
-import time
 from abc import ABC, abstractmethod
-from asyncio.tasks import sleep
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
 
@@ -39,12 +37,10 @@ from kstore.replica.partition import Partition
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.descriptors import room_for_partitions
 from kstore.server.requests.effect_dispatcher import EffectDispatcher
+from kstore.server.time_slices import TimeSlices
 
 log = logging.getLogger(__name__)
 refusals = RateLimitedLogger(log)
-
-# A change yields to other requests after this time.
-LONGEST_TURN_S = 0.01
 
 # Given the image, the records to write. Raises KafkaError to refuse.
 Decision = Callable[[ClusterImage], Sequence[Message]]
@@ -76,6 +72,12 @@ def cleaner_config(config: ServerConfig) -> CleanerConfig:
         io_max_bytes_per_second=config.log_cleaner_io_max_bytes_per_second,
         backoff_ms=config.log_cleaner_backoff_ms,
     )
+
+
+def _new_partitions(before: ClusterImage, after: ClusterImage) -> Iterator[TopicPartition]:
+    for name, topic in after.topics.items():
+        if before.topics.get(name) is not topic:
+            yield from (TopicPartition(name, index) for index in topic.partitions)
 
 
 class Catalog(ABC):
@@ -277,10 +279,21 @@ class Topics(Catalog):
 
     async def _write(self, decide: Decision) -> None:
         records = decide(self.metadata.image)
-        if records:
-            written = self.metadata.append(records, now_ms=self._clock.now_ms())
-            await asyncio.get_running_loop().run_in_executor(None, written.run)
-            self.metadata.complete(written, now_ms=self._clock.now_ms())
+        if not records:
+            return
+        loop = asyncio.get_running_loop()
+        preparation = self.metadata.begin_preparation()
+        if preparation is not None:
+            await loop.run_in_executor(None, preparation.run)
+            self.metadata.complete_preparation(preparation)
+        written = self.metadata.append(records, now_ms=self._clock.now_ms())
+        # The logs of new partitions are created afterwards, and must find no checkpoints of deleted ones.
+        cleanup = self._replicas.logs.prepare_creation(_new_partitions(self.metadata.image, written.image))
+        await loop.run_in_executor(None, written.run)
+        for work in cleanup:
+            await loop.run_in_executor(None, work.run)
+            work.complete(self._clock.now_ms())
+        self.metadata.complete(written, now_ms=self._clock.now_ms())
 
     async def _tell_directories(self) -> None:
         """Writes the actual log directories of partitions that were not in the directory of the image."""
@@ -307,12 +320,9 @@ class Topics(Catalog):
 
     async def _apply(self, before: ClusterImage, after: ClusterImage, *, starting: bool = False) -> None:
         """Applies the image to the replicas. A large change yields to other requests in between."""
-        began = time.monotonic()
+        slices = TimeSlices(self._deliver.end_turn)
         for _ in self._steps(before, after, starting=starting):
-            if time.monotonic() - began > LONGEST_TURN_S:
-                self._deliver.end_turn()
-                await sleep(0)
-                began = time.monotonic()
+            await slices.give_way()
         if after.configs is not before.configs:
             self._reconfigure(before, after)
         if deleted := [name for name in before.topics if name not in after.topics]:

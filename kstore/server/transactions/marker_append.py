@@ -28,15 +28,22 @@ def append_marker(
     context: "CoreContext", groups: "GroupCoordinator", key: TopicPartition, marker: Marker, done: Done
 ) -> None:
     """Appends a transaction marker. Calls `done` when the marker is committed, or with the error."""
-    if has_later_transaction(context, key, marker):
-        done(InvalidProducerEpochError(f"{key}: a late marker with the epoch of an open transaction"))
-        return
+
+    def check() -> None:
+        if has_later_transaction(context, key, marker):
+            raise InvalidProducerEpochError(f"{key}: a late marker with the epoch of an open transaction")
+
     if key.topic == GROUPS_TOPIC:
+        try:
+            check()
+        except InvalidProducerEpochError as error:
+            done(error)
+            return
         # Let the group coordinator write this marker, because it also commits or drops the offsets.
         groups.end_transaction(key.partition, marker, GroupCoordinatorResponse(done))
         return
     append = CoordinatorAppend(context, ALL_REPLICAS, TIMEOUT_MS, on_done=lambda: done(append.error))
-    append.start(key, marker_batch(marker, context.clock.now_ms()))
+    append.start(key, marker_batch(marker, context.clock.now_ms()), check=check)
     if append.is_done:
         done(append.error)
 

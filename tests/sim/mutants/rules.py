@@ -35,6 +35,22 @@ MUTANTS = (
         "pass",
     ),
     Mutant(
+        "epoch-before-recovery-point",
+        "a flush raises the recovery point without the new epochs",
+        "log.partition.flush:begin_flush",
+        "else epochs.begin_write(end_offset)",
+        "else None",
+        ("tests/log/test_power_loss_epochs.py",),
+    ),
+    Mutant(
+        "no-stale-epoch",
+        "an append does not wait for a truncated epoch to leave the file",
+        "log.partition.flush:prepare_append",
+        "if epochs.has_stale_entries(log.log_end_offset):",
+        "if False:",
+        ("tests/log/test_power_loss_epochs.py",),
+    ),
+    Mutant(
         "divergence-check/1",
         "a reader in an epoch that the leader never had does not diverge",
         "replica.partition:Partition.diverging_epoch",

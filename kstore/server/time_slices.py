@@ -1,0 +1,26 @@
+"""Cuts work on many partitions into slices, so that the event loop handles requests in between."""
+
+import time
+from asyncio.tasks import sleep
+from collections.abc import Callable
+
+SLICE_S = 0.01
+
+
+class TimeSlices:
+    """`end_turn` is called at the end of each slice."""
+
+    __slots__ = ("_end", "_end_turn")
+
+    def __init__(self, end_turn: Callable[[], object]) -> None:
+        self._end_turn = end_turn
+        self._end = time.monotonic() + SLICE_S
+
+    async def give_way(self) -> bool:
+        """Yields to the event loop if the slice is over. True if it did, and other requests may have been handled."""
+        if time.monotonic() <= self._end:
+            return False
+        self._end_turn()
+        await sleep(0)
+        self._end = time.monotonic() + SLICE_S
+        return True
