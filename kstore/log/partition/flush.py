@@ -37,7 +37,7 @@ def begin_flush(
     durability, state = log.durability, log.producer_state
     job = FlushJob(log, offset)
     try:
-        _add_segments(log, job, closing=closing)
+        _add_segments(log, job, closing=closing, is_awaited=is_awaited)
         is_due = not is_awaited or offset - state.snapshot_offset >= RECORDS_PER_SNAPSHOT
         if is_due and offset == end_offset == state.map_end_offset:
             # Write a producer snapshot, so that recovery can start here instead of at the segment's base offset.
@@ -58,7 +58,7 @@ def begin_flush(
     return job
 
 
-def _add_segments(log: LogState, job: FlushJob, *, closing: bool) -> None:
+def _add_segments(log: LogState, job: FlushJob, *, closing: bool, is_awaited: bool) -> None:
     """Adds the files of the segments that are not durable. Raises OSError."""
     active, durability = log._active, log.durability
     if log.recovery_point >= active.base_offset and not durability.sealed:
@@ -71,7 +71,10 @@ def _add_segments(log: LogState, job: FlushJob, *, closing: bool) -> None:
         # entries.
         segments[:0] = [s for s in durability.sealed if log.segments.get(s.base_offset) is s and s not in segments]
     for segment in segments:
-        segment.flush_indexes()
+        if segment is active and is_awaited:
+            segment.txn_index.flush()  # Recovery completes the other indexes from their last entries.
+        else:
+            segment.flush_indexes()
         job.records.append(segment.records)
         if segment is not active or closing:
             job.names += segment.file_names()[1:]

@@ -12,6 +12,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 
 from kstore._native.durations import Durations
+from kstore._native.storage.writeback import start_writeback
 from kstore.clock import Clock
 from kstore.errors import KafkaError, KafkaStorageError, NotLeaderOrFollowerError
 from kstore.isolation import isolated
@@ -27,7 +28,7 @@ OnFlushed = Callable[[dict[Partition, KafkaError]], object]
 OnWritable = Callable[[KafkaError | None], object]
 
 # One thread runs as many flushes as take about this long, because passing one to a thread costs as much CPU as a flush.
-GROUP_NS = 2_000_000
+GROUP_NS = 5_000_000
 
 
 class FlushRequest:
@@ -125,6 +126,8 @@ class Flusher:
     def _run(self, jobs: Jobs) -> None:
         """Runs in a thread."""
         started = time.monotonic_ns()
+        if len(jobs) > 1:
+            start_writeback([records for _, job in jobs for records in job.records])
         for _, job in jobs:
             self.run_measured(job)
         self._flush_ns = (3 * self._flush_ns + (time.monotonic_ns() - started) // len(jobs)) // 4

@@ -1,11 +1,14 @@
 """Flushes that responses wait for: each waiter is woken when its own records are flushed."""
 
 import asyncio
+import threading
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from kstore._native.storage.writeback import start_writeback
+from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.replica.log_copy import append_to_copy
 from kstore.replica.partition import Partition
@@ -112,3 +115,41 @@ def test_a_held_flush_starts_after_the_move_and_flushes_the_new_log(
         return before, [source.recovery_point, partition.log.recovery_point]
 
     assert broker.run(run) == ([0, 0], [0, 1])
+
+
+def test_flushes_of_one_request_overlap_on_a_slow_disk(
+    start_broker: StartBroker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    broker = start_broker()
+    client = broker.connect()
+    client.create_topic("t", 16, flush_messages="1")
+    together, run = threading.Barrier(16, timeout=30), FlushJob.run
+
+    def meet_and_run(job: FlushJob) -> None:
+        if job.records:
+            together.wait()
+        run(job)
+
+    monkeypatch.setattr(FlushJob, "run", meet_and_run)
+    response = client.ask(produce_request({("t", index): batch(b"x") for index in range(16)}), 9)
+    monkeypatch.undo()
+    assert [each.error_code for each in response.responses[0].partition_responses] == [0] * 16
+
+
+def test_fast_flushes_share_a_thread_that_starts_their_writes_first(
+    start_broker: StartBroker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    broker = start_broker()
+    client = broker.connect()
+    client.create_topic("t", 4, flush_messages="1")
+    started: list[int] = []
+
+    def count_and_start(files: list[object]) -> None:
+        started.append(len(files))
+        start_writeback([*files, object()])
+
+    monkeypatch.setattr("kstore.server.requests.flusher.start_writeback", count_and_start)
+    broker.call(lambda app: setattr(app.context.flusher, "_flush_ns", 1))
+    response = client.ask(produce_request({("t", index): batch(b"x") for index in range(4)}), 9)
+    assert [each.error_code for each in response.responses[0].partition_responses] == [0] * 4
+    assert started == [4]
