@@ -637,3 +637,18 @@ def test_read_error_is_not_damage(kstore: Kstore, data: Path, monkeypatch: pytes
     ran = kstore("log", "verify", data)
     assert ran.status == 2
     assert ran.err == f"kstore: {segments(data)[0]}: Input/output error\n"
+
+
+@pytest.mark.parametrize(("recovery_point", "expected"), [(1, []), (2, ["epochs"])])
+def test_epoch_may_be_missing_from_its_file_only_above_the_recovery_point(
+    kstore: Kstore, tmp_path: Path, recovery_point: int, expected: list[str]
+) -> None:
+    directory = tmp_path / "topic-0"
+    directory.mkdir()
+    log = PartitionLog.open(str(directory), TP, LogConfig(), now_ms=NOW)
+    append(log, batch(), leader_epoch=1)
+    log.flush(now_ms=NOW)
+    append(log, batch(), leader_epoch=2)
+    log.close()
+    (tmp_path / "recovery-point-offset-checkpoint").write_text(f"0\n1\ntopic 0 {recovery_point}\n")
+    assert codes(verify(kstore, directory)) == expected

@@ -84,6 +84,7 @@ class DirectoriesCheck:
         is_live = process_using(path) is not None
         is_clean = not is_live and os.path.exists(os.path.join(path, CLEAN_SHUTDOWN))
         starts = self.read_offsets(path, LOG_START_OFFSET_CHECKPOINT)
+        flushed = _recovery_points(path, self._progress)
         checks: dict[TopicPartition, PartitionCheck] = {}
         for name in directory_names(path):
             partition = parse_partition_dir_name(name)
@@ -94,7 +95,7 @@ class DirectoriesCheck:
                 self._findings.note(label, "side-directory", SIDE_DIRS[side])
                 continue
             known = self.is_compacted(path, partition)
-            situation = Situation(is_live, is_clean, known, starts.get(partition, 0))
+            situation = Situation(is_live, is_clean, known, starts.get(partition, 0), flushed.get(partition, 0))
             try:
                 check = check_partition(label, label, self._findings, self._progress, situation)
             except (FileNotFoundError, NotADirectoryError):
@@ -244,4 +245,10 @@ def check_one_partition(path: str, findings: Findings, progress: Progress) -> No
     is_clean = not is_live and os.path.exists(os.path.join(root, CLEAN_SHUTDOWN))
     known = above.is_compacted(root, partition)
     start = above.read_offsets(root, LOG_START_OFFSET_CHECKPOINT).get(partition, 0)
-    check_partition(path, path, findings, progress, Situation(is_live, is_clean, known, start))
+    situation = Situation(is_live, is_clean, known, start, _recovery_points(root, progress).get(partition, 0))
+    check_partition(path, path, findings, progress, situation)
+
+
+def _recovery_points(root: str, progress: Progress) -> dict[TopicPartition, int]:
+    """The entries of the checkpoint. A damaged file has none, and is reported with the other checkpoints."""
+    return DirectoriesCheck(Findings(io.StringIO()), progress).read_offsets(root, RECOVERY_POINT_CHECKPOINT)

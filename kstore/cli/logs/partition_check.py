@@ -278,7 +278,11 @@ class PartitionCheck:
         if self.situation.is_clean and entries and self.log.epochs and entries[0][1] > start_offset:
             text = f"the epochs begin at offset {entries[0][1]}, the log at {start_offset}"
             findings.damaged(label, "epochs", text)
+        latest_epoch = entries[-1][0] if entries else -1
         for run in self.log.epochs:
+            is_unflushed = not self.situation.is_clean and run.first_offset >= self.situation.recovery_point
+            if is_unflushed and run.epoch > latest_epoch:
+                continue  # The next flush or start adds it (rule epoch-before-recovery-point).
             # Skip offsets before the first entry, because the epochs of logically deleted records may be removed before
             # their segment.
             first = max(run.first_offset, entries[0][1] if entries else 0)

@@ -32,6 +32,7 @@ class Situation(NamedTuple):
     is_clean: bool = False  # after a clean shutdown
     is_compacted: bool | None = None  # None: unknown
     log_start_offset: int = 0  # from the checkpoint
+    recovery_point: int = 0  # from the checkpoint
 
 
 class EpochRun(NamedTuple):
