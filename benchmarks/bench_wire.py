@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from kstore._native.codec import produce_fetch
+from kstore._native.codec.produce_fetch import FetchResult, ProduceResult
 from kstore.protocol.headers import encode_request_header
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse
@@ -57,7 +58,7 @@ def test_produce_decode_by_hand(benchmark: Any, partitions: int) -> None:
 @pytest.mark.benchmark(group="wire: produce")
 @pytest.mark.parametrize("partitions", [1, 100])
 def test_produce_answer_by_hand(benchmark: Any, partitions: int) -> None:
-    topics = [("orders", [(index, 0, 1 << 33, -1, 0, None, None, None) for index in range(partitions)])]
+    topics = [("orders", [ProduceResult(index, 0, 1 << 33, -1, 0, None, None, None) for index in range(partitions)])]
     benchmark.pedantic(produce_fetch.encode_produce_response, (77, 9, topics), **ROUNDS)
 
 
@@ -78,7 +79,7 @@ def test_fetch_decode_by_hand(benchmark: Any, partitions: int) -> None:
 @pytest.mark.parametrize("partitions", [1, 100])
 def test_fetch_answer_by_hand(benchmark: Any, partitions: int) -> None:
     records = bytes(4096)
-    results = [(index, 0, 9, 9, 0, None, -1, records, None, None, None) for index in range(partitions)]
+    results = [FetchResult(index, 0, 9, 9, 0, None, -1, records, None, None, None) for index in range(partitions)]
     topics = [(None, b"0123456789abcdef", results)]
     benchmark.pedantic(produce_fetch.encode_fetch_response, (77, 17, 0, 0, 0, topics), **ROUNDS)
 

@@ -1,1 +1,1 @@
-"""Requests to other brokers. In dependency order: fetch_response, connection, login, broker_client."""
+"""Requests to other brokers. In dependency order: connection, login, broker_client."""

@@ -13,6 +13,7 @@ from contextlib import suppress
 from struct import Struct
 from typing import TYPE_CHECKING, Self, TypeAlias, cast
 
+from kstore._native.codec.follower_fetch import FollowerFetchRequest
 from kstore.client.connection import ClientConnection, Response
 from kstore.cluster.image import BrokerEndpoint
 from kstore.errors import BrokerUnreachableError, KstoreError, SaslAuthenticationError
@@ -34,6 +35,20 @@ CONNECT_TIMEOUT_S = 10
 DISCARD_UNSENT = Struct("ii").pack(1, 0)
 
 
+AnyRequest = Message | FollowerFetchRequest
+
+
+class Series:
+    """Requests of which each is sent as soon as the one before has its response. `sent_s` is the time of the last."""
+
+    __slots__ = ("next_request", "sent_s", "version")
+
+    def __init__(self, next_request: Callable[[Response], AnyRequest | None], version: int, sent_s: float) -> None:
+        self.next_request = next_request
+        self.version = version
+        self.sent_s = sent_s
+
+
 class _Link(asyncio.BufferedProtocol):
     """An open socket, which receives into the connection's buffer."""
 
@@ -42,6 +57,8 @@ class _Link(asyncio.BufferedProtocol):
         self._connection = ClientConnection(client_id)
         self._transport: asyncio.Transport | None = None
         self._waiting: deque[asyncio.Future[Response]] = deque()
+        self._loop = asyncio.get_running_loop()
+        self._series: Series | None = None
         self.is_open = True
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -56,11 +73,31 @@ class _Link(asyncio.BufferedProtocol):
     def buffer_updated(self, nbytes: int) -> None:
         try:
             for response in self._connection.bytes_received(nbytes):
-                waiting = self._waiting.popleft()
-                if not waiting.done():
-                    waiting.set_result(response)
+                if self._series is None or not self._continue(self._series, response):
+                    self._end_request(response)
         except KstoreError as error:
             self.close(str(error))
+
+    def _continue(self, series: Series, response: Response) -> bool:
+        """Sends the next request of a series. False if there is none."""
+        try:
+            request = series.next_request(response)
+        except Exception as error:
+            if self._waiting and not self._waiting[0].done():
+                self._waiting[0].set_exception(error)
+            return False
+        if request is None or not self.is_open:
+            return False
+        assert self._transport is not None
+        series.sent_s = self._loop.time()
+        self._transport.write(self._connection.request(request, series.version))
+        return True
+
+    def _end_request(self, response: Response) -> None:
+        self._series = None
+        waiting = self._waiting.popleft() if self._waiting else None
+        if waiting is not None and not waiting.done():
+            waiting.set_result(response)
 
     def connection_lost(self, exc: Exception | None) -> None:
         if isinstance(exc, ssl.SSLError):
@@ -69,13 +106,15 @@ class _Link(asyncio.BufferedProtocol):
             refusals.log(self._address, logging.ERROR, "TLS connection to %s failed: %s", self._address, exc)
         self.close(f"the connection ended: {exc}" if exc else "the connection was closed")
 
-    def ask(self, request: Message, version: int) -> asyncio.Future[Response]:
+    def ask(self, request: AnyRequest, version: int, series: Series | None = None) -> asyncio.Future[Response]:
         """Sends a request. Raises BrokerUnreachableError if the socket is closed, which can happen right after
         connecting."""
         assert self._transport is not None
         if not self.is_open:
             raise BrokerUnreachableError("the connection was closed")
-        waiting: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
+        waiting: asyncio.Future[Response] = self._loop.create_future()
+        assert not self._waiting or (series is None and self._series is None), "a series needs the connection alone"
+        self._series = series
         self._waiting.append(waiting)
         self._transport.write(self._connection.request(request, version))
         return waiting
@@ -106,6 +145,7 @@ class _Link(asyncio.BufferedProtocol):
 
     def close(self, reason: str) -> None:
         self.is_open = False
+        self._series = None
         if self._transport is not None:
             if self._waiting:
                 # Discard unsent bytes, because the caller may retry elsewhere. A late WriteTxnMarkers request could end
@@ -154,6 +194,38 @@ class BrokerClient:
         try:
             response: ResponseType = await waiting
             return response
+        except asyncio.CancelledError:
+            link.close("the request was cancelled")
+            raise
+        finally:
+            timer.cancel()
+
+    async def ask_series(
+        self, first: AnyRequest, version: int, next_request: Callable[[Response], AnyRequest | None], *, timeout_ms: int
+    ) -> None:
+        """Sends `first`, and then what `next_request` returns for each response, until that is None.
+
+        This needs no future, timer or turn of the event loop per request. No other request may be under way meanwhile.
+        Raises as `ask`, and the errors of `next_request`.
+        """
+        link = self._link
+        if link is None or not link.is_open:
+            link = await self._connected()
+        loop = asyncio.get_running_loop()
+        series = Series(next_request, version, loop.time())
+        waiting = link.ask(first, version, series)
+        timer: asyncio.TimerHandle
+
+        def check(sent_s: float) -> None:
+            nonlocal timer
+            if series.sent_s == sent_s:
+                link.close(f"{self.host}:{self.port} did not respond within {timeout_ms} ms")
+            else:
+                timer = loop.call_later(max(0, series.sent_s + timeout_ms / 1000 - loop.time()), check, series.sent_s)
+
+        timer = loop.call_later(timeout_ms / 1000, check, series.sent_s)
+        try:
+            await waiting
         except asyncio.CancelledError:
             link.close("the request was cancelled")
             raise

@@ -37,7 +37,7 @@ from kstore.model import TopicPartition
 from kstore.protocol.schema import Message
 from kstore.replica.partition import Partition
 from kstore.server.app import App
-from kstore.server.requests.purgatory import DelayedFetch
+from kstore.server.requests.purgatory import FetchPurgatory
 
 if TYPE_CHECKING:
     from typing import Unpack
@@ -89,7 +89,7 @@ class BrokerHost(Guard):
         self.truncations: defaultdict[TopicPartition, list[int]] = defaultdict(list)
         self.app: App
         self._loop = uvloop.new_event_loop()
-        self._waiting: set[DelayedFetch] = set()
+        self._waiting: set[RecordWait] = set()
         self._calls: set[Future[Any]] = set()
         self._error: BaseException | None = None
         started = threading.Lock()
@@ -241,7 +241,7 @@ class BrokerHost(Guard):
             self._waiting.discard(waiting)
             arrived()
 
-        waiting = RecordWait(partition, is_visible, complete)
+        waiting = RecordWait(fetches, partition, is_visible, complete)
 
         def begin() -> None:
             if is_visible() or partition.leader is None:
@@ -291,19 +291,27 @@ class BrokerHost(Guard):
             raise error
 
 
-class RecordWait(DelayedFetch):
-    """Waits until the record of a reader is visible, or the leader changes."""
+class RecordWait:
+    """Waits in the purgatory until the record of a reader is visible, or the leader changes."""
 
-    __slots__ = ("_arrived", "_is_visible")
+    __slots__ = ("_arrived", "_fetches", "_is_visible", "partitions", "timer")
 
-    def __init__(self, partition: Partition, is_visible: Callable[[], bool], arrived: Callable[[], object]) -> None:
-        super().__init__(min_bytes=1)
-        self.partitions = {partition.topic_partition: 0}
+    def __init__(
+        self,
+        fetches: FetchPurgatory,
+        partition: Partition,
+        is_visible: Callable[[], bool],
+        arrived: Callable[[], object],
+    ) -> None:
+        self.partitions = {partition.topic_partition: None}
+        self.timer = None
+        self._fetches = fetches
         self._is_visible = is_visible
         self._arrived = arrived
 
-    def available(self, topic_partition: TopicPartition) -> int:
-        return int(self._is_visible())
+    def on_new_data(self, topic_partition: TopicPartition) -> None:
+        if self._is_visible():
+            self._fetches.complete(self)
 
     def complete(self, timed_out: bool) -> None:
         self._arrived()

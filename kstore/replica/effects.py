@@ -5,21 +5,10 @@
 
 from typing import NamedTuple
 
+from kstore._native.replica.offset_effects import HighWatermarkAdvanced as HighWatermarkAdvanced
+from kstore._native.replica.offset_effects import LowWatermarkMoved as LowWatermarkMoved
+from kstore._native.replica.offset_effects import RecordsAppended as RecordsAppended
 from kstore.model import TopicPartition
-
-
-class HighWatermarkAdvanced(NamedTuple):
-    """Records below `high_watermark` are committed. Consumers may read them, and producers with acks=all get their
-    response."""
-
-    topic_partition: TopicPartition
-    high_watermark: int
-
-
-class RecordsAppended(NamedTuple):
-    """The log end has moved. Followers may fetch more, committed or not."""
-
-    topic_partition: TopicPartition
 
 
 class LogStartAdvanced(NamedTuple):
@@ -46,12 +35,6 @@ class LeadershipRenewed(NamedTuple):
 
 class LeadershipEnded(NamedTuple):
     """This broker is no longer the leader."""
-
-    topic_partition: TopicPartition
-
-
-class LowWatermarkMoved(NamedTuple):
-    """A follower reported another log start. DeleteRecords requests may wait for that (rule offset-order)."""
 
     topic_partition: TopicPartition
 

@@ -1,4 +1,4 @@
-"""Fetching from one leader: the next request, and what its response does to the logs. No I/O of its own.
+"""Fetching from one leader, without I/O of its own. `_native/replica/fetcher.pyx` has the work of every request.
 
 Each partition is in one of these states: fetched; delayed after an error; waiting for the leader's log bounds because
 its offset was out of range; throttled; or failed, which lasts until the controller sends the partition again. A
@@ -14,9 +14,12 @@ succeeds and frees space here too.
 """
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import NamedTuple
 
+from kstore._native.codec.follower_fetch import FetchedPartition
+from kstore._native.replica.fetcher import FetcherCore, FetchSession, PartitionFetchState
+from kstore._native.replica.leader import NEVER_MS
 from kstore.error_names import error_codes, error_name
 from kstore.errors import (
     NONE,
@@ -28,14 +31,10 @@ from kstore.errors import (
     OffsetOutOfRangeError,
 )
 from kstore.log.partition.leader_epoch import EpochEndOffset
-from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID, TopicPartition
-from kstore.protocol.messages.fetch import FetchRequest
+from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from kstore.replica.effects import NO_EFFECTS, Effect
-from kstore.replica.fetch_session import FetchSession, RequestedPartition
-from kstore.replica.fetched_data import FetchedPartition, FollowerFetchResponse
 from kstore.replica.partition import Partition
-from kstore.replica.replica_state import NEVER_MS
 from kstore.replica.throttle import ReplicationQuotas, is_listed
 
 logger = logging.getLogger(__name__)
@@ -49,15 +48,10 @@ SESSION_ERRORS = error_codes(
     "FETCH_SESSION_TOPIC_ID_ERROR",
 )
 
-FETCH_VERSION = 17
 LIST_OFFSETS_VERSION = 9
 
-# How often the log starts are checked: retention moves them, and the leader has to know (rule offset-order).
-LOG_START_CHECK_MS = 1000
 # How often a partition on a full disk asks for the leader's log bounds.
 FULL_DISK_BOUNDS_MS = 1000
-# The longest wait of a request while a partition waits for the disk, because only the next request can fetch that one.
-DISK_WAIT_MS = 20
 
 
 class FetchLimits(NamedTuple):
@@ -70,40 +64,6 @@ class FetchLimits(NamedTuple):
     backoff_ms: int = 1000
 
 
-class PartitionFetchState:
-    """From which offset a partition is fetched, and in which leader epoch. `lag` is the number of records behind the
-    leader's high watermark, -1 while unknown.
-
-    On a full disk `leader_start` is the leader's log start at `bounds_asked_ms`, -1 before. `reports_start` is true
-    from a move of that start until the leader has got a fetch with the follower's new one.
-
-    `kept` is a response that is applied again after a wait for the disk.
-    """
-
-    __slots__ = (
-        "bounds_asked_ms",
-        "delayed_until_ms",
-        "kept",
-        "lag",
-        "leader_epoch",
-        "leader_start",
-        "needs_bounds",
-        "offset",
-        "reports_start",
-    )
-
-    def __init__(self, leader_epoch: int, offset: int) -> None:
-        self.leader_epoch = leader_epoch
-        self.offset = offset
-        self.delayed_until_ms = 0
-        self.needs_bounds = False
-        self.lag = -1
-        self.leader_start = -1
-        self.bounds_asked_ms = -FULL_DISK_BOUNDS_MS
-        self.reports_start = False
-        self.kept: FetchedPartition | None = None
-
-
 class LogBounds(NamedTuple):
     """Log start and log end of a partition at the leader."""
 
@@ -111,7 +71,7 @@ class LogBounds(NamedTuple):
     end: int
 
 
-class Fetcher:
+class Fetcher(FetcherCore):
     """Builds the fetches to one leader and applies their responses.
 
     `partitions` returns the replica of a partition, or None if it is gone.
@@ -150,8 +110,8 @@ class Fetcher:
         self._added: set[TopicPartition] = set()
         # The state of each partition that the request in flight fetches.
         self._requested: dict[TopicPartition, PartitionFetchState] = {}
-        self._topic_names: dict[bytes, str] = {}
-        self._log_starts_checked_ms = 0
+        # True from the time a partition needs the leader's log bounds until `bounds_request` finds none that does.
+        self._wants_bounds = False
         self._session_errors = 0
 
     def add(self, partition: Partition) -> None:
@@ -190,137 +150,23 @@ class Fetcher:
         """True if a partition was added that the request in flight does not fetch."""
         return bool(self._added)
 
-    # --- fetching ---
+    # --- full disks and throttles ---
 
-    def fetch_request(self, *, broker_epoch: int, monotonic_ms: int) -> FetchRequest | None:
-        """The next request, or None if no partition may be fetched now."""
-        session = self._session
-        if not session.is_full and monotonic_ms - self._log_starts_checked_ms >= LOG_START_CHECK_MS:
-            self._check_log_starts(monotonic_ms)
-        topics: dict[bytes, list[FetchRequest.FetchPartition]] = {}
-        forgotten: dict[bytes, list[int]] = {}
-        keys: Iterable[TopicPartition] = list(self._changed)
-        if session.is_full:
-            session.start_full_request()
-            self._requested = {}
-            keys = list(self.fetch_states)
-        self._changed = {}
-        self._added.clear()
-        for key in keys:
-            state = self.fetch_states.get(key)
-            partition = None if state is None else self._partitions(key)
-            if state is None or partition is None or not self._may_fetch(key, state, partition, monotonic_ms):
-                if state is not None:
-                    self._changed[key] = None  # check it again for the next request
-                old = session.forget(key)
-                self._requested.pop(key, None)
-                if old is not None:
-                    forgotten.setdefault(old.topic_id, []).append(key.partition)
-                continue
-            self._requested[key] = state
-            if state.reports_start:
-                self._start_reports[key] = state
-            self._add_to_request(key, state, partition, topics, forgotten)
-        if not session.partitions:
-            # Reset the empty session. The leader may still have it, and the next full request closes it.
-            session.on_error()
-            return None
-        return FetchRequest(
-            replica_state=FetchRequest.ReplicaState(replica_id=self.broker_id, replica_epoch=broker_epoch),
-            max_wait_ms=min(self.limits.wait_max_ms, DISK_WAIT_MS) if self._on_disk else self.limits.wait_max_ms,
-            min_bytes=self.limits.min_bytes,
-            max_bytes=self.limits.response_max_bytes,
-            session_id=session.id,
-            session_epoch=session.epoch,
-            topics=[FetchRequest.FetchTopic(topic_id=id, partitions=parts) for id, parts in topics.items()],
-            forgotten_topics_data=[
-                FetchRequest.ForgottenTopic(topic_id=id, partitions=parts) for id, parts in forgotten.items()
-            ],
-        )
+    def on_full_disk(self, state: PartitionFetchState, monotonic_ms: int) -> None:
+        if monotonic_ms - state.bounds_asked_ms >= FULL_DISK_BOUNDS_MS:
+            state.needs_bounds = self._wants_bounds = True
+            state.bounds_asked_ms = monotonic_ms
 
-    def _add_to_request(
-        self,
-        key: TopicPartition,
-        state: PartitionFetchState,
-        partition: Partition,
-        topics: dict[bytes, list[FetchRequest.FetchPartition]],
-        forgotten: dict[bytes, list[int]],
-    ) -> None:
-        log = partition.log
-        topic_id = log.topic_id or ZERO_UUID
-        epoch, offset, start = log.latest_epoch, state.offset, log.log_start_offset
-        wanted = RequestedPartition(topic_id, state.leader_epoch, offset, epoch, start)
-        has_changed, old = self._session.request(key, wanted)
-        if old is not None:
-            forgotten.setdefault(old.topic_id, []).append(key.partition)
-        if has_changed:
-            self._topic_names[topic_id] = key.topic
-            topics.setdefault(topic_id, []).append(
-                FetchRequest.FetchPartition(
-                    partition=key.partition,
-                    current_leader_epoch=state.leader_epoch,
-                    fetch_offset=offset,
-                    last_fetched_epoch=epoch,
-                    log_start_offset=start,
-                    partition_max_bytes=self.limits.max_bytes,
-                )
-            )
+    def is_throttled(self, partition: Partition, monotonic_ms: int) -> bool:
+        key, throttled = partition.topic_partition, partition.log.config.follower_replication_throttled_replicas
+        return self._quotas is not None and self._quotas.is_follower_throttled(key, throttled, monotonic_ms)
 
-    def _may_fetch(
-        self, key: TopicPartition, state: PartitionFetchState, partition: Partition, monotonic_ms: int
-    ) -> bool:
-        if state.needs_bounds or monotonic_ms < state.delayed_until_ms:
-            return False
-        if key in self._unflushed or key in self._blocked or key in self._on_disk:
-            return False
-        if partition.log.log_dir.space.is_full and not state.reports_start:
-            if monotonic_ms - state.bounds_asked_ms >= FULL_DISK_BOUNDS_MS:
-                state.needs_bounds, state.bounds_asked_ms = True, monotonic_ms
-            return False
+    def count_for_throttle(self, partition: Partition, size: int, monotonic_ms: int) -> None:
         throttled = partition.log.config.follower_replication_throttled_replicas
-        if not throttled or self._quotas is None or state.lag == 0:
-            return True
-        return not self._quotas.is_follower_throttled(key, throttled, monotonic_ms)
+        if self._quotas and is_listed(throttled, partition.topic_partition.partition, self.broker_id):
+            self._quotas.follower.record(size, monotonic_ms)
 
-    def _check_log_starts(self, monotonic_ms: int) -> None:
-        self._log_starts_checked_ms = monotonic_ms
-        for key, requested in self._session.partitions.items():
-            partition = self._partitions(key)
-            if partition is not None and partition.log.log_start_offset != requested.log_start_offset:
-                self._changed[key] = None
-
-    def on_fetch_response(
-        self, response: FollowerFetchResponse, *, now_ms: int, monotonic_ms: int
-    ) -> tuple[Effect, ...]:
-        """Appends the records of the response, or truncates the logs."""
-        self.last_response_ms = monotonic_ms
-        if response.error_code != NONE:
-            self._on_fetch_error(response.error_code, monotonic_ms)
-            return NO_EFFECTS
-        self._session_errors = 0
-        self._session.on_response(response.session_id)
-        has_no_session = self._session.is_full
-        effects = NO_EFFECTS
-        for topic in response.responses:
-            name = self._topic_names.get(topic.topic_id, "")
-            for data in topic.partitions:
-                key = TopicPartition(name, data.partition_index)
-                state, requested = self.fetch_states.get(key), self._session.partitions.get(key)
-                partition = self._partitions(key)
-                if state is None or requested is None or partition is None or self._requested.get(key) is not state:
-                    continue
-                if state.offset != requested.offset or partition.leader_epoch != state.leader_epoch:
-                    continue
-                self._changed[key] = None
-                effects += self._on_partition_data(partition, state, data, now_ms, monotonic_ms)
-                if has_no_session and data.records and key in self.fetch_states:
-                    # Fetch it last next time, so that the size limit of a response starves no partition. Within a
-                    # session the leader does this.
-                    self.fetch_states[key] = self.fetch_states.pop(key)
-        self._end_start_reports()
-        return effects
-
-    def _end_start_reports(self) -> None:
+    def end_start_reports(self) -> None:
         """Ends the reports of partitions that the response has left out, because the leader has nothing new."""
         while self._start_reports:
             key, state = self._start_reports.popitem()
@@ -328,7 +174,9 @@ class Fetcher:
                 state.reports_start = False
                 self._changed[key] = None
 
-    def _on_fetch_error(self, error_code: int, monotonic_ms: int) -> None:
+    # --- errors ---
+
+    def on_fetch_error(self, error_code: int, monotonic_ms: int) -> None:
         self._session.on_error(error_code)
         self._session_errors += 1
         if error_code in SESSION_ERRORS and self._session_errors == 1:
@@ -337,52 +185,54 @@ class Fetcher:
         logger.warning("fetch failed, leader=%d error=%s", self.leader_id, error_name(error_code))
         self._delay_requested(monotonic_ms)
 
-    def _on_partition_data(
-        self, partition: Partition, state: PartitionFetchState, data: FetchedPartition, now_ms: int, monotonic_ms: int
-    ) -> tuple[Effect, ...]:
+    def on_partition_error(
+        self, partition: Partition, state: PartitionFetchState, error_code: int, monotonic_ms: int
+    ) -> None:
         key = partition.topic_partition
-        if data.error_code == NONE:
-            try:
-                return self._append(partition, state, data, now_ms, monotonic_ms)
-            except DiskWaitError:
-                self._wait_for_disk(partition, state, data)
-            except CorruptRecordError as error:
-                # The records may have been damaged on their way, so they are fetched again.
-                logger.error("%s: damaged records received, leader=%d: %s", key, self.leader_id, error)
-                self._retry_later(partition, state, monotonic_ms)
-            except KafkaStorageError as error:
-                if partition.log.log_dir.failure is None:  # a full disk may have room again later
-                    logger.error("%s: append failed, retrying: %s", key, error)
-                    self._retry_later(partition, state, monotonic_ms)
-                else:
-                    self.mark_failed(key)
-            except Exception as error:  # one partition must not stop the others
-                logger.error("%s: replication stopped: %s", key, error, exc_info=not isinstance(error, KafkaError))
-                self.mark_failed(key)
-        elif data.error_code == OffsetOutOfRangeError.code:
-            state.needs_bounds = True
-        elif data.error_code == FencedLeaderEpochError.code:
+        if error_code == OffsetOutOfRangeError.code:
+            state.needs_bounds = self._wants_bounds = True
+        elif error_code == FencedLeaderEpochError.code:
             # Stop fetching the partition until the controller names its newer leader (rule no-later-epoch).
             logger.info("%s: fetch fenced, leader=%d leader_epoch=%d", key, self.leader_id, state.leader_epoch)
             self.mark_failed(key)
         else:
-            logger.info("%s: fetch failed, leader=%d error=%s", key, self.leader_id, error_name(data.error_code))
+            logger.info("%s: fetch failed, leader=%d error=%s", key, self.leader_id, error_name(error_code))
             state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
-        return NO_EFFECTS
+
+    def on_append_error(
+        self,
+        partition: Partition,
+        state: PartitionFetchState,
+        data: FetchedPartition,
+        error: Exception,
+        monotonic_ms: int,
+    ) -> None:
+        key = partition.topic_partition
+        if isinstance(error, DiskWaitError):
+            self._wait_for_disk(partition, state, data)
+        elif isinstance(error, CorruptRecordError):
+            # The records may have been damaged on their way, so they are fetched again.
+            logger.error("%s: damaged records received, leader=%d: %s", key, self.leader_id, error)
+            self._retry_later(partition, state, monotonic_ms)
+        elif not isinstance(error, KafkaStorageError):
+            logger.error("%s: replication stopped: %s", key, error, exc_info=not isinstance(error, KafkaError))
+            self.mark_failed(key)
+        elif partition.log.log_dir.failure is None:  # a full disk may have room again later
+            logger.error("%s: append failed, retrying: %s", key, error)
+            self._retry_later(partition, state, monotonic_ms)
+        else:
+            self.mark_failed(key)
 
     def _wait_for_disk(self, partition: Partition, state: PartitionFetchState, data: FetchedPartition) -> None:
         key, end_offset = partition.topic_partition, partition.log.log_end_offset
         if data.records and end_offset != state.offset:
             # The empty log has started again at the first batch (rule log-start-inside-batch). Keep the records,
             # because that offset is out of the leader's range.
-            records = memoryview(bytes(data.records))
-            state.kept = FetchedPartition(
-                key.partition, NONE, data.high_watermark, data.log_start_offset, data.diverging_epoch, records
-            )
+            data.records = bytes(data.records)
+            state.kept = data
         state.offset = end_offset
         self._blocked[key] = partition
-        if key in self._session.partitions:
-            self._session.ask_again(key)
+        self._session.ask_again(key)
 
     def _retry_later(self, partition: Partition, state: PartitionFetchState, monotonic_ms: int) -> None:
         # Retry from the current log end, which a failed append may have moved: an empty log starts at the first batch
@@ -390,35 +240,9 @@ class Fetcher:
         state.offset = partition.log.log_end_offset
         state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
 
-    def _append(
-        self, partition: Partition, state: PartitionFetchState, data: FetchedPartition, now_ms: int, monotonic_ms: int
-    ) -> tuple[Effect, ...]:
-        log = partition.log
-        diverging = data.diverging_epoch
-        if diverging.epoch >= 0 and diverging.end_offset >= 0:
-            # Truncate to the diverging epoch and ignore the rest of this partition's response (rule divergence-check).
-            leader_end = EpochEndOffset(diverging.epoch, diverging.end_offset)
-            state.offset = partition.truncate_to_diverging(leader_end, now_ms=now_ms, wait=False)
-            return NO_EFFECTS
-        if state.offset != log.log_end_offset:
-            raise AssertionError(f"{log} was fetched from {state.offset}, not from its end")
-        start_offset = log.log_start_offset
-        records = b"" if log.log_dir.space.is_full else data.records or b""
-        effects = partition.append_as_follower(
-            records,
-            leader_epoch=state.leader_epoch,
-            high_watermark=data.high_watermark,
-            log_start_offset=data.log_start_offset,
-            now_ms=now_ms,
-            wait=False,
-        )
-        state.offset = log.log_end_offset
-        state.reports_start &= log.log_start_offset != start_offset
-        state.lag = max(0, data.high_watermark - state.offset)
-        if log.must_flush:
-            self._unflushed[partition.topic_partition] = partition
-        self._record_size(partition, len(records), monotonic_ms)
-        return effects
+    def truncate(self, partition: Partition, state: PartitionFetchState, data: FetchedPartition, now_ms: int) -> None:
+        leader_end = EpochEndOffset(data.diverging_epoch, data.diverging_end_offset)
+        state.offset = partition.truncate_to_diverging(leader_end, now_ms=now_ms, wait=False)
 
     # --- waiting for the disk ---
 
@@ -451,9 +275,7 @@ class Fetcher:
         if state is None or state.kept is None:
             return NO_EFFECTS
         kept, state.kept = state.kept, None
-        return (
-            NO_EFFECTS if error is not None else self._on_partition_data(partition, state, kept, now_ms, monotonic_ms)
-        )
+        return NO_EFFECTS if error is not None else self.apply(partition, state, kept, now_ms, monotonic_ms)
 
     def _end_disk_wait(
         self, partition: Partition, error: KafkaError | None, monotonic_ms: int
@@ -476,11 +298,7 @@ class Fetcher:
         self.mark_failed(key)
         return None
 
-    def _record_size(self, partition: Partition, size: int, monotonic_ms: int) -> None:
-        self.bytes_in += size
-        throttled = partition.log.config.follower_replication_throttled_replicas
-        if throttled and self._quotas and is_listed(throttled, partition.topic_partition.partition, self.broker_id):
-            self._quotas.follower.record(size, monotonic_ms)
+    # --- failed requests ---
 
     def on_request_failed(self, monotonic_ms: int) -> None:
         """Resets the session and delays the requested partitions, because no response arrived."""
@@ -518,6 +336,7 @@ class Fetcher:
                         timestamp=timestamp,
                     )
                 )
+        self._wants_bounds = bool(topics)
         if not topics:
             return None
         return ListOffsetsRequest(

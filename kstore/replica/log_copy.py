@@ -4,14 +4,11 @@ Kafka: ReplicaAlterLogDirsThread.scala. The source of a future replica is trunca
 Leader epochs show where both logs diverge, as between brokers (KIP-101).
 """
 
-from typing import TYPE_CHECKING
+from functools import partial
 
-from kstore.log.partition.append import LogAppendInfo
+from kstore.errors import KafkaError
 from kstore.log.partition.partition_log import LOG_END, PartitionLog, UnexpectedAppendOffsetError
 from kstore.replica.truncation import truncation_offset
-
-if TYPE_CHECKING:
-    from typing_extensions import Buffer
 
 # A future replica takes batches of every leader epoch.
 ANY_EPOCH = 2**31 - 1
@@ -19,30 +16,23 @@ ANY_EPOCH = 2**31 - 1
 LENGTH_AT, LENGTH_END = 8, 12
 
 
-def append_as_follower(
-    log: PartitionLog,
-    records: "Buffer",
-    *,
-    leader_epoch: int,
-    leader_start_offset: int = -1,
-    now_ms: int,
-    wait: bool = True,
-) -> LogAppendInfo:
-    """Appends fetched batches to a log. Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError.
+def restart_at_first_batch(
+    log: PartitionLog, error: KafkaError, leader_start_offset: int, *, now_ms: int, wait: bool
+) -> bool:
+    """Handles the error of an append. True if the log has started again, so that the append can be repeated.
 
-    Without `wait` it raises DiskWaitError if it needs an fsync. An empty log may have a new end by then.
+    The first batch at the leader's log start may begin below it. A log without any record that the leader still has
+    starts again at that batch (rule log-start-inside-batch). Kafka does this for an empty log only, and stops
+    replicating if records were deleted that lay in other batches on both brokers.
+
+    Raises KafkaStorageError, and without `wait` DiskWaitError.
     """
-    try:
-        return log.append_as_follower(records, leader_epoch=leader_epoch, now_ms=now_ms, wait=wait)
-    except UnexpectedAppendOffsetError as error:
-        # The first batch at the leader's log start may begin below it. A log without any record that the leader still
-        # has starts again at that batch (rule log-start-inside-batch). Kafka does this for an empty log only, and stops
-        # replicating if records were deleted that lay in other batches on both brokers.
-        is_empty = log.log_end_offset in (log.log_start_offset, leader_start_offset)
-        if not is_empty or error.last_offset < log.log_end_offset:
-            raise
-        log.truncate_fully_and_start_at(error.first_offset, now_ms=now_ms, wait=wait)
-        return log.append_as_follower(records, leader_epoch=leader_epoch, now_ms=now_ms, wait=wait)
+    if not isinstance(error, UnexpectedAppendOffsetError) or error.last_offset < log.log_end_offset:
+        return False
+    if log.log_end_offset not in (log.log_start_offset, leader_start_offset):
+        return False
+    log.truncate_fully_and_start_at(error.first_offset, now_ms=now_ms, wait=wait)
+    return True
 
 
 def append_to_copy(
@@ -58,9 +48,15 @@ def append_to_copy(
     size = min(max_bytes, copy.config.segment_bytes)
     if len(records) >= LENGTH_END:
         size = max(size, LENGTH_END + int.from_bytes(records[LENGTH_AT:LENGTH_END], "big"))
-    appended = append_as_follower(copy, records[:size], leader_epoch=ANY_EPOCH, now_ms=now_ms, wait=wait).size_in_bytes
+    append = partial(copy.append_as_follower, records[:size], leader_epoch=ANY_EPOCH, now_ms=now_ms, wait=wait)
+    try:
+        info = append()
+    except KafkaError as error:
+        if not restart_at_first_batch(copy, error, -1, now_ms=now_ms, wait=wait):
+            raise
+        info = append()
     copy.update_high_watermark(high_watermark)
-    return appended
+    return info.size_in_bytes
 
 
 def skip_compacted_end(source: PartitionLog, copy: PartitionLog, *, now_ms: int) -> None:

@@ -1,30 +1,21 @@
-"""One partition on this broker: its log, and its role as leader or follower.
+"""One partition on this broker: its log, and its role as leader or follower (Partition.scala).
 
-Requests carry the leader epoch that their sender knows. A request with another epoch is refused before anything is read
-(rule epoch-fencing, KIP-320; Partition.scala, localLogWithEpochOrThrow).
+`PartitionCore` (`_native/replica/partition.pyx`) appends in both roles, and checks the leader epoch of requests.
 """
 
 import logging
 from collections.abc import Container
-from typing import TYPE_CHECKING
+from contextlib import AbstractContextManager
 
-from kstore._native.hot_fields import PartitionFields
+from kstore._native.replica.partition import PartitionCore
 from kstore.errors import (
-    FencedLeaderEpochError,
-    KafkaStorageError,
-    NotLeaderOrFollowerError,
+    KafkaError,
     OffsetNotAvailableError,
     OffsetOutOfRangeError,
     PolicyViolationError,
-    UnknownLeaderEpochError,
 )
-from kstore.log.partition.append import CLIENT, COORDINATOR, CheckedBatch, LogAppendInfo
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.partition.partition_log import (
-    HIGH_WATERMARK,
-    LOG_END,
-    TXN_COMMITTED,
-    FetchData,
     PartitionLog,
     TimestampAndOffset,
 )
@@ -34,7 +25,6 @@ from kstore.replica.effects import (
     Effect,
     FollowingBegan,
     FollowingEnded,
-    HighWatermarkAdvanced,
     IsrProposed,
     LeadershipBegan,
     LeadershipEnded,
@@ -42,11 +32,8 @@ from kstore.replica.effects import (
     LogStartAdvanced,
 )
 from kstore.replica.leader import LAG_TIME_MAX_MS, NO_EPOCH, Leader
-from kstore.replica.log_copy import append_as_follower
+from kstore.replica.log_copy import restart_at_first_batch
 from kstore.replica.truncation import truncation_offset
-
-if TYPE_CHECKING:
-    from typing_extensions import Buffer
 
 logger = logging.getLogger(__name__)
 
@@ -64,14 +51,14 @@ READ_UNCOMMITTED = 0
 READ_COMMITTED = 1
 
 
-class Partition(PartitionFields):
+class Partition(PartitionCore):
     """One partition on this broker.
 
     `leader` is None while this broker is not the leader. It then follows `leader_id`, or waits for a leader
     (NO_LEADER). `leader_epoch` is the latest one from the controller. A leader that `awaits_epoch` accepts no records.
     """
 
-    __slots__ = ("awaits_epoch", "leader_id")
+    __slots__ = ("leader_id",)
 
     def __init__(self, log: PartitionLog) -> None:
         self.log = log
@@ -126,7 +113,6 @@ class Partition(PartitionFields):
     def wait_for_epoch(self) -> None:
         """Refuses records until the next epoch, because the last ones of this epoch may be lost (KIP-320)."""
         self.awaits_epoch = True
-        self.log.leave_short_path()
 
     def become_follower(self, *, leader_id: int, epoch: int) -> tuple[Effect, ...]:
         """Follows `leader_id` from `epoch` on, or waits for a leader if `leader_id` is NO_LEADER. The log is not
@@ -162,34 +148,9 @@ class Partition(PartitionFields):
 
     # --- follower ---
 
-    def append_as_follower(
-        self,
-        records: "Buffer",
-        *,
-        leader_epoch: int,
-        high_watermark: int,
-        log_start_offset: int,
-        now_ms: int,
-        wait: bool = True,
-    ) -> tuple[Effect, ...]:
-        """Appends records that were fetched in `leader_epoch`, then takes over the leader's high watermark and log
-        start, in this order (rules no-later-epoch, watermark-moves-forward and offset-order).
-
-        Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError, and without `wait` DiskWaitError.
-        """
-        log = self.log
-        old_high_watermark = log.high_watermark
-        if len(memoryview(records)):
-            append_as_follower(
-                log, records, leader_epoch=leader_epoch, leader_start_offset=log_start_offset, now_ms=now_ms, wait=wait
-            )
-        log.update_high_watermark(high_watermark)
-        if log.log_start_offset < log_start_offset <= log.high_watermark:
-            log.maybe_increment_log_start_offset(log_start_offset)
-        if log.high_watermark == old_high_watermark:
-            return NO_EFFECTS
-        # Report the new high watermark on a follower too, because consumers may wait here (KIP-392).
-        return (HighWatermarkAdvanced(self.topic_partition, log.high_watermark),)
+    def restart_log_for(self, error: KafkaError, leader_start_offset: int, now_ms: int, wait: bool) -> bool:
+        """True if the append that has raised `error` can be repeated."""
+        return restart_at_first_batch(self.log, error, leader_start_offset, now_ms=now_ms, wait=wait)
 
     def truncate_to_diverging(self, leader_end: EpochEndOffset, *, now_ms: int, wait: bool = True) -> int:
         """Truncates what the leader does not have, and returns the new log end (rule truncation-point)."""
@@ -209,144 +170,14 @@ class Partition(PartitionFields):
 
     # --- leader ---
 
-    def append_as_leader(
-        self,
-        buffer: "Buffer",
-        position: int,
-        size: int,
-        *,
-        required_acks: int,
-        now_ms: int,
-        wait: bool = True,
-        checked: CheckedBatch | None = None,
-        origin: str = CLIENT,
-    ) -> tuple[LogAppendInfo, tuple[Effect, ...]]:
-        """Appends one batch (see Leader.append). Raises NotLeaderOrFollowerError if this broker is not the leader."""
-        leader = self.leader
-        if leader is None:
-            raise self._not_leader()
-        if self.awaits_epoch:
-            raise KafkaStorageError(f"{self.topic_partition} needs a new leader epoch, which the full disk has refused")
-        if origin == COORDINATOR and self.log.log_dir.space.is_short:
-            # Groups and the markers of transactions may use the reserve, because consumers need them to read.
-            space, needed = self.log.log_dir.space, size + COORDINATOR_LOAN_BYTES
-            with space.loan(needed if space.can_spare(needed) else 0):
-                return leader.append(
-                    buffer,
-                    position,
-                    size,
-                    required_acks=required_acks,
-                    now_ms=now_ms,
-                    wait=wait,
-                    checked=checked,
-                    origin=origin,
-                )
-        return leader.append(
-            buffer,
-            position,
-            size,
-            required_acks=required_acks,
-            now_ms=now_ms,
-            wait=wait,
-            checked=checked,
-            origin=origin,
-        )
+    def coordinator_loan(self, size: int) -> AbstractContextManager[object]:
+        """Lets groups and the markers of transactions use the reserve of a full disk, because consumers need them."""
+        space, needed = self.log.log_dir.space, size + COORDINATOR_LOAN_BYTES
+        return space.loan(needed if space.can_spare(needed) else 0)
 
     def on_flush(self) -> tuple[Effect, ...]:
         """Advances the high watermark after a flush, because it may have waited for the flush."""
         return NO_EFFECTS if self.leader is None else self.leader.advance_high_watermark()
-
-    def check_epoch(self, current_leader_epoch: int) -> None:
-        """Refuses a request with another leader epoch than ours; -1 is no epoch (rule epoch-fencing)."""
-        if current_leader_epoch not in (-1, self.leader_epoch):
-            facts = f"{self.topic_partition} is in epoch {self.leader_epoch}, the request has {current_leader_epoch}"
-            if current_leader_epoch < self.leader_epoch:
-                raise FencedLeaderEpochError(facts)
-            raise UnknownLeaderEpochError(facts)
-
-    def require_leader(self, current_leader_epoch: int) -> Leader:
-        """Raises NotLeaderOrFollowerError if this broker is not the leader, and the errors of `check_epoch`."""
-        self.check_epoch(current_leader_epoch)
-        if self.leader is None:
-            raise self._not_leader()
-        return self.leader
-
-    def check_can_read(self, current_leader_epoch: int, *, leader_only: bool) -> None:
-        """As `require_leader`, but any replica may respond unless `leader_only` (KIP-392)."""
-        self.check_epoch(current_leader_epoch)
-        if leader_only and self.leader is None:
-            raise self._not_leader()
-
-    def read(
-        self,
-        fetch_offset: int,
-        *,
-        max_bytes: int,
-        isolation_level: int,
-        min_one_message: bool,
-        current_leader_epoch: int,
-        wait: bool = True,
-        replica_id: int = CONSUMER,
-        leader_only: bool = True,
-    ) -> FetchData:
-        """Reads from `fetch_offset`. Consumers read up to the high watermark or the last stable offset, followers up to
-        the log end. Without `wait` it raises NotCachedError instead of reading from the disk."""
-        self.check_can_read(current_leader_epoch, leader_only=leader_only)
-        bound = TXN_COMMITTED if isolation_level == READ_COMMITTED else HIGH_WATERMARK
-        return self.log.read(
-            fetch_offset,
-            max_bytes=max_bytes,
-            upper_bound=LOG_END if replica_id >= 0 else bound,
-            min_one_message=min_one_message,
-            wait=wait,
-        )
-
-    def diverging_epoch(
-        self, fetch_offset: int, last_fetched_epoch: int, *, current_leader_epoch: int, leader_only: bool = True
-    ) -> EpochEndOffset | None:
-        """The end of the last epoch that the reader's log has in common with ours, None if it has not diverged (rule
-        divergence-check).
-
-        Raises OffsetOutOfRangeError for an unknown epoch (Partition.scala, readRecords).
-        """
-        if last_fetched_epoch < 0:
-            return None
-        self.check_can_read(current_leader_epoch, leader_only=leader_only)
-        end = self.log.epoch_end_offset(last_fetched_epoch)
-        if end.epoch < 0 or end.end_offset < 0:
-            raise OffsetOutOfRangeError(f"{self.topic_partition} has no end for leader epoch {last_fetched_epoch}")
-        if fetch_offset < self.log.log_start_offset:
-            raise OffsetOutOfRangeError(
-                f"offset {fetch_offset} of {self.topic_partition} is before its start, {self.log.log_start_offset}"
-            )
-        if end.epoch < last_fetched_epoch or end.end_offset < fetch_offset:
-            return end
-        return None
-
-    def on_follower_fetch(
-        self,
-        replica_id: int,
-        fetch_offset: int,
-        *,
-        log_start_offset: int,
-        leader_end: int,
-        broker_epoch: int,
-        monotonic_ms: int,
-    ) -> tuple[Effect, ...]:
-        """Records the position of a follower. Only the first read of a fetch that has not diverged may call it (rule
-        fetch-counts-once)."""
-        leader = self.leader
-        if leader is None:
-            return NO_EFFECTS
-        return leader.on_follower_fetch(
-            replica_id,
-            fetch_offset,
-            log_start_offset=log_start_offset,
-            leader_end=leader_end,
-            broker_epoch=broker_epoch,
-            topic_id=self.log.topic_id or ZERO_UUID,
-            monotonic_ms=monotonic_ms,
-        )
 
     def maybe_shrink_isr(self, monotonic_ms: int) -> tuple[Effect, ...]:
         if self.leader is None:
@@ -374,7 +205,7 @@ class Partition(PartitionFields):
         replica_id: int = CONSUMER,
     ) -> TimestampAndOffset | None:
         """The first record at or after `timestamp`, or the offset that a negative timestamp stands for; None if there
-        is no such record. `wait` is as in `read`.
+        is no such record. Without `wait` it raises NotCachedError instead of reading from the disk.
 
         The latest offset is the last committed one for consumers, and the log end for followers: a follower that
         truncated its log to the high watermark could never catch up.
@@ -412,8 +243,7 @@ class Partition(PartitionFields):
 
         Raises PolicyViolationError if cleanup.policy has no "delete", OffsetOutOfRangeError.
         """
-        if self.leader is None:
-            raise self._not_leader()
+        self.require_leader(NO_EPOCH)
         if not self.log.config.delete:
             raise PolicyViolationError(f"cleanup.policy of {self.topic_partition} has no delete")
         start = self.log.high_watermark if before_offset == -1 else before_offset
@@ -426,9 +256,7 @@ class Partition(PartitionFields):
     @property
     def low_watermark(self) -> int:
         """The smallest log start offset of the live replicas. Raises NotLeaderOrFollowerError."""
-        if self.leader is None:
-            raise self._not_leader()
-        return self.leader.low_watermark
+        return self.require_leader(NO_EPOCH).low_watermark
 
     # --- metrics ---
 
@@ -443,9 +271,6 @@ class Partition(PartitionFields):
     @property
     def is_at_min_isr(self) -> bool:
         return self.leader is not None and self.leader.is_at_min_isr
-
-    def _not_leader(self) -> NotLeaderOrFollowerError:
-        return NotLeaderOrFollowerError(f"this broker does not lead {self.topic_partition}")
 
     def _end_not_known(self) -> OffsetNotAvailableError:
         return OffsetNotAvailableError(f"{self.topic_partition}: the new leader's high watermark is not known yet")

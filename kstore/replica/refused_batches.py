@@ -46,11 +46,16 @@ class Refusal(NamedTuple):
     until_ms: int
 
 
+def producer_fields(buffer: "Buffer", position: int) -> ProducerBatch:
+    """The fields of the batch whose whole header is at `position`."""
+    return ProducerBatch(*_PRODUCER_FIELDS.unpack_from(buffer, position + HEADER_SIZE - _PRODUCER_FIELDS.size))
+
+
 def producer_batch(buffer: "Buffer", position: int, size: int) -> ProducerBatch | None:
     """The header fields of an idempotent producer's batch, None for other bytes."""
     if size < HEADER_SIZE:
         return None
-    batch = ProducerBatch(*_PRODUCER_FIELDS.unpack_from(buffer, position + HEADER_SIZE - _PRODUCER_FIELDS.size))
+    batch = producer_fields(buffer, position)
     return batch if batch.producer_id >= 0 and batch.sequence >= 0 else None
 
 

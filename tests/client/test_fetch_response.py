@@ -4,12 +4,12 @@ import random
 
 import pytest
 
-from kstore.client.connection import BUFFER_SIZE, ClientConnection
-from kstore.client.fetch_response import decode_fetch_response
+from kstore._native.codec.client_connection import BUFFER_SIZE
+from kstore._native.codec.follower_fetch import FollowerFetchResponse, decode_fetch_response
+from kstore.client.connection import ClientConnection
 from kstore.errors import InvalidRequestError
 from kstore.protocol.headers import decode_request_header, encode_response_header
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
-from kstore.replica.fetched_data import FollowerFetchResponse
 
 
 def random_response(seed: int) -> FetchResponse:

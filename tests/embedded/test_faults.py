@@ -13,7 +13,6 @@ from kstore.errors import NotCachedError
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.segment import Segment
-from kstore.replica import leader
 
 
 @pytest.fixture
@@ -34,10 +33,7 @@ def test_full_disk_fails_only_the_append(log: kstore.Log, monkeypatch: pytest.Mo
     def full(*_: object) -> int:
         raise OSError(errno.ENOSPC, "no space left on device")
 
-    monkeypatch.setattr(leader, "append_ordinary", lambda *_: None)
-    monkeypatch.setattr(Segment, "append", full)
-    # The short path does not call it, and leaves a batch that it cannot write to the general path.
-    monkeypatch.setattr(leader, "append_ordinary", lambda *arguments: None)
+    monkeypatch.setattr(Segment, "write", full)
     with pytest.raises(kstore.KafkaStorageError, match="no space left"):
         log.append(b"1")
     assert [record.value for record in log.read()] == [b"0"]

@@ -4,10 +4,11 @@ from pathlib import Path
 from typing import Any
 
 from kstore._native.batches.builder import BatchBuilder
+from kstore._native.codec.follower_fetch import FOLLOWER_FETCH_VERSION, decode_fetch_response
 from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
-from kstore.protocol.messages.fetch import FetchResponse
+from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.replica.effects import LowWatermarkMoved
 from kstore.replica.fetcher import Fetcher, FetchLimits
 from kstore.replica.partition import Partition
@@ -34,6 +35,21 @@ def sync_blocked(fetcher: Fetcher, monotonic_ms: int = START) -> tuple:
         sync(partition.log)
         effects += fetcher.on_sync_ended(partition, None, now_ms=NOW, monotonic_ms=monotonic_ms)
     return effects
+
+
+def as_message(request: Any) -> Any:
+    """The request of a fetcher, decoded with the message table. None stays None."""
+    if request is None:
+        return None
+    frame = request.encode_frame(FOLLOWER_FETCH_VERSION, b"")
+    message = FetchRequest.decode(frame, 4, len(frame), FOLLOWER_FETCH_VERSION)
+    assert message.encode_frame(FOLLOWER_FETCH_VERSION, b"") == frame
+    return message
+
+
+def as_received(response: FetchResponse) -> Any:
+    body = response.encode(FOLLOWER_FETCH_VERSION)
+    return decode_fetch_response(body, 0, len(body))
 
 
 class Broker:
@@ -92,20 +108,18 @@ class Broker:
 
     def fetch(self, leader: "Broker", *, monotonic_ms: int = START, broker_epoch: int = 50) -> tuple:
         """One fetch and its response. Returns the leader's effects, except the ones about the follower's log start."""
-        request = self.fetcher.fetch_request(broker_epoch=broker_epoch, monotonic_ms=monotonic_ms)
+        request = as_message(self.fetcher.fetch_request(broker_epoch=broker_epoch, monotonic_ms=monotonic_ms))
         assert request is not None
         (asked,) = request.topics[0].partitions
         partition, effects = leader.partition, ()
         data = FetchResponse.PartitionData(partition_index=0)
         data.high_watermark, data.log_start_offset = leader.log.high_watermark, leader.log.log_start_offset
         partition.require_leader(asked.current_leader_epoch).check_replica(self.number, broker_epoch)
-        diverging = partition.diverging_epoch(
-            asked.fetch_offset, asked.last_fetched_epoch, current_leader_epoch=asked.current_leader_epoch
-        )
+        diverging = partition.diverging_epoch(asked.fetch_offset, asked.last_fetched_epoch)
         if diverging is not None:
             data.diverging_epoch.epoch, data.diverging_epoch.end_offset = diverging
         else:
-            effects = partition.on_follower_fetch(
+            effects = partition.leader.on_follower_fetch(
                 self.number,
                 asked.fetch_offset,
                 log_start_offset=asked.log_start_offset,
@@ -113,14 +127,7 @@ class Broker:
                 broker_epoch=broker_epoch,
                 monotonic_ms=monotonic_ms,
             )
-            found = partition.read(
-                asked.fetch_offset,
-                max_bytes=1 << 20,
-                isolation_level=0,
-                min_one_message=True,
-                current_leader_epoch=asked.current_leader_epoch,
-                replica_id=self.number,
-            )
+            found = partition.log.read(asked.fetch_offset, max_bytes=1 << 20)
             data.records = found.records if isinstance(found.records, bytes) else found.records.read()
         self.answer(data, monotonic_ms)
         return tuple(effect for effect in effects if type(effect) is not LowWatermarkMoved)
@@ -128,7 +135,7 @@ class Broker:
     def answer(self, data: Any, monotonic_ms: int = START) -> tuple:
         topic = FetchResponse.FetchableTopicResponse(topic_id=ID, partitions=[data])
         effects = self.fetcher.on_fetch_response(
-            FetchResponse(responses=[topic]), now_ms=NOW, monotonic_ms=monotonic_ms
+            as_received(FetchResponse(responses=[topic])), now_ms=NOW, monotonic_ms=monotonic_ms
         )
         effects += sync_blocked(self.fetcher, monotonic_ms)
         if data.diverging_epoch.epoch >= 0:

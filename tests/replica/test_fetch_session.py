@@ -5,16 +5,16 @@ from typing import Any
 
 import pytest
 
+from kstore._native.replica.fetcher import FetchSession
 from kstore.errors import CorruptRecordError, KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from kstore.protocol.messages.fetch import FetchResponse
-from kstore.replica.fetch_session import MAX_EPOCH, FetchSession, RequestedPartition
 from kstore.replica.fetcher import DISK_WAIT_MS, Fetcher, FetchLimits
 from kstore.replica.partition import Partition
 from tests.log.build import append, batch
-from tests.replica.pair import ID, NOW, START, Broker, sync, sync_blocked
+from tests.replica.pair import ID, NOW, START, Broker, as_message, as_received, sync, sync_blocked
 
 SESSION = 4711
 KEYS = [TopicPartition("orders", number) for number in range(3)]
@@ -44,13 +44,13 @@ def fetcher(partitions: Any) -> Fetcher:
 
 
 def ask(fetcher: Fetcher, monotonic_ms: int = START) -> Any:
-    return fetcher.fetch_request(broker_epoch=9, monotonic_ms=monotonic_ms)
+    return as_message(fetcher.fetch_request(broker_epoch=9, monotonic_ms=monotonic_ms))
 
 
 def answer(fetcher: Fetcher, *parts: Any, session_id: int = SESSION, error_code: int = 0) -> tuple:
     topics = [FetchResponse.FetchableTopicResponse(topic_id=ID, partitions=list(parts))] if parts else []
     response = FetchResponse(error_code=error_code, session_id=session_id, responses=topics)
-    return fetcher.on_fetch_response(response, now_ms=NOW, monotonic_ms=START)
+    return fetcher.on_fetch_response(as_received(response), now_ms=NOW, monotonic_ms=START)
 
 
 def part(index: int, **fields: Any) -> Any:
@@ -235,19 +235,20 @@ def test_throttled_replica_is_left_out_unless_in_sync(fetcher: Fetcher, partitio
 def test_session_epoch_wraps_to_one() -> None:
     session = FetchSession()
     session.on_response(SESSION)
-    session.epoch = MAX_EPOCH
+    session.epoch = 2**31 - 1
     session.on_response(SESSION)
     assert (session.id, session.epoch) == (SESSION, 1)
 
 
-def test_recreated_topic_is_another_partition_for_the_session() -> None:
-    session = FetchSession()
-    old, new = RequestedPartition(b"1", 0, 0, -1, 0), RequestedPartition(b"2", 0, 0, -1, 0)
-    assert session.request(KEYS[0], old) == (True, None)
-    assert session.request(KEYS[0], old) == (False, None)
-    assert session.request(KEYS[0], new) == (True, old)
-    assert session.forget(KEYS[0]) == new
-    assert session.forget(KEYS[0]) is None
+def test_recreated_topic_is_another_partition_for_the_session(fetcher: Fetcher, partitions: Any) -> None:
+    ask(fetcher)
+    answer(fetcher)
+    new_id = bytes(15) + b"\x08"
+    partitions[KEYS[0]].log.topic_id = new_id
+    fetcher.add(partitions[KEYS[0]])
+    request = ask(fetcher)
+    assert [(topic.topic_id, topic.partitions) for topic in request.forgotten_topics_data] == [(ID, [0])]
+    assert ([topic.topic_id for topic in request.topics], named(request)) == ([new_id], [0])
 
 
 def test_partition_on_a_full_disk_only_asks_for_bounds(fetcher: Fetcher, partitions: Any) -> None:

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from kstore._native.batches.builder import BatchBuilder
+from kstore._native.replica.leader import PREVIOUS_LEADER_MS
 from kstore.errors import (
     FencedLeaderEpochError,
     NotEnoughReplicasError,
@@ -26,8 +27,7 @@ from kstore.replica.effects import (
     LowWatermarkMoved,
     RecordsAppended,
 )
-from kstore.replica.high_watermark import effective_min_isr, high_watermark
-from kstore.replica.leader import PREVIOUS_LEADER_MS, Leader
+from kstore.replica.leader import Leader
 from kstore.replica.partition import READ_COMMITTED, READ_UNCOMMITTED, Partition
 
 NOW = 1_700_000_000_000
@@ -288,12 +288,6 @@ def test_delete_records_moves_log_start_and_has_one_effect(partition: Partition)
         partition.delete_records(4)
     with pytest.raises(OffsetOutOfRangeError):
         read(partition, 0)
-
-
-def test_high_watermark_and_effective_min_isr() -> None:
-    assert high_watermark([7, 5, 9]) == 5
-    assert effective_min_isr(3, 1) == 1
-    assert effective_min_isr(1, 3) == 1
 
 
 def test_standalone_broker_commits_appends_below_min_insync_replicas(partition: Partition) -> None:

@@ -18,7 +18,7 @@ from kstore.replica.effects import (
     LeadershipEnded,
 )
 from kstore.replica.truncation import truncation_offset
-from tests.replica.pair import ID, KEY, LAG, NOW, START, Broker
+from tests.replica.pair import ID, KEY, LAG, NOW, START, Broker, as_message, as_received
 
 
 @pytest.fixture
@@ -199,7 +199,7 @@ def test_response_of_earlier_leader_epoch_is_ignored(one: Broker, two: Broker) -
     one.lead(0, isr=(1, 2))
     one.append(b"a")
     two.follow(one, 0)
-    assert two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START) is not None
+    assert as_message(two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START)) is not None
     assert two.follow(one, 1)[0] == FollowingEnded(KEY)
     data = FetchResponse.PartitionData(partition_index=0, high_watermark=1, records=one.content())
     two.answer(data)
@@ -211,7 +211,7 @@ def test_response_is_ignored_if_partition_is_already_in_next_epoch(one: Broker, 
     one.lead(0, isr=(1, 2))
     one.append(b"a")
     two.follow(one, 0)
-    assert two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START) is not None
+    assert as_message(two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START)) is not None
     two.partition.become_follower(leader_id=3, epoch=1)
     two.answer(FetchResponse.PartitionData(partition_index=0, high_watermark=1, records=one.content()))
     assert two.log.log_end_offset == 0
@@ -289,10 +289,10 @@ def test_isr_confirmation_of_earlier_epoch_is_ignored(one: Broker, leader_epoch:
 
 def test_fenced_fetcher_stops_and_unknown_epoch_is_retried(one: Broker, two: Broker) -> None:
     two.follow(one, 0)
-    two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START)
+    as_message(two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START))
     two.answer(FetchResponse.PartitionData(partition_index=0, error_code=75))
-    assert two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START) is None
-    assert two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START + 1000) is not None
+    assert as_message(two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START)) is None
+    assert as_message(two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START + 1000)) is not None
     two.answer(FetchResponse.PartitionData(partition_index=0, error_code=74))
     assert two.fetcher.fetch_states == {}
 
@@ -309,9 +309,9 @@ def test_follower_out_of_range_fits_its_log_to_leader(
     two.append(b"a")
     two.append(b"b")
     two.follow(one, 1)
-    two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START)
+    as_message(two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START))
     two.answer(FetchResponse.PartitionData(partition_index=0, error_code=1))
-    assert two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START) is None
+    assert as_message(two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START)) is None
 
     def offsets(offset: int):
         part = ListOffsetsResponse.ListOffsetsPartitionResponse(partition_index=0, offset=offset)
@@ -338,16 +338,16 @@ def test_log_bounds_are_requested_again_after_a_failed_request(tmp_path: Path) -
     leader.lead(0, isr=(1, 2))
     follower.follow(leader, 0)
     fetcher = follower.fetcher
-    assert fetcher.fetch_request(broker_epoch=1, monotonic_ms=START) is not None
+    assert as_message(fetcher.fetch_request(broker_epoch=1, monotonic_ms=START)) is not None
     part = FetchResponse.PartitionData(partition_index=0, error_code=1, high_watermark=-1, records=b"")
     topic = FetchResponse.FetchableTopicResponse(topic_id=ID, partitions=[part])
-    fetcher.on_fetch_response(FetchResponse(responses=[topic]), now_ms=NOW, monotonic_ms=START)
+    fetcher.on_fetch_response(as_received(FetchResponse(responses=[topic])), now_ms=NOW, monotonic_ms=START)
     assert fetcher.bounds_request(-1) is not None
-    assert fetcher.fetch_request(broker_epoch=1, monotonic_ms=START) is None
+    assert as_message(fetcher.fetch_request(broker_epoch=1, monotonic_ms=START)) is None
     fetcher.on_request_failed(START)
     assert fetcher.bounds_request(-1) is None
-    assert fetcher.fetch_request(broker_epoch=1, monotonic_ms=START) is None
-    assert fetcher.fetch_request(broker_epoch=1, monotonic_ms=START + fetcher.limits.backoff_ms) is not None
+    assert as_message(fetcher.fetch_request(broker_epoch=1, monotonic_ms=START)) is None
+    assert as_message(fetcher.fetch_request(broker_epoch=1, monotonic_ms=START + fetcher.limits.backoff_ms)) is not None
 
 
 def test_partition_with_flush_messages_is_listed_for_flush_before_next_fetch(tmp_path: Path) -> None:
@@ -418,7 +418,7 @@ def test_damaged_records_from_leader_are_not_appended(one: Broker, two: Broker) 
     two.fetch(one)
     assert two.log.log_end_offset == 1
     # It is asked for again, in case that it was damaged on its way.
-    assert two.fetcher.fetch_request(broker_epoch=50, monotonic_ms=START) is None
+    assert as_message(two.fetcher.fetch_request(broker_epoch=50, monotonic_ms=START)) is None
     two.fetch(one, monotonic_ms=START + two.fetcher.limits.backoff_ms)
     assert two.log.log_end_offset == 1
 
@@ -428,9 +428,9 @@ def test_full_follower_stops_fetching_when_it_has_reported_its_log_start(one: Br
     two.follow(one, 0)
     two.log.log_dir.space.is_full = True
     two.fetcher.fetch_states[KEY].reports_start = True
-    assert two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START) is not None
-    two.fetcher.on_fetch_response(FetchResponse(session_id=7), now_ms=NOW, monotonic_ms=START)
-    assert two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START) is None
+    assert as_message(two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START)) is not None
+    two.fetcher.on_fetch_response(as_received(FetchResponse(session_id=7)), now_ms=NOW, monotonic_ms=START)
+    assert as_message(two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START)) is None
 
 
 def test_records_are_flushed_before_a_new_leader_hears_of_them(one: Broker, two: Broker) -> None:
@@ -441,5 +441,5 @@ def test_records_are_flushed_before_a_new_leader_hears_of_them(one: Broker, two:
     two.fetch(one)
     two.fetcher.remove(KEY)
     two.follow(one, 1)
-    assert two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START) is None
+    assert as_message(two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START)) is None
     assert two.fetcher.take_unflushed() == [two.partition]

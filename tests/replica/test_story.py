@@ -7,7 +7,7 @@ always a fetch behind. Here it asks its leader instead, by epoch, and keeps what
 from pathlib import Path
 
 from kstore.replica.effects import HighWatermarkAdvanced
-from tests.replica.pair import KEY, START, Broker
+from tests.replica.pair import KEY, START, Broker, as_message
 
 
 def values_in(broker: Broker) -> bytes:
@@ -29,7 +29,7 @@ def test_restarted_follower_with_old_high_watermark_loses_nothing(tmp_path: Path
     assert b.log.log_end_offset == 2
 
     # Its next fetch says so: m2 is committed and acknowledged. The answer of that fetch never arrives.
-    request = b.fetcher.fetch_request(broker_epoch=50, monotonic_ms=START)
+    request = as_message(b.fetcher.fetch_request(broker_epoch=50, monotonic_ms=START))
     (asked,) = request.topics[0].partitions
     effects = a.partition.on_follower_fetch(
         2, asked.fetch_offset, log_start_offset=0, leader_end=2, broker_epoch=50, monotonic_ms=START
@@ -46,7 +46,7 @@ def test_restarted_follower_with_old_high_watermark_loses_nothing(tmp_path: Path
     assert b.log.log_end_offset == 2
 
     # ... and asks from the end of its log on, with the epoch of its last message.
-    request = b.fetcher.fetch_request(broker_epoch=60, monotonic_ms=START)
+    request = as_message(b.fetcher.fetch_request(broker_epoch=60, monotonic_ms=START))
     (asked,) = request.topics[0].partitions
     assert (asked.fetch_offset, asked.last_fetched_epoch, asked.current_leader_epoch) == (2, 0, 1)
 

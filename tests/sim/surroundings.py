@@ -13,6 +13,7 @@ from unittest.mock import patch
 import kstore.cluster.zk.session
 import kstore.log.storage.directory
 import kstore.server.app
+from kstore._native.log.log import set_change_hook
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.partition.log_state import LogState
 from kstore.log.partition.partition_log import PartitionLog
@@ -76,10 +77,10 @@ def simulated(
         def itself(log: Any) -> Any:
             return log
 
+        # Native code reports appends and high watermarks. The rare changes are Python methods.
+        set_change_hook(lambda log: loop.touched.update({log: None}))
+        stack.callback(set_change_hook, None)
         for owner, name, log_of in (
-            (LogState, "_set_high_watermark", itself),
-            (PartitionLog, "append_as_leader", itself),
-            (PartitionLog, "append_as_follower", itself),
             (PartitionLog, "truncate_to", itself),
             (PartitionLog, "truncate_fully_and_start_at", itself),
             (LogState, "maybe_increment_log_start_offset", itself),

@@ -3,7 +3,7 @@ from libc.stdint cimport int32_t, int64_t, uint8_t
 
 cdef class ReplicatedBatches:
     cdef Py_buffer _view
-    cdef const uint8_t *_data  # the first batch
+    cdef const uint8_t *data  # the first batch
     cdef readonly Py_ssize_t position
     cdef readonly Py_ssize_t size_in_bytes
     cdef readonly int64_t first_offset
@@ -14,4 +14,6 @@ cdef class ReplicatedBatches:
     cdef readonly list with_producer
     cdef readonly object misplaced
 
-    cdef int check(self, object records, Py_ssize_t limit, int64_t next_offset, int32_t max_leader_epoch) except -1
+    cdef int check(
+        self, object records, Py_ssize_t start, Py_ssize_t limit, int64_t next_offset, int32_t max_leader_epoch
+    ) except -1

@@ -57,13 +57,3 @@ class ReplicatedBatches:
     def misplaced(self) -> RecordBatch | None:
         """The first batch with invalid offsets, or None: they begin below `next_offset`, are too large, or end before
         they begin. This batch and the following ones are not included."""
-
-    def index_points(
-        self, file_position: int, since: int, interval: int, max_timestamp: int, max_timestamp_offset: int
-    ) -> tuple[list[tuple[int, int, int, int]], int, int, int]:
-        """The index entries for these batches when they are written at `file_position` of a segment, `since` bytes
-        after its last entry.
-
-        Returns (last offset, position, largest timestamp, its offset) of each entry; then the bytes since the last
-        entry, and the segment's largest timestamp with its offset.
-        """

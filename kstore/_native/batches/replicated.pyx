@@ -29,36 +29,31 @@ cdef RecordBatch batch_at(object records, Py_ssize_t position, Py_ssize_t limit)
 @cython.final
 cdef class ReplicatedBatches:
     def __init__(
-        self,
-        records,
-        Py_ssize_t position=0,
-        Py_ssize_t limit=-1,
-        *,
-        int64_t next_offset,
-        int32_t max_leader_epoch,
+        self, records, Py_ssize_t position=0, Py_ssize_t limit=-1, *, int64_t next_offset, int32_t max_leader_epoch
     ):
+        self.check(records, position, limit, next_offset, max_leader_epoch)
+
+    def __dealloc__(self):
+        PyBuffer_Release(&self._view)
+
+    cdef int check(
+        self, object records, Py_ssize_t start, Py_ssize_t limit, int64_t next_offset, int32_t max_leader_epoch
+    ) except -1:
+        cdef const uint8_t *p
+        cdef int64_t size, base_offset, last_offset
+        cdef int32_t epoch
         if self._view.buf != NULL:
             raise TypeError("batches are checked once")
         PyObject_GetBuffer(records, &self._view, PyBUF_SIMPLE)
         if limit < 0:
             limit = self._view.len
-        if position < 0 or limit > self._view.len or position > limit:
-            raise ValueError(f"[{position}, {limit}) is not within a buffer of {self._view.len} bytes")
-        self._data = <const uint8_t *> self._view.buf + position
-        self.position = position
+        if start < 0 or limit > self._view.len or start > limit:
+            raise ValueError(f"[{start}, {limit}) is not within a buffer of {self._view.len} bytes")
+        self.data = <const uint8_t *> self._view.buf + start
+        self.position = start
         self.first_offset = self.max_timestamp = self.last_leader_epoch = -1
         self.epochs = []
         self.with_producer = []
-        self.check(records, limit, next_offset, max_leader_epoch)
-
-    def __dealloc__(self):
-        PyBuffer_Release(&self._view)
-
-    cdef int check(self, object records, Py_ssize_t limit, int64_t next_offset, int32_t max_leader_epoch) except -1:
-        cdef Py_ssize_t start = self.position
-        cdef const uint8_t *p
-        cdef int64_t size, base_offset, last_offset
-        cdef int32_t epoch
         while start < limit:
             p = <const uint8_t *> self._view.buf + start
             size = ks_batch_size(p, limit - start)
@@ -90,32 +85,3 @@ cdef class ReplicatedBatches:
             start += size
         self.next_offset = next_offset
         return 0
-
-    def index_points(
-        self,
-        int64_t file_position,
-        int64_t since,
-        int64_t interval,
-        int64_t max_timestamp,
-        int64_t max_timestamp_offset,
-    ):
-        cdef const uint8_t *p = self._data
-        cdef Py_ssize_t left = self.size_in_bytes
-        cdef int64_t size, timestamp
-        points = []
-        while left > 0:
-            size = ks_batch_size(p, left)
-            if size <= 0:
-                raise AssertionError("batches that were checked have been changed")
-            timestamp = ks_load64(p + KS_BATCH_MAX_TIMESTAMP)
-            if timestamp > max_timestamp:
-                max_timestamp = timestamp
-                max_timestamp_offset = ks_batch_last_offset(p)
-            if since > interval:
-                points.append((ks_batch_last_offset(p), file_position, max_timestamp, max_timestamp_offset))
-                since = 0
-            since += size
-            file_position += size
-            left -= size
-            p += size
-        return points, since, max_timestamp, max_timestamp_offset

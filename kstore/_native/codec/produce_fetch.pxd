@@ -2,6 +2,10 @@ from libc.stdint cimport int16_t, int32_t, int64_t
 
 from kstore._native.buffer cimport Cursor, bytes_ptr
 
+cdef enum:
+    # Records are no longer copied into a response of this size, because it may wait in memory for a slow client.
+    COPIED_RESPONSE = 512 * 1024
+
 
 cdef class RequestHeader:
     cdef readonly int api_key
@@ -32,12 +36,50 @@ cdef class FetchPayload:
     cdef readonly list forgotten
     cdef readonly object rack_id
 
+    cdef tuple replica(self)
+
+
+cdef class ProduceResult:
+    cdef public int32_t partition
+    cdef public int16_t error_code
+    cdef public int64_t base_offset
+    cdef public int64_t log_append_time_ms
+    cdef public int64_t log_start_offset
+    # (index in the batch, message) of each invalid record.
+    cdef public object record_errors
+    cdef public object error_message
+    # (leader id, leader epoch)
+    cdef public object current_leader
+
+
+cdef class FetchResult:
+    cdef public int32_t partition
+    cdef public int16_t error_code
+    cdef public int64_t high_watermark
+    cdef public int64_t last_stable_offset
+    cdef public int64_t log_start_offset
+    # (producer id, first offset) of each.
+    cdef public object aborted_transactions
+    cdef public int32_t preferred_read_replica
+    # Bytes or a slice of a file, and their size.
+    cdef readonly object records
+    cdef readonly Py_ssize_t size
+    # (epoch, end offset)
+    cdef public object diverging_epoch
+    # (leader id, leader epoch)
+    cdef public object current_leader
+    # (end offset, epoch)
+    cdef public object snapshot_id
+
 
 # The same as the Python functions, on memory that the caller holds: positions are counted from `data`.
 cdef RequestHeader read_request_header(bytes_ptr data, Py_ssize_t position, Py_ssize_t limit)
 cdef ProducePayload read_produce(bytes_ptr data, Py_ssize_t position, Py_ssize_t limit, int version)
 cdef FetchPayload read_fetch(bytes_ptr data, Py_ssize_t position, Py_ssize_t limit, int version)
 
+cpdef bytes encode_produce_response(
+    int32_t correlation_id, int version, topics, int32_t throttle_time_ms=*, node_endpoints=*
+)
 cpdef list encode_fetch_response(
     int32_t correlation_id, int version, int32_t throttle_time_ms, int16_t error_code, int32_t session_id, topics,
     node_endpoints=*

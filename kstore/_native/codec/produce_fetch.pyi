@@ -69,22 +69,47 @@ class FetchPayload:
     @property
     def rack_id(self) -> str: ...
 
-ProduceResult: TypeAlias = tuple[
-    int, int, int, int, int, Sequence[tuple[int, str | None]] | None, str | None, tuple[int, int] | None
-]
-FetchResult: TypeAlias = tuple[
-    int,
-    int,
-    int,
-    int,
-    int,
-    Sequence[tuple[int, int]] | None,
-    int,
-    SizedRecords | Buffer | None,
-    tuple[int, int] | None,
-    tuple[int, int] | None,
-    tuple[int, int] | None,
-]
+class ProduceResult:
+    """The result of one partition in a Produce response. produce_fetch.pxd explains the fields."""
+
+    partition: int
+    error_code: int
+    log_start_offset: int
+    current_leader: tuple[int, int] | None
+    def __init__(
+        self,
+        partition: int,
+        error_code: int = 0,
+        base_offset: int = -1,
+        log_append_time_ms: int = -1,
+        log_start_offset: int = -1,
+        record_errors: Sequence[tuple[int, str | None]] | None = None,
+        error_message: str | None = None,
+        current_leader: tuple[int, int] | None = None,
+    ) -> None: ...
+
+class FetchResult:
+    """The result of one partition in a Fetch response. produce_fetch.pxd explains the fields."""
+
+    partition: int
+    error_code: int
+    current_leader: tuple[int, int] | None
+    def __init__(
+        self,
+        partition: int,
+        error_code: int = 0,
+        high_watermark: int = -1,
+        last_stable_offset: int = -1,
+        log_start_offset: int = -1,
+        aborted_transactions: Sequence[tuple[int, int]] | None = None,
+        preferred_read_replica: int = -1,
+        records: SizedRecords | Buffer | None = None,
+        diverging_epoch: tuple[int, int] | None = None,
+        current_leader: tuple[int, int] | None = None,
+        snapshot_id: tuple[int, int] | None = None,
+    ) -> None: ...
+
+# (node id, host, port, rack)
 NodeEndpoint: TypeAlias = tuple[int, str, int, str | None]
 
 def set_flexible_versions(versions: dict[int, int]) -> None:
@@ -103,11 +128,7 @@ def encode_produce_response(
     throttle_time_ms: int = 0,
     node_endpoints: Sequence[NodeEndpoint] = (),
 ) -> bytes:
-    """Encodes a Produce response as a whole frame.
-
-    A result is (partition, error_code, base_offset, log_append_time_ms, log_start_offset, record_errors, error_message,
-    (leader_id, leader_epoch) or None), an endpoint (node_id, host, port, rack).
-    """
+    """Encodes a Produce response as a whole frame."""
 
 def decode_fetch(buffer: Buffer, position: int, limit: int, version: int) -> FetchPayload:
     """Decodes a Fetch request. Raises InvalidRequestError, and UnsupportedVersionError outside versions 4 to 18."""
@@ -121,9 +142,4 @@ def encode_fetch_response(
     topics: Sequence[tuple[str | None, bytes | None, Sequence[FetchResult]]],
     node_endpoints: Sequence[NodeEndpoint] = (),
 ) -> list[Any]:
-    """Encodes a Fetch response as the parts of a frame: bytes, and between them the records that are not copied.
-
-    A result is (partition, error_code, high_watermark, last_stable_offset, log_start_offset, aborted or None,
-    preferred_read_replica, records, (diverging epoch, end offset) or None, (leader_id, leader_epoch) or None,
-    (snapshot's end offset, epoch) or None); aborted is [(producer_id, first_offset)].
-    """
+    """Encodes a Fetch response as the parts of a frame: bytes, and between them the records that are not copied."""

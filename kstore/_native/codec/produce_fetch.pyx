@@ -36,8 +36,6 @@ cdef enum:
     FETCH_PARTITION_COST = 240
     # Records up to this size are copied into the response, because one `send` costs less than `send` and `sendfile`.
     COPIED_RECORDS = 16 * 1024
-    # A response with more than this is not copied any further, because it may wait in memory for a slow client.
-    COPIED_RESPONSE = 64 * 1024
 
 
 # --- short texts that come again and again: one str a topic or client, found by its bytes
@@ -260,7 +258,11 @@ def decode_produce(buffer, Py_ssize_t position, Py_ssize_t limit, int version):
 
 @cython.freelist(16)
 cdef class FetchPayload:
-    pass
+    cdef tuple replica(self):
+        """Broker id and broker epoch of a follower, (-1, -1) for a consumer."""
+        if self.replica_id < 0:
+            return (-1, -1)
+        return (self.replica_id, self.replica_epoch)
 
 
 cdef int read_replica_state(Cursor* c, FetchPayload payload) except -1:
@@ -468,7 +470,46 @@ def decode_fetch(buffer, Py_ssize_t position, Py_ssize_t limit, int version):
         PyBuffer_Release(&view)
 
 
-# --- answers
+# --- responses
+
+@cython.final
+@cython.freelist(64)
+cdef class ProduceResult:
+    def __init__(
+        self, int32_t partition, int16_t error_code=0, int64_t base_offset=-1, int64_t log_append_time_ms=-1,
+        int64_t log_start_offset=-1, record_errors=None, error_message=None, current_leader=None,
+    ):
+        self.partition = partition
+        self.error_code = error_code
+        self.base_offset = base_offset
+        self.log_append_time_ms = log_append_time_ms
+        self.log_start_offset = log_start_offset
+        self.record_errors = record_errors
+        self.error_message = error_message
+        self.current_leader = current_leader
+
+
+@cython.final
+@cython.freelist(64)
+cdef class FetchResult:
+    def __init__(
+        self, int32_t partition, int16_t error_code=0, int64_t high_watermark=-1, int64_t last_stable_offset=-1,
+        int64_t log_start_offset=-1, aborted_transactions=None, int32_t preferred_read_replica=-1, records=None,
+        diverging_epoch=None, current_leader=None, snapshot_id=None,
+    ):
+        self.partition = partition
+        self.error_code = error_code
+        self.high_watermark = high_watermark
+        self.last_stable_offset = last_stable_offset
+        self.log_start_offset = log_start_offset
+        self.aborted_transactions = aborted_transactions
+        self.preferred_read_replica = preferred_read_replica
+        self.records = records
+        self.size = size_of(records)
+        self.diverging_epoch = diverging_epoch
+        self.current_leader = current_leader
+        self.snapshot_id = snapshot_id
+
 
 cdef int write_text(Writer* w, bint compact, object text) except -1:
     cdef Py_ssize_t size
@@ -530,42 +571,35 @@ cdef bint is_given(object pair) except -1:
     return pair is not None and pair != (-1, -1)
 
 
-cdef int write_produce_partition(Writer* w, int version, object result) except -1:
-    cdef int32_t index
-    cdef int16_t error_code
-    cdef int64_t base_offset, log_append_time_ms, log_start_offset
+cdef int write_produce_partition(Writer* w, int version, ProduceResult result) except -1:
     cdef bint compact = version >= PRODUCE_FLEXIBLE
-    (
-        index, error_code, base_offset, log_append_time_ms, log_start_offset, record_errors, error_message,
-        current_leader,
-    ) = result
-    write_int32(w, index)
-    write_int16(w, error_code)
-    write_int64(w, base_offset)
-    write_int64(w, log_append_time_ms)
+    write_int32(w, result.partition)
+    write_int16(w, result.error_code)
+    write_int64(w, result.base_offset)
+    write_int64(w, result.log_append_time_ms)
     if version >= 5:
-        write_int64(w, log_start_offset)
+        write_int64(w, result.log_start_offset)
     if version >= 8:
-        if record_errors is None:
+        if result.record_errors is None:
             write_count(w, compact, 0)
         else:
-            write_count(w, compact, len(record_errors))
-            for batch_index, message in record_errors:
+            write_count(w, compact, len(result.record_errors))
+            for batch_index, message in result.record_errors:
                 write_int32(w, batch_index)
                 write_text(w, compact, message)
                 if compact:
                     write_int8(w, 0)
-        write_text(w, compact, error_message)
+        write_text(w, compact, result.error_message)
     if compact:
-        if version >= 10 and is_given(current_leader):
+        if version >= 10 and is_given(result.current_leader):
             write_int8(w, 1)
-            write_int32_pair(w, 0, current_leader)
+            write_int32_pair(w, 0, result.current_leader)
         else:
             write_int8(w, 0)
     return 0
 
 
-def encode_produce_response(
+cpdef bytes encode_produce_response(
     int32_t correlation_id, int version, topics, int32_t throttle_time_ms=0, node_endpoints=()
 ):
     cdef Writer w
@@ -581,7 +615,7 @@ def encode_produce_response(
             write_text(&w, compact, name)
             write_count(&w, compact, len(partitions))
             for result in partitions:
-                write_produce_partition(&w, version, result)
+                write_produce_partition(&w, version, <ProduceResult?>result)
             if compact:
                 write_int8(&w, 0)
         write_int32(&w, throttle_time_ms)
@@ -649,6 +683,8 @@ cdef class Pieces:
         cdef Py_buffer view
         if size == 0:
             return 0
+        if type(records) is bytes and w.size + size <= COPIED_RESPONSE:
+            return write_raw(w, <const char*><bytes>records, size)
         if size <= COPIED_RECORDS and w.size + size <= COPIED_RESPONSE:
             if not isinstance(records, (bytes, bytearray, memoryview)):
                 # A FileSlice. Its module is not imported, because the command line uses this one without log files.
@@ -681,39 +717,30 @@ cdef class Pieces:
         return parts
 
 
-cdef int write_fetch_partition(Writer* w, int version, object result, Pieces pieces) except -1:
-    cdef int32_t index, preferred_read_replica
-    cdef int16_t error_code
-    cdef int64_t high_watermark, last_stable_offset, log_start_offset
+cdef int write_fetch_partition(Writer* w, int version, FetchResult result, Pieces pieces) except -1:
     cdef bint compact = version >= FETCH_FLEXIBLE
-    cdef Py_ssize_t size
-    (
-        index, error_code, high_watermark, last_stable_offset, log_start_offset, aborted,
-        preferred_read_replica, records, diverging_epoch, current_leader, snapshot_id,
-    ) = result
-    write_int32(w, index)
-    write_int16(w, error_code)
-    write_int64(w, high_watermark)
-    write_int64(w, last_stable_offset)
+    write_int32(w, result.partition)
+    write_int16(w, result.error_code)
+    write_int64(w, result.high_watermark)
+    write_int64(w, result.last_stable_offset)
     if version >= 5:
-        write_int64(w, log_start_offset)
-    if aborted is None:
+        write_int64(w, result.log_start_offset)
+    if result.aborted_transactions is None:
         write_count(w, compact, -1)
     else:
-        write_count(w, compact, len(aborted))
-        for producer_id, first_offset in aborted:
+        write_count(w, compact, len(result.aborted_transactions))
+        for producer_id, first_offset in result.aborted_transactions:
             write_int64(w, producer_id)
             write_int64(w, first_offset)
             if compact:
                 write_int8(w, 0)
     if version >= 11:
-        write_int32(w, preferred_read_replica)
+        write_int32(w, result.preferred_read_replica)
     # Empty records are empty, never null: librdkafka treats null as a malformed answer.
-    size = size_of(records)
-    write_count(w, compact, size)
-    pieces.add_records(w, records, size)
+    write_count(w, compact, result.size)
+    pieces.add_records(w, result.records, result.size)
     if compact:
-        write_fetch_partition_tags(w, diverging_epoch, current_leader, snapshot_id)
+        write_fetch_partition_tags(w, result.diverging_epoch, result.current_leader, result.snapshot_id)
     return 0
 
 
@@ -744,7 +771,7 @@ cpdef list encode_fetch_response(
                 write_text(&w, compact, name)
             write_count(&w, compact, len(partitions))
             for result in partitions:
-                write_fetch_partition(&w, version, result, pieces)
+                write_fetch_partition(&w, version, <FetchResult?>result, pieces)
             if compact:
                 write_int8(&w, 0)
         if compact:

@@ -1,4 +1,7 @@
-"""The data path of one partition's log.
+"""The work of one partition's log for each batch: appending, reading, producer sequences and the high watermark.
 
-In dependency order: producer_batches, recent_records, leader_append.
+A type whose name ends with Core owns the state that this work needs. Its subclass in `kstore/log` has the rare steps,
+such as rolling, recovery and truncation.
+
+In dependency order: segment, producers, append_rules, recent_records, log.
 """

@@ -1,24 +1,38 @@
-from libc.stdint cimport int64_t
+from libc.stdint cimport int64_t, uint8_t
 
-from kstore._native.hot_fields cimport LogFields
+from kstore._native.log.segment cimport SegmentCore
 
+cdef enum:
+    TAIL_APPENDS = 16
 
-cdef class Tail:
-    cdef int64_t end_offset
-    cdef int64_t truncations
-    # Offset of a batch, and of the end -> position in `data`.
-    cdef dict positions
-    cdef bytearray data
+cdef struct Append:
+    int64_t base_offset
+    int64_t position
+    # Result of `RecentRecords.keep`.
+    int64_t copy
 
 
 cdef class RecentRecords:
-    # The tail with the oldest batches comes first.
-    cdef dict tails
-    # Memory of all tails.
-    cdef Py_ssize_t size
+    cdef uint8_t *ring
+    cdef readonly int64_t capacity
+    # Number of bytes that were ever kept.
+    cdef int64_t written
 
-    cdef int add(
-        self, LogFields log, int64_t first_offset, int64_t end_offset, const unsigned char *data, Py_ssize_t size
-    ) except -1
-    cdef int forget(self, Tail tail) except -1
-    cdef bytes read(self, LogFields log, int64_t offset, int64_t end_offset, Py_ssize_t max_bytes)
+    cdef int64_t keep(self, const uint8_t *data, int64_t size) noexcept
+    cdef bint has(self, int64_t copy) noexcept
+    cdef void read(self, int64_t copy, int64_t size, uint8_t *to) noexcept
+
+
+cdef class LogTail:
+    cdef RecentRecords recent
+    cdef SegmentCore segment
+    # Append number n is at `n % TAIL_APPENDS`.
+    cdef Append appends[TAIL_APPENDS]
+    cdef int64_t count
+
+    cdef void add(
+        self, SegmentCore segment, int64_t base_offset, int64_t position, const uint8_t *data, int64_t size
+    ) noexcept
+    cdef int64_t find(self, int64_t offset) noexcept
+    cdef int64_t position_of(self, int64_t number) noexcept
+    cdef bytes read(self, int64_t first, int64_t end_position)

@@ -1,8 +1,6 @@
-"""Batches that were just appended, for the consumers that wait for them. They need no system call then."""
+"""recent_records.pyx has the documentation."""
 
 class RecentRecords:
-    """The last batches of the logs of one directory, as long as they are small: up to 1 MiB."""
-
+    def __init__(self, capacity: int = ...) -> None: ...
     @property
-    def memory(self) -> int:
-        """The memory that the cached batches use, in bytes."""
+    def capacity(self) -> int: ...

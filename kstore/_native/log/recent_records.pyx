@@ -1,96 +1,102 @@
-"""The last small batches of each log. recent_records.pyi has the documentation for callers.
+"""The last appends of each log, for the followers and consumers that wait for them. They need no system call then.
 
-Always true for a tail with the truncation count of its log:
-- Its batches follow each other without a gap, and are in the log as they are here.
-- None of them is of an aborted transaction. So every consumer may get them, whatever its isolation level.
+A log's tail has the positions of its last appends. The bytes of small ones lie in a ring that all logs share, until
+later appends overwrite them.
+
+Always true: the appends of a tail follow each other in one segment, and the last one ends where the segment ends. So
+the log drops its tail when it is truncated.
 """
 
 cimport cython
-from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_GET_SIZE, PyByteArray_Resize
-from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.stdint cimport int64_t
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
+from libc.stdint cimport int64_t, uint8_t
+from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy
 
-from kstore._native.hot_fields cimport LogFields
+from kstore._native.log.segment cimport SegmentCore
 
 cdef enum:
-    # Memory limit for the cached batches of all logs in one directory.
-    MAX_MEMORY = 1024 * 1024
-    MAX_TAIL = 16 * 1024
-    # Estimated bytes of the Python objects of one tail, and of one batch in it.
-    TAIL_OVERHEAD = 512
-    BATCH_OVERHEAD = 128
-
-
-@cython.final
-cdef class Tail:
-    pass
+    # Larger appends are not copied, because `sendfile` costs less than the copy.
+    LARGEST_COPY = 16 * 1024
+    NOT_KEPT = -1
 
 
 @cython.final
 cdef class RecentRecords:
-    def __cinit__(self):
-        self.tails = {}
+    """The ring. The system provides its pages when they are first written."""
 
-    @property
-    def memory(self):
-        return self.size
+    def __cinit__(self, int64_t capacity=1024 * 1024):
+        if capacity < LARGEST_COPY:
+            raise ValueError(f"a ring of {capacity} bytes is smaller than {LARGEST_COPY}")
+        self.capacity = capacity
+        self.ring = <uint8_t *>malloc(<size_t>capacity)
+        if self.ring == NULL:
+            raise MemoryError
 
-    cdef int add(
-        self, LogFields log, int64_t first_offset, int64_t end_offset, const unsigned char *data, Py_ssize_t size
-    ) except -1:
-        """Keeps a batch, or a range of batches, if it is small."""
-        cdef Tail tail = log._tail
-        cdef Py_ssize_t held
-        if size > MAX_TAIL:
-            return 0
-        if (
-            tail is None
-            or tail.end_offset != first_offset
-            or tail.truncations != log._truncations
-            or PyByteArray_GET_SIZE(tail.data) + size > MAX_TAIL
-        ):
-            if tail is not None:
-                self.forget(tail)
-            tail = Tail.__new__(Tail)
-            tail.truncations = log._truncations
-            tail.positions = {first_offset: 0}
-            tail.data = bytearray()
-            log._tail = tail
-            self.tails[tail] = None
-            self.size += TAIL_OVERHEAD
-        held = PyByteArray_GET_SIZE(tail.data)
-        PyByteArray_Resize(tail.data, held + size)
-        memcpy(PyByteArray_AS_STRING(tail.data) + held, data, size)
-        tail.end_offset = end_offset
-        tail.positions[end_offset] = held + size
-        self.size += size + BATCH_OVERHEAD
-        while self.size > MAX_MEMORY:
-            self.forget(next(iter(self.tails)))
-        return 0
+    def __dealloc__(self):
+        free(self.ring)
 
-    cdef int forget(self, Tail tail) except -1:
-        """Drops the cached batches of one log. The log may keep the empty tail."""
-        if tail in self.tails:
-            del self.tails[tail]
-            self.size -= TAIL_OVERHEAD + PyByteArray_GET_SIZE(tail.data) + BATCH_OVERHEAD * (len(tail.positions) - 1)
-        tail.positions = {}
-        tail.data = bytearray()
-        tail.end_offset = -1
-        return 0
+    cdef int64_t keep(self, const uint8_t *data, int64_t size) noexcept:
+        """Copies small data into the ring. Returns the number by which `has` and `read` find the copy."""
+        cdef int64_t start = self.written % self.capacity
+        cdef int64_t before_end = min(size, self.capacity - start)
+        if size > LARGEST_COPY:
+            return NOT_KEPT
+        memcpy(self.ring + start, data, <size_t>before_end)
+        memcpy(self.ring, data + before_end, <size_t>(size - before_end))
+        self.written += size
+        return self.written - size
 
-    cdef bytes read(self, LogFields log, int64_t offset, int64_t end_offset, Py_ssize_t max_bytes):
-        """The records between two offsets, or None if not all of them are here."""
-        cdef Py_ssize_t start, size
-        cdef Tail tail = log._tail
-        if tail is None or tail.truncations != log._truncations:
-            return None
-        position = tail.positions.get(offset)
-        end = tail.positions.get(end_offset)
-        if position is None or end is None:
-            return None
-        start = position
-        size = <Py_ssize_t>end - start
-        if size <= 0 or size > max_bytes:
-            return None
-        return PyBytes_FromStringAndSize(PyByteArray_AS_STRING(tail.data) + start, size)
+    cdef bint has(self, int64_t copy) noexcept:
+        return copy != NOT_KEPT and self.written - copy <= self.capacity
+
+    cdef void read(self, int64_t copy, int64_t size, uint8_t *to) noexcept:
+        cdef int64_t start = copy % self.capacity
+        cdef int64_t before_end = min(size, self.capacity - start)
+        memcpy(to, self.ring + start, <size_t>before_end)
+        memcpy(to + before_end, self.ring, <size_t>(size - before_end))
+
+
+@cython.final
+cdef class LogTail:
+    def __cinit__(self, RecentRecords recent not None):
+        self.recent = recent
+
+    cdef void add(
+        self, SegmentCore segment, int64_t base_offset, int64_t position, const uint8_t *data, int64_t size
+    ) noexcept:
+        """Records the batches of one append."""
+        if segment is not self.segment:
+            self.segment = segment
+            self.count = 0
+        self.appends[self.count % TAIL_APPENDS] = Append(base_offset, position, self.recent.keep(data, size))
+        self.count += 1
+
+    cdef int64_t find(self, int64_t offset) noexcept:
+        """The number of the append that begins with `offset`, or -1."""
+        cdef int64_t number = self.count - 1
+        while number >= max(0, self.count - TAIL_APPENDS):
+            if self.appends[number % TAIL_APPENDS].base_offset == offset:
+                return number
+            number -= 1
+        return -1
+
+    cdef int64_t position_of(self, int64_t number) noexcept:
+        """The position at which an append begins, or at which the next one will."""
+        return self.segment.size if number == self.count else self.appends[number % TAIL_APPENDS].position
+
+    cdef bytes read(self, int64_t first, int64_t end_position):
+        """The bytes from the append `first` up to `end_position`, or None if not all of them are in the ring."""
+        cdef int64_t number, end = first, start = self.position_of(first)
+        while end < self.count and self.position_of(end) < end_position:
+            if not self.recent.has(self.appends[end % TAIL_APPENDS].copy):
+                return None
+            end += 1
+        cdef bytes data = PyBytes_FromStringAndSize(NULL, end_position - start)
+        for number in range(first, end):
+            self.recent.read(
+                self.appends[number % TAIL_APPENDS].copy,
+                min(self.position_of(number + 1), end_position) - self.position_of(number),
+                <uint8_t *>PyBytes_AS_STRING(data) + self.position_of(number) - start,
+            )
+        return data

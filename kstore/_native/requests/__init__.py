@@ -1,4 +1,6 @@
 """Produce and Fetch requests, and their waiting. This package belongs to the layer of `kstore.server`.
 
-In dependency order: purgatory, turn_changes, dispatcher, fetch_session, consumer_fetch, ordinary_produce.
+A type whose name ends with Core has the work of every request. Its subclass in `kstore/server` has the rare steps.
+
+In dependency order: traffic, fetch_session, purgatory, turn_changes, dispatcher, fetch, produce.
 """

@@ -1,10 +1,14 @@
 from libc.stdint cimport int32_t, int64_t
 
-from kstore._native.codec.produce_fetch cimport FetchPayload
+from kstore._native.codec.produce_fetch cimport FetchPayload, FetchResult
 
 
 cdef class FetchPartition:
-    cdef public object topic
+    # (topic id or name, partition): the id if the request uses topic ids.
+    cdef readonly tuple key
+    # The topic is None until its id is looked up, and `topic_partition` until then too.
+    cdef readonly object topic
+    cdef readonly tuple topic_partition
     cdef public object topic_id
     cdef public int32_t partition
     cdef public int32_t current_leader_epoch
@@ -12,13 +16,19 @@ cdef class FetchPartition:
     cdef public int32_t last_fetched_epoch
     cdef public int64_t log_start_offset
     cdef public int32_t max_bytes
+    # The leader's last epoch when the follower's log was found not to diverge (rule divergence-check).
     cdef public int64_t compared_epoch
     cdef public int64_t sent_high_watermark
     cdef public int64_t sent_log_start_offset
-    cdef public bint is_subscribed
+    cdef readonly bint is_subscribed
+    # A session reads its partitions in this order.
+    cdef int64_t order
+    # The bytes that a waiting fetch found at its last look.
+    cdef int64_t available
 
     cpdef int update(self, tuple fields) except -1
-    cdef bint remember_sent(self, bint is_used, int64_t high_watermark, int64_t log_start_offset, bint must_send)
+    cdef int set_topic(self, object topic) except -1
+    cpdef bint remember_sent(self, FetchResult result)
 
 
 cdef class Session:
@@ -27,13 +37,25 @@ cdef class Session:
     cdef readonly dict partitions
     cdef readonly bint uses_topic_ids
     cdef readonly int64_t created_ms
-    cdef public int64_t used_ms
+    cdef readonly int64_t used_ms
+    cdef readonly tuple replica
+    # The partitions to read; all others are idle.
+    cdef readonly dict active
+    # The fetch that waits in the purgatory, or None.
+    cdef public object delayed_fetch
+    cdef dict subscriptions
+    cdef int64_t fully_checked_ms
+    cdef int64_t next_order
 
-    cpdef dict partitions_to_read(self, tuple replica, int64_t monotonic_ms)
-    cpdef update(self, topic, topic_id, tuple key, tuple fields)
-    cpdef forget(self, tuple key)
-    cpdef move_to_end(self, tuple key)
-    cpdef close(self)
+    cdef int on_request(self, tuple replica, int64_t monotonic_ms) except -1
+    cdef int check_all_if_due(self, int64_t monotonic_ms) except -1
+    cdef int update(self, topic, topic_id, tuple key, tuple fields) except -1
+    cdef int forget(self, tuple key) except -1
+    cpdef void move_to_end(self, FetchPartition partition)
+    cpdef int deactivate(self, FetchPartition partition) except -1
+    cpdef int subscribe(self, FetchPartition partition) except -1
+    cdef int unsubscribe(self, FetchPartition partition) except -1
+    cdef int close(self) except -1
 
 
 cdef class FetchContext:
@@ -41,10 +63,14 @@ cdef class FetchContext:
     cdef readonly Session session
     cdef readonly bint may_create_session
 
+    cpdef list in_order(self)
+
 
 cdef class FetchSessions:
     # The longest unused session comes first.
     cdef readonly dict sessions
+    # Topic and partition -> {FetchPartition: Session} to notify of its changes.
+    cdef readonly dict subscriptions
 
     cpdef open_or_refuse(self, FetchPayload payload, int32_t correlation_id, int version, int64_t monotonic_ms)
     cpdef FetchContext open(

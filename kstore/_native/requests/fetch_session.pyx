@@ -1,9 +1,22 @@
-"""The part of a fetch session that each request uses. fetch_session.pyi has the documentation for callers."""
+"""Incremental fetch sessions (KIP-227): a client names its partitions once, and then only the changed ones.
+
+A session remembers the fields of each partition's last request and what the last response said about it. Its epoch
+counts the requests, so that lost and repeated ones are noticed (FetchSession.scala).
+
+A client has all records of most partitions most of the time. In its session such a partition is *idle* and is not read
+again until something changes: the client names it, records arrive, or its leader, high watermark or log start changes.
+Changes without such an event (retention, a failed disk, an ACL) are found by a check of all partitions every
+FULL_CHECK_MS. That check also records that an in-sync follower has fetched (rule lag-by-time). So a client may learn of
+a change late, but never learns anything wrong.
+
+Always true: each partition of a session is active, or subscribed to the changes of its log.
+`server/requests/fetch_session.py` creates and evicts sessions.
+"""
 
 cimport cython
 from libc.stdint cimport int32_t, int64_t
 
-from kstore._native.codec.produce_fetch cimport FetchPayload, encode_fetch_response
+from kstore._native.codec.produce_fetch cimport FetchPayload, FetchResult, encode_fetch_response
 
 from kstore.errors import (
     FetchSessionIdNotFoundError,
@@ -21,6 +34,9 @@ cpdef enum:
     FINAL_EPOCH = -1
     NOT_COMPARED = -2
     MAX_INT32 = 0x7FFFFFFF
+    # The default of replica.fetch.wait.max.ms. So a change without an event reaches a client as fast as it would if
+    # every fetch read all partitions.
+    FULL_CHECK_MS = 500
 
 NO_REPLICA = (-1, -1)
 
@@ -28,14 +44,19 @@ NO_REPLICA = (-1, -1)
 @cython.final
 @cython.freelist(64)
 cdef class FetchPartition:
-    def __init__(self, topic, topic_id, tuple fields):
+    """One partition of a fetch. Within a session it also has what the last response said about it."""
+
+    def __lt__(self, FetchPartition other not None):
+        return self.order < other.order
+
+    cdef int set_topic(self, object topic) except -1:
         self.topic = topic
-        self.topic_id = topic_id
-        self.sent_high_watermark = -1
-        self.sent_log_start_offset = -1
-        self.update(fields)
+        if topic is not None:
+            self.topic_partition = self.key if self.topic_id is None else (topic, self.key[1])
+        return 0
 
     cpdef int update(self, tuple fields) except -1:
+        """Takes the fields of a request, as `read_fetch` decodes them."""
         (
             self.partition, self.current_leader_epoch, self.fetch_offset, self.last_fetched_epoch,
             self.log_start_offset, self.max_bytes,
@@ -43,69 +64,143 @@ cdef class FetchPartition:
         self.compared_epoch = NOT_COMPARED
         return 0
 
-    def update_sent_state(
-        self, *, int error_code, bint diverges, int64_t high_watermark, int64_t log_start_offset, bint must_send
-    ):
-        cdef bint is_used = error_code == 0 and not diverges
-        return self.remember_sent(is_used, high_watermark, log_start_offset, must_send or not is_used)
-
-    cdef bint remember_sent(self, bint is_used, int64_t high_watermark, int64_t log_start_offset, bint must_send):
+    cpdef bint remember_sent(self, FetchResult result):
+        """Returns True if the response has to contain the result, and remembers what it says."""
+        cdef bint is_used = result.error_code == 0 and result.diverging_epoch is None
         cdef bint has_changed = (
-            must_send
-            or high_watermark != self.sent_high_watermark
-            or log_start_offset != self.sent_log_start_offset
+            not is_used
+            or result.size > 0
+            or result.preferred_read_replica >= 0
+            or result.high_watermark != self.sent_high_watermark
+            or result.log_start_offset != self.sent_log_start_offset
         )
         # After an error the partition is sent again even if nothing else changes. A follower that diverges ignores
         # everything else in the response (rule divergence-check).
-        self.sent_high_watermark = high_watermark if is_used else -1
-        self.sent_log_start_offset = log_start_offset if is_used else -1
+        self.sent_high_watermark = result.high_watermark if is_used else -1
+        self.sent_log_start_offset = result.log_start_offset if is_used else -1
         return has_changed
+
+
+cdef FetchPartition new_partition(topic, topic_id, tuple key, tuple fields):
+    cdef FetchPartition partition = FetchPartition.__new__(FetchPartition)
+    partition.key = key
+    partition.topic_id = topic_id
+    partition.sent_high_watermark = partition.sent_log_start_offset = -1
+    partition.set_topic(topic)
+    partition.update(fields)
+    return partition
 
 
 cpdef int32_t next_epoch(int32_t epoch) noexcept:
     return 1 if epoch == MAX_INT32 else epoch + 1
 
 
+@cython.final
 cdef class Session:
-    def __init__(self, int32_t id, dict partitions, *, bint uses_topic_ids, int64_t monotonic_ms):
+    """The partitions of one client. `replica` is (broker id, broker epoch) of a follower, or NO_REPLICA."""
+
+    def __init__(
+        self, int32_t id, dict partitions not None, *, tuple replica not None, dict subscriptions not None,
+        bint uses_topic_ids, int64_t monotonic_ms,
+    ):
         self.id = id
-        self.partitions = partitions
-        self.uses_topic_ids = uses_topic_ids
         self.epoch = next_epoch(INITIAL_EPOCH)
-        self.created_ms = monotonic_ms
-        self.used_ms = monotonic_ms
+        self.partitions = partitions
+        self.active = dict(partitions)
+        self.replica = replica
+        self.subscriptions = subscriptions
+        self.uses_topic_ids = uses_topic_ids
+        self.created_ms = self.used_ms = self.fully_checked_ms = monotonic_ms
+        for partition in partitions.values():
+            self.move_to_end(partition)
 
-    cpdef dict partitions_to_read(self, tuple replica, int64_t monotonic_ms):
-        self.used_ms = monotonic_ms
-        return self.partitions
+    @property
+    def is_follower(self):
+        return self.replica != NO_REPLICA
 
-    cpdef update(self, topic, topic_id, tuple key, tuple fields):
-        cdef FetchPartition known = self.partitions.get(key)
-        if known is None:
-            self.partitions[key] = FetchPartition(topic, topic_id, fields)
+    cdef int on_request(self, tuple replica, int64_t monotonic_ms) except -1:
+        self.epoch = next_epoch(self.epoch)
+        self.used_ms = monotonic_ms
+        if replica != self.replica:
+            self.replica = replica
+            self.fully_checked_ms = monotonic_ms - FULL_CHECK_MS
+        return self.check_all_if_due(monotonic_ms)
+
+    cdef int check_all_if_due(self, int64_t monotonic_ms) except -1:
+        if monotonic_ms - self.fully_checked_ms >= FULL_CHECK_MS:
+            self.fully_checked_ms = monotonic_ms
+            self.active.update(self.partitions)
+        return 0
+
+    cdef int update(self, topic, topic_id, tuple key, tuple fields) except -1:
+        cdef FetchPartition partition = self.partitions.get(key)
+        if partition is None:
+            partition = self.partitions[key] = new_partition(topic, topic_id, key, fields)
+            self.move_to_end(partition)
         else:
-            known.update(fields)
+            partition.update(fields)
+        self.active[partition.key] = partition
+        return 0
 
-    cpdef forget(self, tuple key):
-        self.partitions.pop(key, None)
+    cdef int forget(self, tuple key) except -1:
+        cdef FetchPartition partition = self.partitions.pop(key, None)
+        if partition is not None:
+            self.unsubscribe(partition)
+            self.active.pop(key, None)
+        return 0
 
-    cpdef move_to_end(self, tuple key):
-        self.partitions[key] = self.partitions.pop(key)
+    cpdef void move_to_end(self, FetchPartition partition):
+        """Reads a partition that had data last next time, so that the size limit starves no partition."""
+        partition.order = self.next_order
+        self.next_order += 1
 
-    cpdef close(self):
-        pass
+    cpdef int deactivate(self, FetchPartition partition) except -1:
+        """Marks the partition as idle, so that it is not read until it changes."""
+        partition.available = 0
+        self.active.pop(partition.key, None)
+        return self.subscribe(partition)
+
+    cpdef int subscribe(self, FetchPartition partition) except -1:
+        if not partition.is_subscribed:
+            partition.is_subscribed = True
+            (<dict>self.subscriptions.setdefault(partition.topic_partition, {}))[partition] = self
+        return 0
+
+    cdef int unsubscribe(self, FetchPartition partition) except -1:
+        cdef dict subscribed
+        if partition.is_subscribed:
+            partition.is_subscribed = False
+            subscribed = self.subscriptions[partition.topic_partition]
+            del subscribed[partition]
+            if not subscribed:
+                del self.subscriptions[partition.topic_partition]
+        return 0
+
+    cdef int close(self) except -1:
+        for partition in self.partitions.values():
+            self.unsubscribe(partition)
+        # A fetch of this session may still subscribe. Its subscriptions go to an unused dictionary, and its timeout
+        # ends it, with a read of all partitions.
+        self.subscriptions = {}
+        self.active.update(self.partitions)
+        self.delayed_fetch = None
+        return 0
 
 
 @cython.final
 @cython.freelist(64)
 cdef class FetchContext:
-    def __init__(self, dict partitions, Session session, *, bint may_create_session):
-        self.partitions = partitions
-        self.session = session
-        self.may_create_session = may_create_session
+    """The partitions to read for one fetch, and its session, if it has one already."""
+
+    cpdef list in_order(self):
+        cdef list partitions = list(self.partitions.values())
+        if self.session is not None:
+            partitions.sort()
+        return partitions
 
     @property
     def is_empty(self):
+        """True if the fetch names no partition at all."""
         return self.session is None and not self.partitions
 
 
@@ -122,19 +217,22 @@ cdef dict requested_partitions(list topics):
     for topic, topic_id, requested in topics:
         name = topic if topic_id is None else topic_id
         for fields in requested:
-            partitions[(name, (<tuple>fields)[0])] = FetchPartition(topic, topic_id, fields)
+            key = (name, (<tuple>fields)[0])
+            partitions[key] = new_partition(topic, topic_id, key, fields)
     return partitions
 
 
 cdef class FetchSessions:
     def __init__(self):
         self.sessions = {}
+        self.subscriptions = {}
 
     cpdef open_or_refuse(self, FetchPayload payload, int32_t correlation_id, int version, int64_t monotonic_ms):
+        """Opens the session of a request. Returns the response if the client's session is not the one here."""
         try:
             return self.open(
                 payload.session_id, payload.session_epoch, payload.topics, payload.forgotten,
-                version >= TOPIC_IDS_FROM, monotonic_ms, (payload.replica_id, payload.replica_epoch),
+                version >= TOPIC_IDS_FROM, monotonic_ms, payload.replica(),
             )
         except KafkaError as error:
             return encode_fetch_response(correlation_id, version, 0, error.code, NO_SESSION, [])
@@ -158,8 +256,8 @@ cdef class FetchSessions:
         if not session.partitions:
             self.close(session_id)
             return new_context({}, None, False)
-        session.epoch = next_epoch(session.epoch)
-        return new_context(session.partitions_to_read(replica, monotonic_ms), session, False)
+        session.on_request(replica, monotonic_ms)
+        return new_context(session.active, session, False)
 
     cpdef close(self, int32_t session_id):
         cdef Session session = self.sessions.pop(session_id, None)

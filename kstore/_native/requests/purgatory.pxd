@@ -1,5 +1,7 @@
 from libc.stdint cimport int64_t
 
+from kstore._native.requests.fetch_session cimport Session
+
 
 cdef class Timer:
     cdef object callback
@@ -24,7 +26,13 @@ cdef class Purgatory:
     cdef readonly object timers
     # Partition -> the requests that wait for it.
     cdef readonly dict watched
+    cdef object on_timeout
 
+    cpdef watch(self, request, long long timeout_ms)
+    cdef int start_timer(self, request, long long timeout_ms) except -1
+    cpdef complete(self, request, bint timed_out=*)
+    cpdef forget(self, request)
+    cpdef stop_waiting_for(self, topic_partition, request)
     cdef int add(self, object request, dict partitions) except -1
     cdef int remove(self, object request, dict partitions) except -1
     cdef int unwatch(self, object request, object topic_partition) except -1
@@ -32,7 +40,12 @@ cdef class Purgatory:
 
 
 cdef class FetchPurgatory(Purgatory):
-    # Partition -> the follower sessions to notify of its changes.
+    # Those of `FetchSessions`.
     cdef readonly dict subscriptions
+    # The fetches that wait in a session -> their session.
+    cdef dict sessions
 
+    cdef int add_fetch(self, fetch, Session session, long long timeout_ms) except -1
+    cpdef list activate(self, topic_partition)
+    cdef bint is_waited_for(self, topic_partition) except -1
     cpdef on_new_data(self, object topic_partition)

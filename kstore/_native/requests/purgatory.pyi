@@ -45,8 +45,6 @@ class Purgatory:
         """Removes the request without a response."""
 
     def stop_waiting_for(self, topic_partition: TopicPartition, request: object) -> None: ...
-    def _add(self, request: Any) -> None: ...
-    def _remove(self, request: Any) -> None: ...
     def on_leader_change(self, topic_partition: TopicPartition) -> None:
         """Completes all requests that wait for the partition. Their responses report the new state."""
 
@@ -54,13 +52,16 @@ class Purgatory:
         """Completes the requests whose partitions have all reached their offsets."""
 
 class FetchPurgatory(Purgatory):
-    """The fetches that wait for records. `subscriptions` are the follower sessions to notify of each partition."""
+    """The fetches that wait for records. `subscriptions` are the sessions to notify of each partition.
+
+    A request also has the method `on_new_data(topic_partition)`.
+    """
 
     def __init__(self, timers: AnyTimers, subscriptions: object = None) -> None: ...
     @property
     def subscriptions(self) -> Any: ...
-    def activate(self, topic_partition: TopicPartition) -> list[Any]:
-        """Notifies the sessions of the partition. Returns their fetches that wait."""
+    def activate(self, topic_partition: TopicPartition) -> object:
+        """Makes the next fetch of each session read the partition."""
 
     def on_new_data(self, topic_partition: TopicPartition) -> None:
         """Lets the fetches that wait for the partition look again."""

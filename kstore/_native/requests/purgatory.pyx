@@ -3,6 +3,8 @@
 cimport cython
 from libc.stdint cimport int64_t
 
+from kstore._native.requests.fetch_session cimport FetchPartition, Session
+
 
 cdef enum:
     # Maximum number of timer queues, one per timeout length. Further lengths get timers of their own. A queue lives as
@@ -79,32 +81,31 @@ cdef class Purgatory:
     def __init__(self, timers):
         self.timers = timers
         self.watched = {}
+        self.on_timeout = lambda request: self.complete(request, True)
 
     def __len__(self):
         return len({id(request) for requests in self.watched.values() for request in requests})
 
-    def watch(self, request, *, long long timeout_ms):
-        self._add(request)
-        request.timer = self.timers.start(timeout_ms, self._on_timeout, request)
+    cpdef watch(self, request, long long timeout_ms):
+        self.add(request, request.partitions)
+        self.start_timer(request, timeout_ms)
 
-    def _on_timeout(self, request):
-        self.complete(request, timed_out=True)
+    cdef int start_timer(self, request, long long timeout_ms) except -1:
+        if type(self.timers) is Timers:
+            request.timer = (<Timers>self.timers).start(timeout_ms, self.on_timeout, request)
+        else:
+            request.timer = self.timers.start(timeout_ms, self.on_timeout, request)
+        return 0
 
-    def complete(self, request, *, bint timed_out=False):
+    cpdef complete(self, request, bint timed_out=False):
         self.forget(request)
         request.complete(timed_out)
 
-    def forget(self, request):
+    cpdef forget(self, request):
         timer = request.timer
         if timer is not None:
             timer.cancel()
             request.timer = None
-        self._remove(request)
-
-    def _add(self, request):
-        self.add(request, request.partitions)
-
-    def _remove(self, request):
         self.remove(request, request.partitions)
 
     cdef int add(self, object request, dict partitions) except -1:
@@ -130,7 +131,7 @@ cdef class Purgatory:
                 del self.watched[topic_partition]
         return 0
 
-    def stop_waiting_for(self, topic_partition, request):
+    cpdef stop_waiting_for(self, topic_partition, request):
         self.unwatch(request, topic_partition)
         del request.partitions[topic_partition]
 
@@ -146,17 +147,62 @@ cdef class Purgatory:
                     self.complete(request)
 
 
+@cython.final
 cdef class FetchPurgatory(Purgatory):
     def __init__(self, timers, dict subscriptions=None):
         Purgatory.__init__(self, timers)
         self.subscriptions = {} if subscriptions is None else subscriptions
+        self.sessions = {}
 
-    def activate(self, topic_partition):
-        raise NotImplementedError
+    def __len__(self):
+        return Purgatory.__len__(self) + len(self.sessions)
+
+    cdef int add_fetch(self, fetch, Session session, long long timeout_ms) except -1:
+        """Watches a fetch. With a session it waits for the partitions that are subscribed."""
+        if session is not None:
+            session.delayed_fetch = fetch
+            self.sessions[fetch] = session
+        self.watch(fetch, timeout_ms)
+        return 0
+
+    cpdef forget(self, request):
+        cdef Session session = self.sessions.pop(request, None)
+        if session is not None and session.delayed_fetch is request:
+            session.delayed_fetch = None
+        Purgatory.forget(self, request)
+
+    cpdef list activate(self, topic_partition):
+        cdef FetchPartition partition
+        cdef Session session
+        cdef list waiting = []
+        cdef dict subscribed = self.subscriptions.get(topic_partition)
+        if subscribed is None:
+            return waiting
+        for partition, session in list(subscribed.items()):
+            session.active[partition.key] = partition
+            if session.delayed_fetch is None:
+                # The next fetch subscribes again. So a session without a client is notified only once.
+                session.unsubscribe(partition)
+            else:
+                waiting.append((session, partition))
+        return waiting
+
+    cdef bint is_waited_for(self, topic_partition) except -1:
+        return topic_partition in self.subscriptions or topic_partition in self.watched
 
     cpdef on_new_data(self, object topic_partition):
-        cdef list requests = list(self.watched.get(topic_partition, ()))
-        if self.subscriptions:
-            requests += self.activate(topic_partition)
-        for request in requests:
-            request.on_new_data(self, topic_partition)
+        cdef Session session
+        cdef list waiting = self.activate(topic_partition)
+        for request in list(self.watched.get(topic_partition, ())):
+            request.on_new_data(topic_partition)
+        for session, partition in waiting:
+            if session.delayed_fetch is not None:
+                session.delayed_fetch.on_change(partition)
+
+    def on_leader_change(self, topic_partition):
+        cdef Session session
+        cdef list waiting = self.activate(topic_partition)
+        Purgatory.on_leader_change(self, topic_partition)
+        for session, _ in waiting:
+            if session.delayed_fetch is not None:
+                self.complete(session.delayed_fetch)

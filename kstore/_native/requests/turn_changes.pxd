@@ -1,5 +1,3 @@
-from libc.stdint cimport int64_t
-
 from kstore._native.requests.purgatory cimport FetchPurgatory, Purgatory
 
 
@@ -13,7 +11,8 @@ cdef class TurnChanges:
     cdef dict appended
     cdef dict high_watermarks
 
-    cpdef on_commit(self, object topic_partition, int64_t high_watermark)
-    cpdef on_append(self, object topic_partition)
+    cdef int deliver(self, tuple effects) except -1
+    cdef int on_commit(self, object topic_partition, object high_watermark) except -1
+    cdef int on_append(self, object topic_partition) except -1
     cdef int schedule_end(self) except -1
     cpdef end_turn(self)

@@ -6,7 +6,7 @@ At the end of the turn each waiting request is checked once per partition, howev
 from collections.abc import Callable
 
 from kstore._native.requests.purgatory import FetchPurgatory, Purgatory
-from kstore.model import TopicPartition
+from kstore.replica.effects import Effect
 
 class TurnChanges:
     is_in_request: bool
@@ -25,7 +25,8 @@ class TurnChanges:
     def produces(self) -> Purgatory: ...
     @property
     def fetches(self) -> FetchPurgatory: ...
-    def on_commit(self, topic_partition: TopicPartition, high_watermark: int) -> None: ...
-    def on_append(self, topic_partition: TopicPartition) -> None: ...
+    def __call__(self, effects: tuple[Effect, ...]) -> None:
+        """Notes appends and new high watermarks, and passes all other effects to `dispatch` of the subclass."""
+
     def end_turn(self) -> None:
         """Completes the requests that waited for these changes."""

@@ -1,8 +1,8 @@
 """Wakes the requests that wait for the changes of a turn. turn_changes.pyi has the documentation for callers."""
 
-from libc.stdint cimport int64_t
-
 from kstore._native.requests.purgatory cimport FetchPurgatory, Purgatory
+
+from kstore._native.replica.offset_effects import HighWatermarkAdvanced, RecordsAppended
 
 
 cdef class TurnChanges:
@@ -14,15 +14,30 @@ cdef class TurnChanges:
         self.appended = {}
         self.high_watermarks = {}
 
-    cpdef on_commit(self, object topic_partition, int64_t high_watermark):
-        if self.produces.watched or self.fetches.watched or self.fetches.subscriptions:
+    def __call__(self, tuple effects not None):
+        self.deliver(effects)
+
+    cdef int deliver(self, tuple effects) except -1:
+        for effect in effects:
+            if type(effect) is HighWatermarkAdvanced:
+                self.on_commit((<tuple>effect)[0], (<tuple>effect)[1])
+            elif type(effect) is RecordsAppended:
+                self.on_append((<tuple>effect)[0])
+            else:
+                self.dispatch(effect)
+        return 0
+
+    cdef int on_commit(self, object topic_partition, object high_watermark) except -1:
+        if topic_partition in self.produces.watched or self.fetches.is_waited_for(topic_partition):
             self.high_watermarks[topic_partition] = high_watermark
             self.schedule_end()
+        return 0
 
-    cpdef on_append(self, object topic_partition):
-        if self.fetches.watched or self.fetches.subscriptions:
+    cdef int on_append(self, object topic_partition) except -1:
+        if self.fetches.is_waited_for(topic_partition):
             self.appended[topic_partition] = None
             self.schedule_end()
+        return 0
 
     cdef int schedule_end(self) except -1:
         if self.call_soon is not None and not self.is_end_scheduled and not self.is_in_request:
@@ -40,10 +55,12 @@ cdef class TurnChanges:
             return
         self.appended = {}
         self.high_watermarks = {}
+        appended.update(high_watermarks)
+        # Activate all partitions first, so that a session's response has all that changed in this turn.
         for topic_partition in appended:
-            if topic_partition not in high_watermarks:
-                self.fetches.on_new_data(topic_partition)
-        for topic_partition, high_watermark in high_watermarks.items():
-            if self.produces.watched:
+            self.fetches.activate(topic_partition)
+        if self.produces.watched:
+            for topic_partition, high_watermark in high_watermarks.items():
                 self.produces.on_offset_reached(topic_partition, high_watermark)
+        for topic_partition in appended:
             self.fetches.on_new_data(topic_partition)

@@ -13,7 +13,6 @@ import logging
 from functools import lru_cache
 from typing import NamedTuple, Protocol
 
-from kstore._native.hot_fields import LeaderEpochFields
 from kstore.log.storage.checkpoint_file import (
     INT_MAX,
     LEADER_EPOCH_CHECKPOINT,
@@ -96,7 +95,7 @@ def _format(entries: list[EpochEntry]) -> bytes:
 class EpochWrite:
     """A replacement of the file. Any thread may run it, but only one at a time for each cache."""
 
-    __slots__ = ("_cache", "entries", "version")
+    __slots__ = ("_cache", "entries", "latest_epoch", "version")
 
     def __init__(self, cache: "LeaderEpochCache", entries: list[EpochEntry], version: int) -> None:
         self._cache = cache
@@ -111,7 +110,7 @@ class EpochWrite:
             cache._written_version = self.version
 
 
-class LeaderEpochCache(LeaderEpochFields):
+class LeaderEpochCache:
     """The start offset of each leader epoch. `latest_epoch` is -1 if no epoch is known.
 
     Changes stay in memory until a write. Recovery adds the epochs of the records above the recovery point, so a new
@@ -123,7 +122,17 @@ class LeaderEpochCache(LeaderEpochFields):
     removes its epoch, and the leader adds it again.
     """
 
-    __slots__ = ("_is_durable", "_store", "_stored", "_version", "_writes", "_written_version", "dirty", "entries")
+    __slots__ = (
+        "_is_durable",
+        "_store",
+        "_stored",
+        "_version",
+        "_writes",
+        "_written_version",
+        "dirty",
+        "entries",
+        "latest_epoch",
+    )
 
     def __init__(self, store: EpochStore) -> None:
         self._store = store

@@ -1,16 +1,14 @@
-"""The state of one partition's log, and the rules by which its offsets move.
+"""The state of one partition's log, and the rules by which its start and its first unstable offset move.
 
-    log_start_offset <= last_stable_offset <= high_watermark <= log_end_offset        (rule offset-order)
-
-`log_reader` and `log_writer` are functions on this state, and `PartitionLog` offers them as methods. An underscore
-marks attributes that only the modules of this package use. The comments in `__init__` say which module changes each
-attribute (UnifiedLog.scala).
+`LogCore` (`_native/log/log.pyx`) appends, reads and moves the high watermark. The other modules of this package are
+functions on this state, and `PartitionLog` offers them as methods. An underscore marks attributes that only they use
+(UnifiedLog.scala).
 """
 
 from threading import Lock
 
 from kstore._native.batches.record import ABORT_MARKER
-from kstore._native.hot_fields import LogFields
+from kstore._native.log.log import LogCore
 from kstore.errors import OffsetOutOfRangeError
 from kstore.log.config import LogConfig
 from kstore.log.partition.append import AppendRules
@@ -18,27 +16,19 @@ from kstore.log.partition.durability import Durability
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.loading import LoadedLog
-from kstore.log.producers.producer_entry import ProducerEntry
 from kstore.log.segment.segment import Segment
 from kstore.model import LONG_MAX
 
 
-class LogState(LogFields):
+class LogState(LogCore):
     __slots__ = (
-        "_flush_messages",
-        "_lso_position",
-        "_lso_segment",
-        "_tail_offset",
-        "_tail_position",
-        "_tail_segment",
-        "config",
+        "_truncations",
         "directory",
         "durability",
         "first_dirty_offset",
         "future_segments",
         "last_flush_ms",
         "recovered_from_crash",
-        "recovery_point",
         "rewrite_lock",
         "segments",
     )
@@ -52,7 +42,7 @@ class LogState(LogFields):
         # None until a topic id is assigned, then never changed.
         self.topic_id = loaded.topic_id
 
-        # --- contents: appended to by log_writer, removed from by partition_log ---
+        # --- contents: appended to by LogCore, removed from by partition_log ---
         # Never empty. Base offsets increase.
         self.segments = loaded.segments
         # Always `segments.active`. Kept here because each append needs it.
@@ -61,7 +51,6 @@ class LogState(LogFields):
         self.leader_epoch_cache = loaded.leader_epochs
         # Covers all records below the log end (rule producer-state).
         self.producer_state = loaded.producer_state
-        # Producers whose batch was refused by a full disk and is expected again.
         # True once a transaction index has an entry. Reads skip those indexes until then.
         self._has_aborted = any(segment.txn_index.exists for segment in loaded.segments)
 
@@ -73,18 +62,6 @@ class LogState(LogFields):
         self.high_watermark = loaded.log_start_offset
         # Offset of the next record.
         self.log_end_offset = loaded.log_end_offset
-
-        # --- positions that save a fetch the search; None or -1 if unknown, reset when segments are removed ---
-        # Segment and position of the high watermark.
-        self._hw_segment: Segment | None = None
-        self._hw_position = 0
-        # Segment and position of the first unstable offset.
-        self._lso_segment: Segment | None = None
-        self._lso_position = 0
-        # End of the last read that reached its bound. A consumer at the tail continues here.
-        self._tail_offset = -1
-        self._tail_segment: Segment | None = None
-        self._tail_position = 0
 
         # --- durability ---
         # All records below it are fsynced, with the indexes of sealed segments. Only a completed flush raises it.
@@ -117,20 +94,12 @@ class LogState(LogFields):
         self._rules = AppendRules(self.topic_partition, config)
         self._active.set_roll_limits(config.segment_bytes, config.max_segment_ms)
         self._flush_messages = config.flush_messages
-        # True unless `flush.messages` asks for a flush before appends are acknowledged.
-        self.flushes_by_time_only = config.flush_messages == LONG_MAX
         if config.flush_ms < LONG_MAX:
             self.log_dir.has_flush_interval = True
 
     @property
     def size_in_bytes(self) -> int:
         return self.segments.size_in_bytes
-
-    @property
-    def last_stable_offset(self) -> int:
-        """End of what `read_committed` consumers read. Never above the high watermark."""
-        unstable = self.first_unstable_offset
-        return unstable if 0 <= unstable < self.high_watermark else self.high_watermark
 
     @property
     def truncations(self) -> int:
@@ -141,11 +110,6 @@ class LogState(LogFields):
     def unflushed_messages(self) -> int:
         return self.log_end_offset - self.recovery_point
 
-    @property
-    def must_flush(self) -> bool:
-        """True if `flush.messages` requires a flush before the last append is acknowledged."""
-        return self.log_end_offset - self.recovery_point >= self._flush_messages
-
     def __repr__(self) -> str:
         return (
             f"PartitionLog({self.topic_partition}, start={self.log_start_offset},"
@@ -154,48 +118,6 @@ class LogState(LogFields):
         )
 
     # --- offsets ---
-
-    def maybe_increment_high_watermark(self, offset: int) -> bool:
-        """Moves a leader's high watermark forward only, up to the log end (rule watermark-moves-forward).
-
-        True if it moved.
-        """
-        if offset > self.log_end_offset:
-            raise AssertionError(f"high watermark {offset} is above the log end offset {self.log_end_offset}")
-        if offset <= self.high_watermark:
-            return False
-        self._set_high_watermark(offset)
-        return True
-
-    def update_high_watermark(self, offset: int) -> int:
-        """Sets the high watermark in either direction, within [log start, log end], and returns the result.
-
-        For followers and copies, and after loading or truncating a log.
-        """
-        bounded = max(self.log_start_offset, min(offset, self.log_end_offset))
-        if bounded != self.high_watermark:
-            self._set_high_watermark(bounded)
-        return bounded
-
-    def _set_high_watermark(self, offset: int) -> None:
-        self.high_watermark = offset
-        if offset == self.log_end_offset:
-            self._hw_segment = self._active
-            self._hw_position = self._active.size
-        else:
-            self._hw_segment = None
-        state = self.producer_state
-        if state.unreplicated or self.first_unstable_offset >= 0:
-            state.on_high_watermark(offset)
-            self._update_first_unstable_offset()
-
-    def begin_transaction(
-        self, entry: ProducerEntry, first_offset: int, segment_base_offset: int, position: int
-    ) -> None:
-        """Records that the producer has opened a transaction with the batch at `first_offset`."""
-        self.producer_state.begin_transaction(entry, first_offset, segment_base_offset, position)
-        if self.first_unstable_offset < 0:
-            self._update_first_unstable_offset()
 
     def end_transaction(
         self,
@@ -226,21 +148,12 @@ class LogState(LogFields):
         txn = self.producer_state.first_unstable_txn()
         if txn is None:
             self.first_unstable_offset = -1
-            self._lso_segment = None
         elif txn.first_offset < self.log_start_offset:
             self.first_unstable_offset = self.log_start_offset
-            self._lso_segment = None
         elif txn.first_offset != self.first_unstable_offset:
             self.first_unstable_offset = txn.first_offset
-            self._lso_segment = self.segments.get(txn.segment_base_offset) if txn.position >= 0 else None
-            self._lso_position = txn.position
-
-    def reset_positions(self) -> None:
-        """Forgets the cached positions, because segments were truncated or replaced."""
-        self._hw_segment = None
-        self._lso_segment = None
-        self._tail_offset = -1
-        self._tail_segment = None
+            segment = self.segments.get(txn.segment_base_offset) if txn.position >= 0 else None
+            self.first_unstable_position.set(txn.first_offset, segment, txn.position)
 
     def maybe_increment_log_start_offset(self, offset: int) -> bool:
         """Raises the log start to `offset`, as for DeleteRecords, retention or a follower. True if it moved.

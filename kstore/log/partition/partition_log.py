@@ -3,24 +3,23 @@
 One thread owns a log, so it needs no locks. Slow work is a job for another thread (`begin_flush`), or is queued in
 `log_dir` (files to unlink). An I/O error takes the whole log directory offline. A full disk only refuses the operation.
 
-`LogState` has all attributes. Reading, appending, rolling and flushing are functions on it, in `log_reader`,
-`log_writer`, `rolling` and `flush`.
+`LogState` has all attributes. Appending and reading are native (`_native/log/log.pyx`).
 """
 
 import logging
 from itertools import pairwise
 
+from kstore._native.log.log import HIGH_WATERMARK, LOG_END, TXN_COMMITTED, FetchData
 from kstore.errors import InconsistentTopicIdError, NotCachedError
 from kstore.log.config import LogConfig
-from kstore.log.partition import flush, log_reader, log_writer, rolling
+from kstore.log.partition import flush, log_reader, rolling, wrong_offsets
 from kstore.log.partition.flush import wait_for_disk
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.loading import load
-from kstore.log.partition.log_reader import HIGH_WATERMARK, LOG_END, TXN_COMMITTED, FetchData
 from kstore.log.partition.log_state import LogState
-from kstore.log.partition.log_writer import UnexpectedAppendOffsetError
 from kstore.log.partition.retention import SegmentFacts, deletable_segments, future_segments
+from kstore.log.partition.wrong_offsets import UnexpectedAppendOffsetError
 from kstore.log.producers.producer_replay import rebuild_producer_state, take_snapshot
 from kstore.log.segment.segment import Segment, create_segment
 from kstore.log.segment.segment_reader import TimestampAndOffset
@@ -62,14 +61,14 @@ __all__ = [
 class PartitionLog(LogState):
     __slots__ = ()
 
-    read = log_reader.read
+    aborted_in = log_reader.aborted_in
+    attach_read_warmup = log_reader.attach_read_warmup
     offset_for_timestamp = log_reader.offset_for_timestamp
     collect_aborted_transactions = log_reader.collect_aborted_transactions
     attach_warmup = log_reader.attach_warmup
     warmup_view = log_reader.warmup_view
 
-    append_as_leader = log_writer.append_as_leader
-    append_as_follower = log_writer.append_as_follower
+    wrong_offset_error = wrong_offsets.wrong_offset_error
     roll = rolling.roll
     roll_for = rolling.roll_for
     skip_to = rolling.skip_to
@@ -133,10 +132,6 @@ class PartitionLog(LogState):
             # The next flush writes the index entries for which recovery found no space.
             log.durability.sealed = [each for each in log.segments if each.is_writable and each is not log._active]
         return log
-
-    def leave_short_path(self) -> None:
-        """Makes the next append take the general path, through `Partition.append_as_leader`."""
-        self._unsynced = True
 
     # --- identity and leader epochs ---
 

@@ -57,8 +57,6 @@ def roll(log: LogState, *, now_ms: int, expected_next_offset: int = 0) -> Segmen
     # Write a producer snapshot at the new base offset, so that recovery can start there.
     log.producer_state.map_end_offset = new_offset
     take_snapshot(log.producer_state, log.log_dir)
-    if log.high_watermark == log.log_end_offset:
-        log._set_high_watermark(log.high_watermark)
     log.log_dir.unflushed_partitions.append(log.topic_partition)
     return segment
 

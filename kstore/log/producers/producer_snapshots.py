@@ -19,7 +19,7 @@ from struct import error as struct_error
 from typing import Protocol
 
 from kstore._native.checksum import crc32c
-from kstore._native.log.producer_batches import BatchMetadata
+from kstore._native.log.producers import BatchMetadata
 from kstore.errors import CorruptRecordError
 from kstore.log.producers.producer_entry import ProducerEntry
 

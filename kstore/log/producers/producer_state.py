@@ -3,22 +3,14 @@
 It finds duplicate batches, refuses sequence gaps and fenced epochs, and gives the first unstable offset and the
 entries of the transaction index. It depends only on the records of the log and the time of their append, so it can be
 rebuilt from a snapshot and the batches after it (ProducerStateManager.java, ProducerAppendInfo.java, KIP-98, KIP-360;
-rules producer-state and last-stable-offset).
+rules producer-state and last-stable-offset). `_native/log/producers.pyx` checks and adds each batch.
 """
 
 import logging
 from bisect import bisect_right
 
-from kstore._native.hot_fields import ProducerStateFields
-from kstore._native.log.producer_batches import BatchMetadata
-from kstore.errors import (
-    InvalidProducerEpochError,
-    InvalidTxnStateError,
-    OutOfOrderSequenceError,
-    TransactionCoordinatorFencedError,
-)
+from kstore._native.log.producers import ProducerStateCore
 from kstore.log.producers.producer_entry import (
-    MAX_SEQUENCE,
     CompletedTxn,
     OpenTxn,
     ProducerEntry,
@@ -30,20 +22,14 @@ from kstore.log.producers.producer_snapshots import (
     encode_snapshot,
 )
 from kstore.log.segment.transaction_index import AbortedTxn
-from kstore.model import NO_PRODUCER_EPOCH, NO_SEQUENCE, TopicPartition
+from kstore.model import TopicPartition
 
 logger = logging.getLogger(__name__)
 
 DEFAULT_EXPIRATION_MS = 24 * 60 * 60 * 1000
 
 
-def follows(entry: ProducerEntry, first_sequence: int) -> bool:
-    """True if a batch with this sequence follows the last one of the producer. Behind 2^31 - 1 comes 0."""
-    last_sequence = entry.batches[-1].last_sequence if entry.batches else NO_SEQUENCE
-    return first_sequence == last_sequence + 1 or (first_sequence == 0 and last_sequence == MAX_SEQUENCE)
-
-
-class ProducerState(ProducerStateFields):
+class ProducerState(ProducerStateCore):
     """The producers of one partition. `map_end_offset` is the end of the records that the state includes.
     `snapshot_offset` is that offset at the last snapshot.
 
@@ -51,7 +37,7 @@ class ProducerState(ProducerStateFields):
     ended but whose marker is not below the high watermark yet (rule last-stable-offset).
     """
 
-    __slots__ = ("expiration_ms", "snapshot_offset", "snapshots", "topic_partition")
+    __slots__ = ("expiration_ms", "snapshot_offset", "snapshots")
 
     def __init__(
         self,
@@ -71,28 +57,10 @@ class ProducerState(ProducerStateFields):
         self.map_end_offset = 0
         self.snapshot_offset = 0
 
-    def has_open_transaction(self, producer_id: int, epoch: int) -> bool:
-        entry = self.producers.get(producer_id)
-        return entry is not None and entry.epoch == epoch and entry.current_txn_first_offset >= 0
-
     def has_fenced(self, producer_id: int, epoch: int) -> bool:
         """True if the log has a higher epoch of the producer."""
         entry = self.producers.get(producer_id)
         return entry is not None and entry.epoch > epoch
-
-    # --- appends ---
-
-    def find_duplicate(
-        self, producer_id: int, epoch: int, first_sequence: int, last_sequence: int
-    ) -> BatchMetadata | None:
-        """The stored batch with the same epoch, first and last sequence (rule producer-state)."""
-        entry = self.producers.get(producer_id)
-        if entry is None or entry.epoch != epoch:
-            return None
-        for batch in entry.batches:
-            if batch.last_sequence == last_sequence and batch.first_sequence == first_sequence:
-                return batch
-        return None
 
     def is_stored(self, producer_id: int, epoch: int, sequence: int) -> bool:
         """True if the producer has reached `sequence` in this epoch, even if that batch is no longer remembered."""
@@ -101,89 +69,7 @@ class ProducerState(ProducerStateFields):
             return False
         return sequence <= entry.batches[-1].last_sequence
 
-    def check_data(
-        self,
-        producer_id: int,
-        epoch: int,
-        first_sequence: int,
-        offset: int,
-        *,
-        check_sequence: bool,
-        transactional: bool,
-    ) -> None:
-        """Raises if a leader may not append this batch. `offset` would be its base offset."""
-        entry = self.producers.get(producer_id)
-        if entry is None:
-            # An unknown producer may start with any sequence, because its state may have expired (KIP-360).
-            return
-        if epoch < entry.epoch:
-            raise self._fenced_error(entry, epoch, offset)
-        if check_sequence:
-            self._check_sequence(entry, epoch, first_sequence, offset)
-        if entry.current_txn_first_offset >= 0 and not transactional:
-            raise InvalidTxnStateError(
-                f"{self.topic_partition}, offset {offset}: producer {producer_id} has an open transaction, but this"
-                " batch is not transactional"
-            )
-
-    def _fenced_error(self, entry: ProducerEntry, epoch: int, offset: int) -> InvalidProducerEpochError:
-        return InvalidProducerEpochError(
-            f"{self.topic_partition}, offset {offset}: producer {entry.producer_id} has epoch {epoch}, but its current"
-            f" epoch is {entry.epoch}"
-        )
-
-    def _check_sequence(self, entry: ProducerEntry, epoch: int, first_sequence: int, offset: int) -> None:
-        if epoch != entry.epoch:
-            if first_sequence != 0 and entry.epoch != NO_PRODUCER_EPOCH:
-                raise OutOfOrderSequenceError(
-                    f"{self.topic_partition}, offset {offset}: producer {entry.producer_id} starts epoch {epoch}"
-                    f" (after {entry.epoch}) with sequence {first_sequence}, expected 0"
-                )
-            return
-        if entry.epoch == NO_PRODUCER_EPOCH or follows(entry, first_sequence):
-            return
-        last_sequence = entry.batches[-1].last_sequence if entry.batches else NO_SEQUENCE
-        raise OutOfOrderSequenceError(
-            f"{self.topic_partition}, offset {offset}: producer {entry.producer_id} sent sequence {first_sequence}"
-            f" after {last_sequence}"
-        )
-
-    def check_marker(self, producer_id: int, epoch: int, coordinator_epoch: int, offset: int) -> None:
-        """Raises for a marker of a fenced producer, or of a coordinator that was replaced (rule producer-state)."""
-        entry = self.producers.get(producer_id)
-        if entry is None:
-            return
-        if epoch < entry.epoch:
-            raise self._fenced_error(entry, epoch, offset)
-        if coordinator_epoch < entry.coordinator_epoch:
-            raise TransactionCoordinatorFencedError(
-                f"{self.topic_partition}, offset {offset}: marker of producer {producer_id} has coordinator epoch"
-                f" {coordinator_epoch}, but the current coordinator epoch is {entry.coordinator_epoch}"
-            )
-
-    def append_data(
-        self,
-        producer_id: int,
-        epoch: int,
-        last_sequence: int,
-        first_offset: int,
-        last_offset: int,
-        timestamp: int,
-        *,
-        now_ms: int,
-        transactional: bool,
-        segment_base_offset: int = -1,
-        position: int = -1,
-    ) -> None:
-        """Records a batch that is already in the log, without checking it."""
-        entry = self.producers.get(producer_id)
-        if entry is None:
-            entry = self.producers[producer_id] = ProducerEntry(producer_id, epoch)
-        elif entry.epoch != epoch:
-            entry.set_epoch(epoch)
-        entry.add_batch(last_sequence, last_offset, last_offset - first_offset, timestamp, now_ms)
-        if transactional and entry.current_txn_first_offset < 0:
-            self.begin_transaction(entry, first_offset, segment_base_offset, position)
+    # --- transactions ---
 
     def begin_transaction(
         self, entry: ProducerEntry, first_offset: int, segment_base_offset: int, position: int

@@ -1,15 +1,15 @@
-"""One segment of a log: append, roll limits, truncation and recovery (LogSegment.java, 3.9.1).
+"""One segment of a log: roll limits, truncation and recovery (LogSegment.java, 3.9.1).
 
 Its offsets lie between `base_offset` and `base_offset` + 2^31 - 1, because index entries are relative.
 
 `SegmentFiles` has the files, the indexes and all attributes. Searches are functions on it, in `segment_reader`.
+`_native/log/segment.pyx` appends.
 """
 
 import logging
 from functools import partial
 from typing import TYPE_CHECKING
 
-from kstore._native.log import leader_append
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.config import LogConfig
 from kstore.log.segment import segment_reader
@@ -37,8 +37,6 @@ _rarely = RateLimitedLogger(logging.getLogger(__name__))
 class Segment(SegmentFiles):
     __slots__ = ()
 
-    fits = leader_append.fits
-
     check_format = segment_reader.check_format
     copy_to = segment_reader.copy_to
     fetch_upper_bound = segment_reader.fetch_upper_bound
@@ -48,7 +46,6 @@ class Segment(SegmentFiles):
     holds_only_zeros = segment_reader.holds_only_zeros
     largest_timestamp = segment_reader.largest_timestamp
     read_end = segment_reader.read_end
-    slice = segment_reader.slice
     translate_offset = segment_reader.translate_offset
 
     @classmethod
@@ -111,13 +108,6 @@ class Segment(SegmentFiles):
         elif self.size:
             self._roll_clock_ms = min(self.created_ms + max_age_ms, LONG_MAX)
 
-    def append(self, buffer: "Buffer", position: int, size: int, last_offset: int, max_timestamp: int) -> int:
-        """Appends one batch and returns its position. Raises OSError with nothing written."""
-        start = self.size
-        self.records.append(buffer, position, size)
-        leader_append.on_append(self, start, size, last_offset, max_timestamp)
-        return start
-
     def append_indexed(
         self,
         buffer: "Buffer",
@@ -133,13 +123,9 @@ class Segment(SegmentFiles):
 
         The caller has computed their index entries (`points`), and the segment's state after the last batch.
         """
-        start = self.size
-        self.records.append(buffer, position, size)
-        self.size = start + size
-        if start == 0:
-            self._set_roll_times(largest_timestamp)
-        if points:
-            leader_append.add_index_entries(self, points)
+        self.write(buffer, position, size, largest_timestamp)
+        for point in points:
+            self.add_index_entry(*point)
         self.bytes_since_index_entry = since_entry
         self.max_timestamp, self.max_timestamp_offset = max_timestamp, max_timestamp_offset
 

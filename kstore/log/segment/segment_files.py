@@ -13,8 +13,7 @@ import logging
 from collections.abc import Iterator
 from contextlib import suppress
 
-from kstore._native.hot_fields import SegmentFields
-from kstore._native.log import leader_append
+from kstore._native.log.segment import SegmentCore
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.segment.transaction_index import TransactionIndex
 from kstore.log.storage.directory import (
@@ -39,7 +38,7 @@ NOT_LOADED = -(2**63)  # A timestamp that is read from the files when it is firs
 IndexPoint = tuple[int, int, int, int]
 
 
-class SegmentFiles(SegmentFields):
+class SegmentFiles(SegmentCore):
     __slots__ = (
         "_directory",
         "_rebuilt",
@@ -226,18 +225,6 @@ class SegmentFiles(SegmentFields):
         self.bytes_since_index_entry = 0
         self.max_timestamp = NO_TIMESTAMP
         self.max_timestamp_offset = self.base_offset
-
-    def index_batch_header(self, position: int, size: int, last_offset: int, max_timestamp: int) -> None:
-        """Updates timestamps and indexes for the batch at `position`, the last one of the segment."""
-        if max_timestamp > self.max_timestamp:
-            self.max_timestamp = max_timestamp
-            self.max_timestamp_offset = last_offset
-        if self.bytes_since_index_entry > self.index_interval_bytes:
-            leader_append.add_index_entries(
-                self, [(last_offset, position, self.max_timestamp, self.max_timestamp_offset)]
-            )
-            self.bytes_since_index_entry = 0
-        self.bytes_since_index_entry += size
 
     def _on_index_error(self, last_offset: int, error: Exception) -> None:
         _rarely.log(

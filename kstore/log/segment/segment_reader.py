@@ -7,7 +7,6 @@ import logging
 from typing import NamedTuple
 
 from kstore._native.batches.batch import LOG_OVERHEAD
-from kstore._native.storage.file_records import FileSlice
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.segment.segment_files import NOT_LOADED, SegmentFiles
 from kstore.log.storage.directory import LOG_SUFFIX
@@ -92,10 +91,6 @@ def leads_to(segment: SegmentFiles, last_offset: int, position: int, wait: bool 
     for header in segment.records.batch_headers(position, segment.size, wait=wait):
         return header.last_offset <= last_offset
     return False
-
-
-def slice(segment: SegmentFiles, position: int, size: int) -> FileSlice | bytes:
-    return segment.records.slice(position, size)
 
 
 def fetch_upper_bound(segment: SegmentFiles, position: int, size: int, *, wait: bool = True) -> int | None:

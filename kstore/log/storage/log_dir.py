@@ -10,8 +10,6 @@ import logging
 import os
 from typing import NamedTuple
 
-from kstore._native.hot_fields import LogDirFields
-from kstore._native.log.recent_records import RecentRecords
 from kstore.errors import KafkaStorageError
 from kstore.log.storage.checkpoint_file import (
     CLEANER_OFFSET_CHECKPOINT,
@@ -77,7 +75,7 @@ class DeletedFiles(NamedTuple):
             self.directory.delete(name)
 
 
-class LogDir(LogDirFields):
+class LogDir:
     """One log directory. Partitions leave work for the background tasks here: `unsynced_partitions` have a topic id or
     leader epochs to sync, `unflushed_partitions` have a sealed segment to flush, and `files_to_unlink` are deleted
     after a delay.
@@ -91,6 +89,7 @@ class LogDir(LogDirFields):
         "_deletions",
         "_rarely",
         "checkpoints",
+        "failure",
         "files_to_unlink",
         "has_flush_interval",
         "has_lost_batches",
@@ -106,7 +105,6 @@ class LogDir(LogDirFields):
     def __init__(self, path: str) -> None:
         self.path = path
         self.failure: str | None = None
-        self.recent_records = RecentRecords()
         # True if recovery removed whole batches.
         self.has_lost_batches = False
         self.unsynced_partitions: dict[TopicPartition, None] = {}

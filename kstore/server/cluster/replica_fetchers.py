@@ -9,14 +9,13 @@ from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
+from kstore._native.codec.follower_fetch import FOLLOWER_FETCH_VERSION, FollowerFetchRequest, FollowerFetchResponse
 from kstore._native.java_hash import java_hash
 from kstore.client.broker_client import BrokerClient
-from kstore.client.connection import Response
 from kstore.cluster.image import ClusterImage
 from kstore.errors import BrokerUnreachableError, InvalidRequestError, KafkaError
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
-from kstore.protocol.messages.fetch import FetchRequest
-from kstore.replica.fetcher import FETCH_VERSION, LIST_OFFSETS_VERSION, Fetcher, FetchLimits
+from kstore.replica.fetcher import LIST_OFFSETS_VERSION, Fetcher, FetchLimits
 from kstore.replica.partition import Partition
 from kstore.server.interfaces import ClusterBroker
 
@@ -185,17 +184,12 @@ class FetchTask:
 
     async def _fetch_once(self) -> None:
         context = self._context
-        context.replicas.quotas.follower.rate = context.config.follower_replication_throttled_rate
         self._has_work.clear()
-        monotonic_ms = context.clock.monotonic_ms()
-        request = self.fetcher.fetch_request(broker_epoch=self._broker.broker_epoch, monotonic_ms=monotonic_ms)
+        request = self._next_request(context.clock.monotonic_ms())
         self._was_cancelled = False
         try:
             if request is not None:
-                response = await self._send(request)
-                self._logged_error = ""
-                now_ms, monotonic_ms = context.clock.now_ms(), context.clock.monotonic_ms()
-                context.deliver(self.fetcher.on_fetch_response(response, now_ms=now_ms, monotonic_ms=monotonic_ms))
+                await self._fetch_series(request)
             await self._request_bounds()
             self._sync()
             await self._flush()
@@ -252,14 +246,31 @@ class FetchTask:
         finally:
             timer.cancel()
 
-    async def _send(self, request: FetchRequest) -> Response:
-        """Sends a fetch to the leader and returns the response. Raises BrokerUnreachableError, InvalidRequestError."""
+    async def _fetch_series(self, first: FollowerFetchRequest) -> None:
+        """Fetches until there is other work. Raises BrokerUnreachableError, InvalidRequestError."""
         self._is_fetching = True
         try:
             timeout_ms = self._context.config.replica_socket_timeout_ms
-            return await self._connect().ask(request, FETCH_VERSION, timeout_ms=timeout_ms)
+            await self._connect().ask_series(first, FOLLOWER_FETCH_VERSION, self._on_response, timeout_ms=timeout_ms)
         finally:
             self._is_fetching = False
+
+    def _on_response(self, response: FollowerFetchResponse) -> FollowerFetchRequest | None:
+        """Applies a response, and returns the next request if it can be sent at once."""
+        if self._stopped:
+            return None
+        context, fetcher = self._context, self.fetcher
+        monotonic_ms = context.clock.monotonic_ms()
+        self._logged_error = ""
+        context.deliver(fetcher.on_fetch_response(response, now_ms=context.clock.now_ms(), monotonic_ms=monotonic_ms))
+        if fetcher.has_other_work or self._broker.image is not self._image:
+            return None
+        return self._next_request(monotonic_ms)
+
+    def _next_request(self, monotonic_ms: int) -> FollowerFetchRequest | None:
+        context = self._context
+        context.replicas.quotas.follower.rate = context.config.follower_replication_throttled_rate
+        return self.fetcher.fetch_request(broker_epoch=self._broker.broker_epoch, monotonic_ms=monotonic_ms)
 
     async def _request_bounds(self) -> None:
         starts = self.fetcher.bounds_request(EARLIEST_TIMESTAMP)

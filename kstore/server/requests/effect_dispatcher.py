@@ -12,14 +12,12 @@ from kstore.replica.effects import (
     Effect,
     FollowingBegan,
     FollowingEnded,
-    HighWatermarkAdvanced,
     IsrProposed,
     LeadershipBegan,
     LeadershipEnded,
     LeadershipRenewed,
     LogStartAdvanced,
     LowWatermarkMoved,
-    RecordsAppended,
 )
 from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
 
@@ -60,16 +58,7 @@ class EffectDispatcher(TurnChanges):
         self.coordinators = coordinators  # by internal topic
         self.replication: Replication | None = None
 
-    def __call__(self, effects: tuple[Effect, ...]) -> None:
-        for effect in effects:
-            if type(effect) is HighWatermarkAdvanced:
-                self.on_commit(effect.topic_partition, effect.high_watermark)
-            elif type(effect) is RecordsAppended:
-                self.on_append(effect.topic_partition)
-            else:
-                self._dispatch(effect)
-
-    def _dispatch(self, effect: Effect) -> None:
+    def dispatch(self, effect: Effect) -> None:
         key = effect.topic_partition
         coordinator = self.coordinators.get(key.topic)
         if type(effect) is LeadershipEnded:
@@ -100,6 +89,7 @@ class EffectDispatcher(TurnChanges):
                 self.fetches.on_leader_change(key)
                 self.replication.start_fetching(key, effect.leader_id)
             elif type(effect) is FollowingEnded:
+                self.fetches.activate(key)
                 self.replication.stop_fetching(key)
             elif type(effect) is IsrProposed:
                 self.replication.propose_isr(effect)

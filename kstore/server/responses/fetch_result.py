@@ -1,12 +1,8 @@
-"""The result of one partition in a Fetch response."""
+"""Errors in Fetch responses."""
 
-from collections.abc import Sequence
-from typing import NamedTuple
-
-from kstore._native.codec.produce_fetch import FetchPayload, encode_fetch_response
+from kstore._native.codec.produce_fetch import FetchPayload, FetchResult, encode_fetch_response
 from kstore._native.network.connection import Request
 from kstore._native.requests.fetch_session import NO_SESSION
-from kstore._native.storage.file_records import FileSlice
 from kstore.errors import (
     NONE,
     FetchSessionIdNotFoundError,
@@ -22,28 +18,6 @@ from kstore.server.context import Context
 
 # After these errors Kafka responds with an empty list of aborted transactions, after all others with null.
 NOT_READ = (TopicAuthorizationError, UnknownTopicIdError, UnknownTopicOrPartitionError, UnsupportedCompressionTypeError)
-
-
-class FetchResult(NamedTuple):
-    """The fields in the order of `encode_fetch_response`. Records are bytes, or a slice of a file."""
-
-    partition: int
-    error_code: int = NONE
-    high_watermark: int = -1
-    last_stable_offset: int = -1
-    log_start_offset: int = -1
-    aborted_transactions: Sequence[tuple[int, int]] | None = None
-    preferred_read_replica: int = -1
-    records: bytes | FileSlice = b""
-    # (epoch, end offset)
-    diverging_epoch: tuple[int, int] | None = None
-    # (leader id, leader epoch)
-    current_leader: tuple[int, int] | None = None
-    snapshot_id: None = None
-
-
-def size_of(records: bytes | FileSlice) -> int:
-    return len(records) if isinstance(records, bytes) else records.size
 
 
 def error_result(index: int, error: KafkaError) -> FetchResult:

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from kstore._native.codec import produce_fetch
+from kstore._native.codec.produce_fetch import FetchResult, ProduceResult
 from kstore.errors import InvalidRequestError, UnsupportedVersionError
 from kstore.protocol.api_keys import APIS
 from kstore.protocol.headers import encode_request_header, encode_response_header
@@ -215,7 +216,7 @@ def produce_frame(response: Any, correlation_id: int, version: int) -> bytes:
         (
             topic.name,
             [
-                (
+                ProduceResult(
                     partition.index,
                     partition.error_code,
                     partition.base_offset,
@@ -253,7 +254,7 @@ def fetch_parts(response: Any, correlation_id: int, version: int, wrap: Any) -> 
             topic.topic,
             topic.topic_id,
             [
-                (
+                FetchResult(
                     partition.partition_index,
                     partition.error_code,
                     partition.high_watermark,
@@ -312,7 +313,7 @@ def test_fetch_answers_are_the_bytes_of_the_tables(version: int, wrap: Any) -> N
 
 @pytest.mark.parametrize("version", FETCH_VERSIONS)
 def test_missing_records_are_sent_as_empty_never_as_null(version: int) -> None:
-    result = (0, 3, -1, -1, -1, None, -1, None, None, None, None)
+    result = FetchResult(0, 3, -1, -1, -1, None, -1, None, None, None, None)
     (frame,) = produce_fetch.encode_fetch_response(1, version, 0, 0, 0, [("t", bytes(16), [result])])
     body = FetchResponse.decode(frame, 8 + (version >= 12), len(frame), version)
     assert body.responses[0].partitions[0].records == b""
@@ -320,7 +321,10 @@ def test_missing_records_are_sent_as_empty_never_as_null(version: int) -> None:
 
 def test_large_records_are_parts_of_their_own_and_the_first_part_counts_them() -> None:
     big, small = Slice(b"x" * 100_000), b"y" * 10
-    results = [(index, 0, 1, 1, 0, None, -1, records, None, None, None) for index, records in enumerate((big, small))]
+    results = [
+        FetchResult(index, 0, 1, 1, 0, None, -1, records, None, None, None)
+        for index, records in enumerate((big, small))
+    ]
     parts = produce_fetch.encode_fetch_response(1, 11, 0, 0, 0, [("t", None, results)])
     assert parts[1] is big
     assert len(parts) == 3
@@ -331,16 +335,16 @@ def test_an_answer_of_two_gib_or_more_is_refused() -> None:
     class Huge:
         size = 0x7FFFFFFE
 
-    result = (0, 0, 1, 1, 0, None, -1, Huge(), None, None, None)
+    result = FetchResult(0, 0, 1, 1, 0, None, -1, Huge(), None, None, None)
     with pytest.raises(OverflowError):
         produce_fetch.encode_fetch_response(1, 11, 0, 0, 0, [("t", None, [result, result])])
 
 
 def test_leader_hints_are_left_out_where_the_version_has_no_room() -> None:
-    produced = [("t", [(0, 6, -1, -1, -1, None, None, (2, 7))])]
+    produced = [("t", [ProduceResult(0, 6, -1, -1, -1, None, None, (2, 7))])]
     nodes = [(2, "host", 9092, None)]
     assert produce_fetch.encode_produce_response(1, 9, produced, 0, nodes) == produce_fetch.encode_produce_response(
-        1, 9, [("t", [(0, 6, -1, -1, -1, None, None, None)])]
+        1, 9, [("t", [ProduceResult(0, 6, -1, -1, -1, None, None, None)])]
     )
     assert len(produce_fetch.encode_produce_response(1, 10, produced, 0, nodes)) > 60
 
@@ -458,7 +462,9 @@ def test_nothing_is_kept_of_what_was_decoded_or_refused() -> None:
             produce_fetch.decode_fetch(data, 0, len(data), 12)
             with suppress(InvalidRequestError):
                 produce_fetch.decode_fetch(data, 0, len(data) - 1, 12)
-            produce_fetch.encode_produce_response(1, 9, [("t" * 300, [(0, 0, 1 << 40, -1, 0, None, "e", None)] * 50)])
+            produce_fetch.encode_produce_response(
+                1, 9, [("t" * 300, [ProduceResult(0, 0, 1 << 40, -1, 0, None, "e", None)] * 50)]
+            )
 
     work()
     tracemalloc.start()

@@ -18,9 +18,7 @@ from kstore.log.partition.append import (
     MAX_RECORD_ERRORS,
     AppendRules,
     SlowBatchError,
-    check,
     single_batch,
-    stamp,
 )
 from tests.log.build import NOW, TP, batch, marker
 
@@ -38,8 +36,8 @@ def accept(
     **config: object,
 ) -> RecordBatch:
     rules = AppendRules(TP, LogConfig(**config))  # type: ignore[arg-type]
-    found = check(single_batch(records, 0, len(records)), rules, now_ms=now_ms, origin=origin)
-    stamp(found, rules, base_offset=base_offset, leader_epoch=leader_epoch, now_ms=now_ms)
+    found = rules.check(single_batch(records, 0, len(records)), now_ms=now_ms, origin=origin)
+    rules.stamp(found, base_offset=base_offset, leader_epoch=leader_epoch, now_ms=now_ms)
     found.ensure_valid()
     return found
 
@@ -225,7 +223,7 @@ def test_batch_that_takes_long_is_left_to_a_thread(count: int, size: int, topic:
     records = batch(count, value=bytes(size), compression=ZSTD, timestamp=NOW)
     rules = AppendRules(TP, LogConfig(**topic))  # type: ignore[arg-type]
     with pytest.raises(SlowBatchError) as raised:
-        check(single_batch(records, 0, len(records)), rules, now_ms=NOW - 1, origin=CLIENT, wait=False)
+        rules.check(single_batch(records, 0, len(records)), now_ms=NOW - 1, origin=CLIENT, wait=False)
     if "message_timestamp_after_max_ms" in topic:
         with pytest.raises(InvalidTimestampError):
             raised.value.check()

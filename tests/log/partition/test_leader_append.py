@@ -14,11 +14,11 @@ from typing import Any, NamedTuple
 import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
+from kstore._native.log.leader_append import LogAppendInfo, append_ordinary
 
 from kstore._native import hot_fields
 from kstore._native.checksum import crc32c
 from kstore._native.log import producer_batches
-from kstore._native.log.leader_append import LogAppendInfo, append_ordinary
 from kstore.errors import KafkaError, KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.partition.append import CLIENT, COORDINATOR

@@ -14,8 +14,8 @@ from kstore.errors import (
     TransactionCoordinatorFencedError,
 )
 from kstore.log.partition.append import COORDINATOR
-from kstore.log.partition.log_writer import UnexpectedAppendOffsetError
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.partition.wrong_offsets import UnexpectedAppendOffsetError
 from tests.log.build import NOW, append, batch, batches_of, marker, offsets_of
 from tests.log.conftest import MakeLog
 

@@ -1,21 +1,25 @@
 """Fetches of followers: which partitions the leader reads, and how changes of idle partitions reach a follower."""
 
 import asyncio
+import socket
 from collections import defaultdict
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
-from kstore._native.network.connection import PENDING
+from kstore._native.network.connection import PENDING, Connection, MemoryBudget, Request
+from kstore._native.requests.fetch import has_nothing_new
 from kstore._native.requests.fetch_session import FINAL_EPOCH, NO_SESSION, NOT_COMPARED
 from kstore.clock import ManualClock
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage
 from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
+from kstore.protocol.headers import encode_request_header
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.replica.manager import ReplicaManager
 from kstore.replica.partition import Partition
@@ -91,6 +95,8 @@ class Leader:
             traffic=Traffic(),
             topics=SimpleNamespace(name_of={ID: "orders"}.get, image=ClusterImage()),
         )
+        self.handler = fetch.create_handler(self.context)
+        self.request = received_request()
         for number in range(MANY):
             self.lead(number, EPOCH)
 
@@ -135,21 +141,38 @@ class Leader:
 class Asking:
     """A request, which the handler answers now or later."""
 
-    api_key = 1
-    api_version = VERSION
-    correlation_id = 1
-    position = 0
-
-    def __init__(self, request: Any) -> None:
-        self.buffer = bytearray(request.encode(VERSION))
-        self.limit = len(self.buffer)
-        self.connection = SimpleNamespace(listener_name="BROKERS", closed=False)
-        self.on_gone: Any = None
+    def __init__(self, request: Any, through: Request) -> None:
+        self.request = through.with_body(request.encode(VERSION), self.complete)
         self.answer: Any = None
+
+    def on_gone(self) -> None:
+        self.request.on_gone()
 
     def complete(self, parts: Any) -> None:
         frame = b"".join(part if isinstance(part, bytes) else part.read() for part in parts)
         self.answer = FetchResponse.decode(frame, HEADERS, len(frame), VERSION)
+
+
+def received_request() -> Request:
+    """A Fetch request that has arrived on the listener of the brokers."""
+    ours, theirs = socket.socketpair()
+    requests: list[Request] = []
+    with ours, theirs:
+        connection = Connection(
+            sock=ours,
+            peer=("here", 0),
+            listener_name="BROKERS",
+            loop=Mock(),
+            dispatch=requests.append,
+            end_turn=lambda: None,
+            on_close=None,
+            budget=MemoryBudget(0),
+            max_frame=100,
+        )
+        header = encode_request_header(1, VERSION, 1, None)
+        theirs.sendall(len(header).to_bytes(4, "big") + header)
+        connection.on_readable()
+    return requests[0]
 
 
 class Follower:
@@ -189,9 +212,10 @@ class Follower:
                 forgotten_topics_data=[FetchRequest.ForgottenTopic(topic_id=ID, partitions=list(forget))]
                 if forget
                 else [],
-            )
+            ),
+            self.leader.request,
         )
-        answered = fetch.handle(self.leader.context, asking)  # type: ignore[arg-type]
+        answered = self.leader.handler(self.leader.context, asking.request)
         self.session_epoch += 1
         if answered is not PENDING:
             asking.complete(answered)
@@ -227,16 +251,17 @@ def leader(tmp_path: Path) -> Any:
 
 
 @pytest.fixture
-def looks(monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    """Records the partitions that the fetch handler examines."""
+def looks(leader: Leader, monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """Records the partitions that the sessions pass to the fetch handler."""
     found: list[int] = []
-    has_nothing_new = fetch.has_nothing_new
+    open_session = FetchSessionCache.open
 
-    def noted(partition: Any, want: Any, *rest: Any) -> bool:
-        found.append(want.partition)
-        return has_nothing_new(partition, want, *rest)
+    def noted(*arguments: Any) -> Any:
+        opened = open_session(*arguments)
+        found.extend(each.partition for each in opened.partitions.values())
+        return opened
 
-    monkeypatch.setattr(fetch, "has_nothing_new", noted)
+    monkeypatch.setattr(FetchSessionCache, "open", noted)
     return found
 
 
@@ -550,9 +575,9 @@ def test_a_partition_is_idle_only_if_nothing_has_changed(leader: Leader, news: s
     ((_, session),) = leader.sessions.sessions.items()
     partition, want = leader.partitions[place(7)], session.partitions[ID, 7]
     asked = SimpleNamespace(replica_id=2, replica_epoch=70)
-    assert fetch.has_nothing_new(partition, want, asked)
+    assert has_nothing_new(partition, want, 2, asked.replica_epoch)
     NEWS[news](leader, partition, want, asked)
-    assert not fetch.has_nothing_new(partition, want, asked)
+    assert not has_nothing_new(partition, want, 2, asked.replica_epoch)
 
 
 def test_throttle_holds_back_only_the_partition_that_is_out_of_sync(

@@ -8,7 +8,8 @@ import pytest
 from kstore import errors
 from kstore.clock import ManualClock
 from kstore.errors import KafkaError, KafkaStorageError, OutOfOrderSequenceError, RetriableError
-from kstore.log.partition import log_writer, rolling
+from kstore.log.partition import rolling
+from kstore.log.partition.append import AppendRules
 from kstore.log.segment.segment import Segment
 from kstore.replica.leader import Leader
 from kstore.replica.partition import Partition
@@ -107,7 +108,7 @@ def wrong_checksum(producer, _patch):
 
 
 def too_large(producer, patch):
-    patch.setattr(log_writer, "check", raising(errors.MessageTooLargeError("to be split")))
+    patch.setattr(AppendRules, "check", raising(errors.MessageTooLargeError("to be split")))
     with on_general_path(producer):
         yield errors.MessageTooLargeError
 

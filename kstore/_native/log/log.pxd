@@ -1,0 +1,108 @@
+from libc.stdint cimport int32_t, int64_t, uint8_t
+
+from kstore._native.batches.batch cimport RecordBatch
+from kstore._native.batches.replicated cimport ReplicatedBatches
+from kstore._native.log.append_rules cimport AppendRulesCore
+from kstore._native.log.producers cimport BatchMetadata, ProducerStateCore
+from kstore._native.log.recent_records cimport LogTail, RecentRecords
+from kstore._native.log.segment cimport SegmentCore
+
+
+cdef class LogAppendInfo:
+    cdef readonly int64_t first_offset
+    cdef readonly int64_t last_offset
+    cdef readonly int64_t log_append_time
+    cdef readonly int64_t log_start_offset
+    cdef readonly int64_t size_in_bytes
+    cdef readonly int64_t max_timestamp
+    cdef readonly int64_t record_count
+    cdef readonly bint is_duplicate
+    cdef readonly int32_t last_leader_epoch
+
+
+cdef class FetchData:
+    cdef readonly int64_t offset
+    cdef readonly object records
+    cdef readonly int64_t size
+    cdef readonly int64_t segment_base_offset
+    cdef readonly int64_t position
+    cdef readonly bint first_entry_incomplete
+    cdef readonly object aborted_transactions
+    cdef readonly bint is_old_segment
+
+
+cdef class LogPosition:
+    cdef readonly int64_t offset
+    cdef readonly SegmentCore segment
+    cdef readonly int64_t position
+
+    cpdef void set(self, int64_t offset, SegmentCore segment, int64_t position)
+
+
+cdef class LogCore:
+    cdef public int64_t log_start_offset
+    cdef public int64_t first_unstable_offset
+    cdef public int64_t high_watermark
+    cdef public int64_t log_end_offset
+    cdef public int64_t recovery_point
+    cdef public int64_t _flush_messages
+    cdef public bint _unsynced
+    cdef public bint _has_aborted
+    cdef public object topic_id
+    cdef public object topic_partition
+    cdef public object config
+    cdef public object log_dir
+    cdef public object leader_epoch_cache
+    cdef public ProducerStateCore producer_state
+    cdef public SegmentCore _active
+    cdef public AppendRulesCore _rules
+
+    # Positions that save a read the search: the log end, the last bound below it, and the end of the last read that
+    # reached its bound.
+    cdef LogPosition end
+    cdef LogPosition bound
+    cdef LogPosition read_end
+    cdef readonly LogPosition first_unstable_position
+    # Both are None until a fetch has read this log.
+    cdef RecentRecords recent
+    cdef LogTail tail
+
+    cdef int64_t stable_offset(self) noexcept
+    cdef bint needs_flush(self) noexcept
+    cdef int check_online(self) except -1
+    cdef int report_change(self) except -1
+    cpdef bint maybe_increment_high_watermark(self, int64_t offset) except -1
+    cpdef int64_t update_high_watermark(self, int64_t offset) except? -1
+    cdef int set_high_watermark(self, int64_t offset) except -1
+
+    cpdef LogAppendInfo append_as_leader(
+        self, object records, Py_ssize_t position, Py_ssize_t size, int32_t leader_epoch, int64_t now_ms, str origin=*,
+        bint previous_leader_may_hold_batches=*, bint wait=*, object checked=*,
+    )
+    cdef BatchMetadata check_producer(
+        self, RecordBatch batch, bint is_from_client, bint previous_leader_may_hold_batches
+    )
+    cpdef LogAppendInfo append_as_follower(
+        self, object records, Py_ssize_t position=*, Py_ssize_t size=*, int32_t leader_epoch=*, int64_t now_ms=*,
+        bint wait=*,
+    )
+    cdef int check_replicated(self, ReplicatedBatches batches) except -1
+    cdef SegmentCore segment_for(
+        self, int64_t size, int64_t first_offset, int64_t last_offset, int64_t max_timestamp, int64_t now_ms
+    )
+    cdef int64_t write(
+        self, SegmentCore segment, object buffer, Py_ssize_t position, const uint8_t *data, LogAppendInfo info
+    ) except -1
+    cdef int add_to_producer(self, RecordBatch batch, SegmentCore segment, int64_t position, int64_t now_ms) except -1
+    cdef LogAppendInfo new_info(self, int64_t first_offset, int64_t last_offset, int64_t size, int64_t max_timestamp)
+
+    cdef int64_t end_for(self, str upper_bound) except? -1
+    cpdef FetchData read(
+        self, int64_t fetch_offset, int64_t max_bytes, str upper_bound=*, bint min_one_message=*, bint wait=*,
+        RecentRecords recent=*,
+    )
+    cdef LogPosition locate(self, int64_t offset, bint wait)
+    cdef FetchData read_known(self, int64_t fetch_offset, int64_t max_bytes, LogPosition bound, bint may_copy)
+    cdef FetchData search(
+        self, int64_t fetch_offset, int64_t max_bytes, LogPosition bound, bint min_one_message, bint wait
+    )

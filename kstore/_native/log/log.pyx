@@ -1,0 +1,512 @@
+"""The offsets of one partition's log, appending as leader and as follower, and reading (UnifiedLog.scala).
+
+    log_start_offset <= last_stable_offset <= high_watermark <= log_end_offset        (rule offset-order)
+
+Order of an append (rule append-order):
+
+1. Check the batch.
+2. Record the leader epoch, and assign the offsets.
+3. Roll the segment if it is full.
+4. Check the producer state, which finds duplicates.
+5. Write the batch.
+6. Update log end, indexes, producer state, transaction index and first unstable offset.
+
+An append that fails changes nothing, except that the log may have rolled. `log/partition/log_state.py` explains the
+fields, and `PartitionLog` has the methods for the rare steps.
+"""
+
+cimport cython
+from libc.stdint cimport INT32_MAX, int32_t, int64_t, uint8_t
+
+from kstore._native.batches.batch cimport RecordBatch
+from kstore._native.batches.replicated cimport ReplicatedBatches
+from kstore._native.libkstore cimport (
+    KS_BATCH_ATTRIBUTES,
+    KS_BATCH_BASE_OFFSET,
+    KS_BATCH_BASE_SEQUENCE,
+    KS_BATCH_LAST_OFFSET_DELTA,
+    KS_BATCH_MAX_TIMESTAMP,
+    KS_BATCH_PRODUCER_EPOCH,
+    KS_BATCH_PRODUCER_ID,
+    KS_CONTROL,
+    KS_TRANSACTIONAL,
+    ks_batch_last_offset,
+    ks_load16,
+    ks_load32,
+    ks_load64,
+    ks_sequence_add,
+)
+from kstore._native.log.append_rules cimport single_batch
+from kstore._native.log.producers cimport BatchMetadata
+from kstore._native.log.recent_records cimport LogTail, RecentRecords
+from kstore._native.log.segment cimport SegmentCore
+
+from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
+from kstore._native.log.append_rules import CLIENT
+from kstore.errors import (
+    CorruptRecordError,
+    InvalidRecordError,
+    NotCachedError,
+    NotLeaderOrFollowerError,
+    OffsetOutOfRangeError,
+    RecordListTooLargeError,
+)
+
+# Upper bound of a read: for followers, for `read_uncommitted` and for `read_committed` (FetchIsolation).
+LOG_END = "log_end"
+HIGH_WATERMARK = "high_watermark"
+TXN_COMMITTED = "txn_committed"
+
+cdef object change_hook = None
+
+
+def set_change_hook(hook):
+    """Calls `hook(log)` after each append and each move of a high watermark, in all logs. None removes the hook.
+
+    It is for checks of invariants, which cannot wrap calls within native code.
+    """
+    global change_hook
+    change_hook = hook
+
+
+@cython.final
+@cython.no_gc
+@cython.freelist(16)
+cdef class LogAppendInfo:
+    """Result of an append. For a duplicate the offsets are those of the existing batch.
+
+    `first_offset` is -1 if there was nothing to append. `log_append_time` is -1 for a topic with CreateTime.
+    """
+
+
+@cython.final
+@cython.no_gc
+@cython.freelist(16)
+cdef class FetchData:
+    """Result of a read (FetchDataInfo).
+
+    `records` has `size` bytes, and is b"" if there is nothing to read. `aborted_transactions` is None unless the read
+    was bounded by the last stable offset. Offset `offset` lies at `position` of the segment. `is_old_segment` is true
+    if later segments may have more records to read.
+    """
+
+
+cdef FetchData new_data(int64_t offset, SegmentCore segment, int64_t position, int64_t size, object records):
+    cdef FetchData data = FetchData.__new__(FetchData)
+    data.offset = offset
+    data.segment_base_offset = segment.base_offset
+    data.position = position
+    data.size = size
+    data.records = records
+    return data
+
+
+cdef int32_t last_sequence(RecordBatch batch) noexcept:
+    cdef int32_t first = ks_load32(batch.data + KS_BATCH_BASE_SEQUENCE)
+    return -1 if first < 0 else ks_sequence_add(first, ks_load32(batch.data + KS_BATCH_LAST_OFFSET_DELTA))
+
+
+@cython.final
+cdef class LogPosition:
+    """Segment and position of the batch that contains an offset, or of the next batch (LogOffsetMetadata.java).
+
+    The offset is -1 if nothing is known.
+    """
+
+    def __cinit__(self):
+        self.offset = -1
+
+    cpdef void set(self, int64_t offset, SegmentCore segment, int64_t position):
+        self.offset = -1 if segment is None else offset
+        self.segment = segment
+        self.position = position
+
+
+cdef class LogCore:
+    def __cinit__(self):
+        self.end = LogPosition()
+        self.bound = LogPosition()
+        self.read_end = LogPosition()
+        self.first_unstable_position = LogPosition()
+
+    # --- offsets ---
+
+    @property
+    def last_stable_offset(self):
+        """End of what `read_committed` consumers read. Never above the high watermark."""
+        return self.stable_offset()
+
+    cdef int64_t stable_offset(self) noexcept:
+        cdef int64_t unstable = self.first_unstable_offset
+        return unstable if 0 <= unstable < self.high_watermark else self.high_watermark
+
+    @property
+    def must_flush(self):
+        """True if `flush.messages` requires a flush before the last append is acknowledged."""
+        return self.needs_flush()
+
+    cdef bint needs_flush(self) noexcept:
+        return self.log_end_offset - self.recovery_point >= self._flush_messages
+
+    cdef int check_online(self) except -1:
+        if self.log_dir.failure is not None:
+            self.log_dir.check()
+        return 0
+
+    cdef int report_change(self) except -1:
+        if change_hook is not None:
+            change_hook(self)
+        return 0
+
+    cpdef bint maybe_increment_high_watermark(self, int64_t offset) except -1:
+        """Moves a leader's high watermark forward only, up to the log end (rule watermark-moves-forward).
+
+        True if it moved.
+        """
+        if offset > self.log_end_offset:
+            raise AssertionError(f"high watermark {offset} is above the log end offset {self.log_end_offset}")
+        if offset <= self.high_watermark:
+            return False
+        self.set_high_watermark(offset)
+        return True
+
+    cpdef int64_t update_high_watermark(self, int64_t offset) except? -1:
+        """Sets the high watermark in either direction, within [log start, log end], and returns the result.
+
+        For followers and copies, and after loading or truncating a log.
+        """
+        cdef int64_t bounded = max(self.log_start_offset, min(offset, self.log_end_offset))
+        if bounded != self.high_watermark:
+            self.set_high_watermark(bounded)
+        return bounded
+
+    cdef int set_high_watermark(self, int64_t offset) except -1:
+        self.high_watermark = offset
+        if self.producer_state.unreplicated:
+            self.producer_state.on_high_watermark(offset)
+            self._update_first_unstable_offset()
+        return self.report_change()
+
+    def reset_positions(self):
+        """Forgets the cached positions, because segments were truncated or replaced."""
+        self.bound.set(-1, None, 0)
+        self.read_end.set(-1, None, 0)
+        self.first_unstable_position.set(-1, None, 0)
+        self.tail = None
+
+    # --- appending ---
+
+    cpdef LogAppendInfo append_as_leader(
+        self, object records, Py_ssize_t position, Py_ssize_t size, int32_t leader_epoch, int64_t now_ms,
+        str origin=CLIENT, bint previous_leader_may_hold_batches=False, bint wait=True, object checked=None,
+    ):
+        """Assigns offsets to one batch and appends it. The buffer is changed in place.
+
+        With `previous_leader_may_hold_batches` an unknown producer must start with sequence 0, because the previous
+        leader may still have its first batches.
+
+        Without `wait` a batch that is slow to check raises SlowBatchError. Another thread then checks it, and its
+        result is passed as `checked`. A log that needs an fsync first raises DiskWaitError.
+
+        Raises CorruptRecordError, InvalidRecordError, InvalidTimestampError, MessageTooLargeError,
+        RecordListTooLargeError, OutOfOrderSequenceError, InvalidProducerEpochError, InvalidTxnStateError,
+        UnsupportedForMessageFormatError, NotLeaderOrFollowerError, KafkaStorageError.
+        """
+        cdef RecordBatch batch
+        cdef BatchMetadata duplicate
+        cdef int64_t first_offset = self.log_end_offset
+        self.check_online()
+        if checked is None or checked.rules is not self._rules:
+            batch = self._rules.check(single_batch(records, position, size), now_ms, origin, wait)
+        else:
+            batch = checked.batch
+        if self._unsynced or leader_epoch != self.leader_epoch_cache.latest_epoch:
+            # This comes before the buffer is changed, because the batch is checked again after a DiskWaitError.
+            self.prepare_append(leader_epoch, first_offset, wait)
+        self._rules.stamp(batch, first_offset, leader_epoch, now_ms)
+        cdef LogAppendInfo info = self.new_info(
+            first_offset, ks_batch_last_offset(batch.data), batch.size_in_bytes,
+            ks_load64(batch.data + KS_BATCH_MAX_TIMESTAMP),
+        )
+        cdef SegmentCore segment = self.segment_for(
+            info.size_in_bytes, first_offset, info.last_offset, info.max_timestamp, now_ms
+        )
+        cdef bint has_producer = ks_load64(batch.data + KS_BATCH_PRODUCER_ID) >= 0
+        if has_producer:
+            duplicate = self.check_producer(batch, origin == CLIENT, previous_leader_may_hold_batches)
+            if duplicate is not None:
+                info.first_offset = duplicate.last_offset - duplicate.offset_delta
+                info.last_offset = duplicate.last_offset
+                info.log_append_time = duplicate.timestamp
+                info.is_duplicate = True
+                return info
+        cdef int64_t start = self.write(segment, batch.buffer, batch.position, batch.data, info)
+        if has_producer:
+            self.add_to_producer(batch, segment, start, now_ms)
+        self.producer_state.map_end_offset = self.log_end_offset
+        if self._rules.log_append_time:
+            info.log_append_time = now_ms
+        self.report_change()
+        return info
+
+    cdef BatchMetadata check_producer(
+        self, RecordBatch batch, bint is_from_client, bint previous_leader_may_hold_batches
+    ):
+        """Returns the stored batch if this one is a duplicate. Raises if the producer may not append this batch."""
+        cdef BatchMetadata duplicate
+        cdef int attributes = ks_load16(batch.data + KS_BATCH_ATTRIBUTES)
+        cdef int64_t producer_id = ks_load64(batch.data + KS_BATCH_PRODUCER_ID)
+        cdef int epoch = ks_load16(batch.data + KS_BATCH_PRODUCER_EPOCH)
+        cdef int32_t first_sequence = ks_load32(batch.data + KS_BATCH_BASE_SEQUENCE)
+        if attributes & KS_CONTROL:
+            marker = batch.control_record()
+            if marker is not None:
+                _, coordinator_epoch = marker
+                self.producer_state.check_marker(producer_id, epoch, coordinator_epoch, self.log_end_offset)
+            return None
+        if is_from_client:
+            duplicate = self.producer_state.find_duplicate(producer_id, epoch, first_sequence, last_sequence(batch))
+            if duplicate is not None:
+                return duplicate
+            if (
+                previous_leader_may_hold_batches
+                and first_sequence > 0
+                and producer_id not in self.producer_state.producers
+            ):
+                raise NotLeaderOrFollowerError(
+                    f"{self.topic_partition}: producer {producer_id} starts with sequence {first_sequence} at a new"
+                    " leader; the previous leader may still have the batches before it"
+                )
+        self.producer_state.check_data(
+            producer_id, epoch, first_sequence, self.log_end_offset, is_from_client, attributes & KS_TRANSACTIONAL != 0
+        )
+        return None
+
+    cpdef LogAppendInfo append_as_follower(
+        self, object records, Py_ssize_t position=0, Py_ssize_t size=-1, int32_t leader_epoch=INT32_MAX,
+        int64_t now_ms=0, bint wait=True,
+    ):
+        """Appends fetched batches unchanged, after checking every CRC.
+
+        A torn batch at the end is dropped. So are the first batch whose epoch is above `leader_epoch`, the epoch of the
+        fetch request, and all batches after it (rule no-later-epoch). Raises CorruptRecordError,
+        UnexpectedAppendOffsetError, KafkaStorageError, and without `wait` DiskWaitError.
+        """
+        cdef RecordBatch batch
+        cdef ReplicatedBatches batches = ReplicatedBatches.__new__(ReplicatedBatches)
+        self.check_online()
+        batches.check(records, position, -1 if size < 0 else position + size, self.log_end_offset, leader_epoch)
+        self.check_replicated(batches)
+        if not batches.size_in_bytes:
+            return self.new_info(-1, -1, 0, -1)
+        cdef LogAppendInfo info = self.new_info(
+            batches.first_offset, batches.next_offset - 1, batches.size_in_bytes, batches.max_timestamp
+        )
+        info.last_leader_epoch = batches.last_leader_epoch
+        for epoch, start_offset in batches.epochs:
+            if self._unsynced or epoch != self.leader_epoch_cache.latest_epoch:
+                self.prepare_append(epoch, start_offset, wait)
+        if self._unsynced:
+            self.prepare_append(-1, info.first_offset, wait)
+        cdef SegmentCore segment = self.segment_for(
+            info.size_in_bytes, info.first_offset, info.last_offset, info.max_timestamp, now_ms
+        )
+        cdef int64_t start = self.write(segment, records, position, batches.data, info)
+        for batch in batches.with_producer:
+            self.add_to_producer(batch, segment, start + batch.position - position, now_ms)
+        self.producer_state.map_end_offset = self.log_end_offset
+        self.report_change()
+        return info
+
+    cdef int check_replicated(self, ReplicatedBatches batches) except -1:
+        """Raises for wrong offsets and invalid markers, before anything is written."""
+        cdef RecordBatch batch
+        if batches.misplaced is not None:
+            raise self.wrong_offset_error(batches.misplaced, batches.next_offset, is_first=batches.size_in_bytes == 0)
+        for batch in batches.with_producer:
+            if ks_load16(batch.data + KS_BATCH_ATTRIBUTES) & KS_CONTROL:
+                try:
+                    batch.control_record()
+                except InvalidRecordError as error:
+                    raise CorruptRecordError(f"{self.topic_partition}, offset {batch.base_offset}: {error}") from error
+        if batches.size_in_bytes and batches.next_offset - 1 - batches.first_offset > INT32_MAX:
+            raise RecordListTooLargeError(
+                f"{self.topic_partition}: offsets {batches.first_offset} to {batches.next_offset - 1} do not fit into"
+                " one segment"
+            )
+        return 0
+
+    cdef SegmentCore segment_for(
+        self, int64_t size, int64_t first_offset, int64_t last_offset, int64_t max_timestamp, int64_t now_ms
+    ):
+        if self._active.fits(size, last_offset, max_timestamp, now_ms):
+            return self._active
+        return self.roll_for(size, first_offset, now_ms)
+
+    cdef int64_t write(
+        self, SegmentCore segment, object buffer, Py_ssize_t position, const uint8_t *data, LogAppendInfo info
+    ) except -1:
+        """Writes and indexes the batches at `position` of the buffer, whose address is `data`. Returns their position
+        in the segment."""
+        cdef int64_t start
+        if self.tail is None and self.recent is not None:
+            self.tail = LogTail(self.recent)
+        try:
+            start = segment.write(buffer, position, info.size_in_bytes, info.max_timestamp)
+        except OSError as error:
+            raise self.log_dir.io_error(f"appending records to {self.topic_partition}", error) from error
+        self.log_end_offset = info.last_offset + 1
+        if self.tail is not None:
+            self.tail.add(segment, info.first_offset, start, data, info.size_in_bytes)
+        segment.index_batches(data, start, info.size_in_bytes)
+        return start
+
+    cdef int add_to_producer(self, RecordBatch batch, SegmentCore segment, int64_t position, int64_t now_ms) except -1:
+        """Adds a written batch to the producer state."""
+        cdef int attributes = ks_load16(batch.data + KS_BATCH_ATTRIBUTES)
+        cdef int64_t producer_id = ks_load64(batch.data + KS_BATCH_PRODUCER_ID)
+        cdef int epoch = ks_load16(batch.data + KS_BATCH_PRODUCER_EPOCH)
+        cdef int64_t base_offset = ks_load64(batch.data + KS_BATCH_BASE_OFFSET)
+        if attributes & KS_CONTROL:
+            marker_type, coordinator_epoch = batch.control_record() or (None, None)
+            if marker_type in (ABORT_MARKER, COMMIT_MARKER):
+                self.end_transaction(segment, producer_id, epoch, marker_type, coordinator_epoch, base_offset, now_ms)
+            return 0
+        cdef bint begins_transaction = self.producer_state.append_data(
+            producer_id, epoch, last_sequence(batch), base_offset, ks_batch_last_offset(batch.data),
+            ks_load64(batch.data + KS_BATCH_MAX_TIMESTAMP), now_ms, attributes & KS_TRANSACTIONAL != 0,
+            segment.base_offset, position,
+        )
+        if begins_transaction and self.first_unstable_offset < 0:
+            self._update_first_unstable_offset()
+        return 0
+
+    cdef LogAppendInfo new_info(self, int64_t first_offset, int64_t last_offset, int64_t size, int64_t max_timestamp):
+        cdef LogAppendInfo info = LogAppendInfo.__new__(LogAppendInfo)
+        info.first_offset = first_offset
+        info.last_offset = last_offset
+        info.record_count = last_offset + 1 - first_offset if size else 0
+        info.size_in_bytes = size
+        info.max_timestamp = max_timestamp
+        info.log_start_offset = self.log_start_offset
+        info.log_append_time = info.last_leader_epoch = -1
+        return info
+
+    # --- reading ---
+
+    cdef int64_t end_for(self, str upper_bound) except? -1:
+        if upper_bound == LOG_END:
+            return self.log_end_offset
+        return self.stable_offset() if upper_bound == TXN_COMMITTED else self.high_watermark
+
+    cpdef FetchData read(
+        self, int64_t fetch_offset, int64_t max_bytes, str upper_bound=LOG_END, bint min_one_message=True,
+        bint wait=True, RecentRecords recent=None,
+    ):
+        """Reads from the batch that contains `fetch_offset` up to the bound. `max_bytes` may cut the last batch.
+
+        With `min_one_message` the first batch is always complete, even if it is larger than `max_bytes`. An offset
+        between the bound and the log end gives an empty result. With `recent` the log keeps its next appends there, and
+        the records may be bytes instead of a slice of the file.
+
+        Raises OffsetOutOfRangeError, KafkaStorageError, CorruptRecordError, and without `wait` NotCachedError.
+        """
+        cdef FetchData data
+        cdef LogPosition bound
+        self.check_online()
+        if not self.log_start_offset <= fetch_offset <= self.log_end_offset:
+            raise OffsetOutOfRangeError(
+                f"{self.topic_partition}: offset {fetch_offset} is not in [{self.log_start_offset},"
+                f" {self.log_end_offset}]"
+            )
+        if recent is not None:
+            self.recent = recent
+        try:
+            bound = self.locate(self.end_for(upper_bound), wait)
+            data = self.read_known(fetch_offset, max_bytes, bound, recent is not None)
+            if data is None:
+                data = self.search(fetch_offset, max_bytes, bound, min_one_message, wait)
+            if upper_bound == TXN_COMMITTED:
+                data.aborted_transactions = self.aborted_in(data, wait) if self._has_aborted and data.size else []
+        except NotCachedError as error:
+            self.attach_read_warmup(error, fetch_offset, max_bytes, upper_bound, min_one_message)
+            raise
+        except OSError as error:
+            raise self.log_dir.io_error(f"reading from {self.topic_partition}", error) from error
+        if (
+            fetch_offset <= bound.offset
+            and data.segment_base_offset == bound.segment.base_offset
+            and data.position + data.size == bound.position
+        ):
+            self.read_end.set(bound.offset, bound.segment, bound.position)
+        return data
+
+    cdef LogPosition locate(self, int64_t offset, bint wait):
+        """The position of the bound of a read. It is valid until the next call."""
+        cdef LogPosition bound = self.first_unstable_position if offset == self.first_unstable_offset else self.bound
+        cdef int64_t number
+        if offset >= self.log_end_offset:
+            self.end.set(offset, self._active, self._active.size)
+            return self.end
+        if bound.offset == offset:
+            return bound
+        number = -1 if self.tail is None else self.tail.find(offset)
+        if number >= 0:
+            bound.set(offset, self.tail.segment, self.tail.position_of(number))
+            return bound
+        for segment in self.segments.starting_from(offset):
+            batch = segment.translate_offset(offset, wait=wait)
+            if batch is not None:
+                bound.set(offset, segment, batch.position)
+                return bound
+        bound.set(offset, self._active, self._active.size)
+        return bound
+
+    cdef FetchData read_known(self, int64_t fetch_offset, int64_t max_bytes, LogPosition bound, bint may_copy):
+        """Reads everything up to the bound, if it fits and the position of `fetch_offset` is known. Otherwise None."""
+        cdef int64_t start, number = -1
+        if fetch_offset >= bound.offset:
+            return new_data(fetch_offset, bound.segment, bound.position, 0, b"")
+        if self.tail is not None and self.tail.segment is bound.segment:
+            number = self.tail.find(fetch_offset)
+        if number >= 0:
+            start = self.tail.position_of(number)
+        elif self.read_end.offset == fetch_offset and self.read_end.segment is bound.segment:
+            start = self.read_end.position
+        else:
+            return None
+        cdef int64_t size = bound.position - start
+        if not 0 < size <= max_bytes:
+            return None
+        records = self.tail.read(number, bound.position) if number >= 0 and may_copy else None
+        if records is None:
+            records = bound.segment.slice(start, size)
+        return new_data(fetch_offset, bound.segment, start, size, records)
+
+    cdef FetchData search(
+        self, int64_t fetch_offset, int64_t max_bytes, LogPosition bound, bint min_one_message, bint wait
+    ):
+        """Finds `fetch_offset` with the offset index, and reads from one segment."""
+        cdef FetchData data
+        cdef int64_t start, wanted, size
+        cdef SegmentCore segment = self._active
+        if max_bytes <= 0 and not min_one_message:
+            segment = None  # The result is empty; skip the search.
+        elif fetch_offset < segment.base_offset:
+            segment = self.segments.floor(fetch_offset)
+        while segment is not None and segment.base_offset <= bound.segment.base_offset:
+            batch = segment.translate_offset(fetch_offset, wait=wait)
+            if batch is None:
+                # Continue in the next segment, because compaction or truncation may leave no batch at the end of this.
+                segment = self.segments.higher(segment.base_offset)
+                continue
+            start = batch.position
+            wanted = max(max_bytes, <int64_t>batch.size) if min_one_message else max_bytes
+            size = min((bound.position if segment is bound.segment else segment.size) - start, wanted)
+            if size <= 0:
+                break
+            data = new_data(fetch_offset, segment, start, size, segment.slice(start, size))
+            data.first_entry_incomplete = wanted < batch.size
+            data.is_old_segment = segment is not bound.segment
+            return data
+        return new_data(fetch_offset, bound.segment, bound.position, 0, b"")

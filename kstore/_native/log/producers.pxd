@@ -1,0 +1,48 @@
+from libc.stdint cimport int64_t
+
+
+cdef class BatchMetadata:
+    cdef readonly int64_t last_sequence
+    cdef readonly int64_t last_offset
+    cdef readonly int64_t offset_delta
+    cdef readonly int64_t timestamp
+
+    cdef int64_t sequence_of_first(self) noexcept
+
+
+cdef class ProducerEntry:
+    cdef public int64_t producer_id
+    cdef public int epoch
+    cdef public int coordinator_epoch
+    cdef public int64_t last_timestamp
+    cdef public int64_t current_txn_first_offset
+    # The offset of the last marker since the log was loaded. It changes when a transaction ends.
+    cdef public int64_t last_marker_offset
+    cdef readonly list batches
+
+    cdef int64_t sequence_of_last(self) except? -2
+    cpdef int set_epoch(self, int epoch) except -1
+
+
+cdef class ProducerStateCore:
+    cdef public object topic_partition
+    cdef public int64_t map_end_offset
+    cdef public dict producers
+    cdef public dict ongoing
+    cdef public dict unreplicated
+
+    cpdef bint has_open_transaction(self, int64_t producer_id, int epoch) except -1
+    cpdef BatchMetadata find_duplicate(
+        self, int64_t producer_id, int epoch, int64_t first_sequence, int64_t last_sequence
+    )
+    cpdef int check_data(
+        self, int64_t producer_id, int epoch, int64_t first_sequence, int64_t offset, bint check_sequence,
+        bint transactional,
+    ) except -1
+    cdef int check_sequence(self, ProducerEntry entry, int epoch, int64_t first_sequence, int64_t offset) except -1
+    cpdef int check_marker(self, int64_t producer_id, int epoch, int coordinator_epoch, int64_t offset) except -1
+    cdef int check_epoch(self, ProducerEntry entry, int epoch, int64_t offset) except -1
+    cpdef bint append_data(
+        self, int64_t producer_id, int epoch, int64_t last_sequence, int64_t first_offset, int64_t last_offset,
+        int64_t timestamp, int64_t now_ms, bint transactional, int64_t segment_base_offset=*, int64_t position=*,
+    ) except -1

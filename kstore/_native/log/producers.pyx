@@ -1,0 +1,204 @@
+"""The producers of one partition: duplicates, sequence gaps and fenced epochs (rule producer-state).
+
+`log/producers/producer_state.py` adds transactions and snapshots (ProducerStateEntry.java, ProducerAppendInfo.java).
+"""
+
+cimport cython
+from libc.stdint cimport INT32_MAX, int64_t
+
+from kstore.errors import (
+    InvalidProducerEpochError,
+    InvalidTxnStateError,
+    OutOfOrderSequenceError,
+    TransactionCoordinatorFencedError,
+)
+
+cdef enum:
+    BATCHES_TO_RETAIN = 5
+    NO_PRODUCER_EPOCH = -1
+    NO_SEQUENCE = -1
+
+
+@cython.final
+@cython.no_gc
+@cython.freelist(16)
+cdef class BatchMetadata:
+    """Sequence numbers and offsets of an appended batch, for the response to a duplicate."""
+
+    def __init__(self, int64_t last_sequence, int64_t last_offset, int64_t offset_delta, int64_t timestamp):
+        self.last_sequence = last_sequence
+        self.last_offset = last_offset
+        self.offset_delta = offset_delta
+        self.timestamp = timestamp
+
+    @property
+    def first_sequence(self):
+        return self.sequence_of_first()
+
+    cdef int64_t sequence_of_first(self) noexcept:
+        cdef int64_t first = self.last_sequence - self.offset_delta
+        # Behind 2^31 - 1 the sequence starts again at 0.
+        return first if first >= 0 else first + INT32_MAX + 1
+
+    @property
+    def first_offset(self):
+        return self.last_offset - self.offset_delta
+
+    def __eq__(self, other):
+        cdef BatchMetadata batch
+        if type(other) is not BatchMetadata:
+            return NotImplemented
+        batch = other
+        return (
+            self.last_sequence == batch.last_sequence
+            and self.last_offset == batch.last_offset
+            and self.offset_delta == batch.offset_delta
+            and self.timestamp == batch.timestamp
+        )
+
+    def __repr__(self):
+        return (
+            f"BatchMetadata(last_sequence={self.last_sequence}, last_offset={self.last_offset}, "
+            f"offset_delta={self.offset_delta}, timestamp={self.timestamp})"
+        )
+
+
+@cython.final
+cdef class ProducerEntry:
+    """One producer. `epoch` is -1 if it is unknown. `current_txn_first_offset` is -1 without an open transaction.
+
+    `last_timestamp` is the broker's time of the last batch or marker. Kafka takes the timestamp of the records, and so
+    forgets at once a producer that copies old ones.
+    """
+
+    def __init__(
+        self, int64_t producer_id, int epoch=NO_PRODUCER_EPOCH, int coordinator_epoch=-1, int64_t last_timestamp=-1,
+        int64_t current_txn_first_offset=-1,
+    ):
+        self.producer_id = producer_id
+        self.epoch = epoch
+        self.coordinator_epoch = coordinator_epoch
+        self.last_timestamp = last_timestamp
+        self.current_txn_first_offset = current_txn_first_offset
+        self.last_marker_offset = -1
+        self.batches = []
+
+    @property
+    def last_sequence(self):
+        return self.sequence_of_last()
+
+    @property
+    def last_offset(self):
+        return self.batches[len(self.batches) - 1].last_offset if self.batches else -1
+
+    @property
+    def last_offset_delta(self):
+        return self.batches[len(self.batches) - 1].offset_delta if self.batches else 0
+
+    cdef int64_t sequence_of_last(self) except? -2:
+        return (<BatchMetadata?>self.batches[len(self.batches) - 1]).last_sequence if self.batches else NO_SEQUENCE
+
+    cpdef int set_epoch(self, int epoch) except -1:
+        if self.epoch != epoch:
+            self.batches.clear()
+            self.epoch = epoch
+        return 0
+
+
+cdef class ProducerStateCore:
+    cpdef bint has_open_transaction(self, int64_t producer_id, int epoch) except -1:
+        cdef ProducerEntry entry = self.producers.get(producer_id)
+        return entry is not None and entry.epoch == epoch and entry.current_txn_first_offset >= 0
+
+    cpdef BatchMetadata find_duplicate(
+        self, int64_t producer_id, int epoch, int64_t first_sequence, int64_t last_sequence
+    ):
+        """The stored batch with the same epoch, first and last sequence."""
+        cdef BatchMetadata batch
+        cdef ProducerEntry entry = self.producers.get(producer_id)
+        if entry is None or entry.epoch != epoch:
+            return None
+        for batch in entry.batches:
+            if batch.last_sequence == last_sequence and batch.sequence_of_first() == first_sequence:
+                return batch
+        return None
+
+    cpdef int check_data(
+        self, int64_t producer_id, int epoch, int64_t first_sequence, int64_t offset, bint check_sequence,
+        bint transactional,
+    ) except -1:
+        """Raises if a leader may not append this batch. `offset` would be its base offset."""
+        cdef ProducerEntry entry = self.producers.get(producer_id)
+        if entry is None:
+            # An unknown producer may start with any sequence, because its state may have expired (KIP-360).
+            return 0
+        self.check_epoch(entry, epoch, offset)
+        if check_sequence:
+            self.check_sequence(entry, epoch, first_sequence, offset)
+        if entry.current_txn_first_offset >= 0 and not transactional:
+            raise InvalidTxnStateError(
+                f"{self.topic_partition}, offset {offset}: producer {producer_id} has an open transaction, but this"
+                " batch is not transactional"
+            )
+        return 0
+
+    cdef int check_epoch(self, ProducerEntry entry, int epoch, int64_t offset) except -1:
+        if epoch < entry.epoch:
+            raise InvalidProducerEpochError(
+                f"{self.topic_partition}, offset {offset}: producer {entry.producer_id} has epoch {epoch}, but its"
+                f" current epoch is {entry.epoch}"
+            )
+        return 0
+
+    cdef int check_sequence(self, ProducerEntry entry, int epoch, int64_t first_sequence, int64_t offset) except -1:
+        cdef int64_t last_sequence = entry.sequence_of_last()
+        if entry.epoch == NO_PRODUCER_EPOCH:
+            return 0
+        if epoch != entry.epoch:
+            if first_sequence != 0:
+                raise OutOfOrderSequenceError(
+                    f"{self.topic_partition}, offset {offset}: producer {entry.producer_id} starts epoch {epoch}"
+                    f" (after {entry.epoch}) with sequence {first_sequence}, expected 0"
+                )
+        elif first_sequence != (0 if last_sequence == INT32_MAX else last_sequence + 1):
+            raise OutOfOrderSequenceError(
+                f"{self.topic_partition}, offset {offset}: producer {entry.producer_id} sent sequence {first_sequence}"
+                f" after {last_sequence}"
+            )
+        return 0
+
+    cpdef int check_marker(self, int64_t producer_id, int epoch, int coordinator_epoch, int64_t offset) except -1:
+        """Raises for a marker of a fenced producer, or of a coordinator that was replaced."""
+        cdef ProducerEntry entry = self.producers.get(producer_id)
+        if entry is None:
+            return 0
+        self.check_epoch(entry, epoch, offset)
+        if coordinator_epoch < entry.coordinator_epoch:
+            raise TransactionCoordinatorFencedError(
+                f"{self.topic_partition}, offset {offset}: marker of producer {producer_id} has coordinator epoch"
+                f" {coordinator_epoch}, but the current coordinator epoch is {entry.coordinator_epoch}"
+            )
+        return 0
+
+    cpdef bint append_data(
+        self, int64_t producer_id, int epoch, int64_t last_sequence, int64_t first_offset, int64_t last_offset,
+        int64_t timestamp, int64_t now_ms, bint transactional, int64_t segment_base_offset=-1, int64_t position=-1,
+    ) except -1:
+        """Records a batch that is already in the log, without checking it. True if it begins a transaction."""
+        cdef BatchMetadata batch = BatchMetadata.__new__(BatchMetadata)
+        cdef ProducerEntry entry = self.producers.get(producer_id)
+        if entry is None:
+            entry = self.producers[producer_id] = ProducerEntry(producer_id, epoch)
+        entry.set_epoch(epoch)
+        batch.last_sequence = last_sequence
+        batch.last_offset = last_offset
+        batch.offset_delta = last_offset - first_offset
+        batch.timestamp = timestamp
+        if len(entry.batches) == BATCHES_TO_RETAIN:
+            del entry.batches[0]
+        entry.batches.append(batch)
+        entry.last_timestamp = now_ms
+        if not transactional or entry.current_txn_first_offset >= 0:
+            return False
+        self.begin_transaction(entry, first_offset, segment_base_offset, position)
+        return True

@@ -1,0 +1,65 @@
+from libc.stdint cimport int32_t, int64_t
+
+from kstore._native.codec.follower_fetch cimport (
+    FetchedPartition,
+    FollowerFetchRequest,
+    FollowerFetchResponse,
+    RequestedPartition,
+)
+from kstore._native.replica.partition cimport PartitionCore
+
+
+cdef class FetchSession:
+    cdef public int32_t id
+    cdef public int32_t epoch
+    cdef readonly dict partitions
+
+    cdef int request(self, FollowerFetchRequest request, object key, RequestedPartition wanted) except -1
+    cdef int forget(self, FollowerFetchRequest request, object key) except -1
+    cpdef void on_response(self, int32_t session_id)
+
+
+cdef class PartitionFetchState:
+    cdef public int32_t leader_epoch
+    cdef public int64_t offset
+    cdef public int64_t delayed_until_ms
+    cdef public int64_t lag
+    cdef public bint needs_bounds
+    cdef public int64_t leader_start
+    cdef public int64_t bounds_asked_ms
+    cdef public bint reports_start
+    cdef public FetchedPartition kept
+
+
+cdef class FetcherCore:
+    cdef public int32_t broker_id
+    cdef public object limits
+    cdef public dict fetch_states
+    cdef public int64_t bytes_in
+    cdef public int64_t last_response_ms
+    cdef public object _partitions
+    cdef public FetchSession _session
+    cdef public dict _changed
+    cdef public set _added
+    cdef public dict _requested
+    cdef public dict _start_reports
+    cdef public dict _unflushed
+    cdef public dict _blocked
+    cdef public dict _on_disk
+    cdef public bint _wants_bounds
+    cdef public int _session_errors
+    cdef dict topic_names
+    cdef int64_t log_starts_checked_ms
+
+    cdef FollowerFetchRequest new_request(self, int64_t broker_epoch)
+    cdef bint may_fetch(self, PartitionCore partition, PartitionFetchState state, int64_t monotonic_ms) except -1
+    cdef RequestedPartition wanted(self, PartitionCore partition, PartitionFetchState state)
+    cdef int check_log_starts(self, int64_t monotonic_ms) except -1
+    cpdef tuple apply(
+        self, PartitionCore partition, PartitionFetchState state, FetchedPartition data, int64_t now_ms,
+        int64_t monotonic_ms,
+    )
+    cdef tuple append(
+        self, PartitionCore partition, PartitionFetchState state, FetchedPartition data, int64_t now_ms,
+        int64_t monotonic_ms,
+    )

@@ -1,0 +1,59 @@
+from libc.stdint cimport int32_t, int64_t
+
+from kstore._native.log.log cimport LogAppendInfo, LogCore
+
+cdef tuple high_watermark_advanced(LogCore log)
+
+
+cdef class ReplicaState:
+    # From the follower's last fetch; -1 is unknown.
+    cdef public int64_t broker_epoch
+    cdef public int64_t log_start_offset
+    # The leader's log end at the follower's last fetch.
+    cdef public int64_t end_at_last_fetch
+    cdef public int64_t last_fetch_ms
+    # Time of the fetch before the last one. Its response has reached the follower, because there was a next fetch.
+    cdef public int64_t previous_fetch_ms
+    cdef public int64_t last_caught_up_ms
+
+    cpdef void on_fetch(
+        self, int64_t offset, int64_t log_start_offset, int64_t leader_end, int64_t broker_epoch, int64_t monotonic_ms
+    )
+    cpdef void on_fetch_at_end(self, int64_t monotonic_ms)
+    cdef void record_fetch_time(self, int64_t monotonic_ms) noexcept
+    cpdef bint is_caught_up(self, int64_t end_offset, int64_t leader_end, int64_t lag_ms, int64_t monotonic_ms)
+
+
+cdef class LeaderCore:
+    cdef public LogCore log
+    cdef public int32_t epoch
+    cdef public int32_t since_epoch
+    cdef public int64_t elected_monotonic_ms
+    cdef public int64_t last_activity_ms
+    cdef public int64_t lag_time_max_ms
+    cdef public bint is_standalone
+    cdef public tuple replicas
+    cdef public object alive
+    cdef public dict remote_end_offsets
+    cdef public dict followers
+    # `isr_state`, and its two sets.
+    cdef object state
+    cdef frozenset confirmed_isr
+    cdef frozenset maximal_isr
+
+    cpdef tuple append(
+        self, object buffer, Py_ssize_t position, Py_ssize_t size, int required_acks, int64_t now_ms, bint wait,
+        object checked, str origin,
+    )
+    cpdef bint previous_leader_may_hold_batches(self) except -1
+    cpdef tuple advance_high_watermark(self)
+    cdef tuple raise_high_watermark(self, int64_t end)
+    cdef bint is_about_to_join(self, object replica, int64_t end_offset) except -1
+    cpdef Py_ssize_t min_isr(self) except -1
+    cpdef bint has_min_isr(self) except -1
+    cpdef bint has_min_maximal_isr(self) except -1
+    cpdef ReplicaState check_replica(self, int32_t replica_id, int64_t broker_epoch=*, int32_t current_leader_epoch=*)
+    cpdef tuple on_follower_fetch(
+        self, int32_t replica_id, int64_t offset, int64_t log_start_offset, int64_t leader_end, int64_t broker_epoch,
+        int64_t monotonic_ms,
+    )

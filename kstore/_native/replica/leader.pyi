@@ -1,0 +1,40 @@
+"""leader.pyx has the documentation."""
+
+from kstore.replica.effects import Effect
+from kstore.replica.isr import IsrState
+
+NEVER_MS: int
+NO_BROKER_EPOCH: int
+PREVIOUS_LEADER_MS: int
+
+class ReplicaState:
+    broker_epoch: int
+    log_start_offset: int
+    end_at_last_fetch: int
+    last_fetch_ms: int
+    previous_fetch_ms: int
+    last_caught_up_ms: int
+    def start_epoch(self, *, end_offset: int, is_in_sync: bool, is_new_leader: bool, monotonic_ms: int) -> None: ...
+    def is_caught_up(self, end_offset: int, *, leader_end: int, lag_ms: int, monotonic_ms: int) -> bool: ...
+
+class LeaderCore:
+    isr_state: IsrState
+    def previous_leader_may_hold_batches(self) -> bool: ...
+    def advance_high_watermark(self) -> tuple[Effect, ...]: ...
+    def start(self) -> tuple[Effect, ...]: ...
+    def min_isr(self) -> int: ...
+    def has_min_isr(self) -> bool: ...
+    def has_min_maximal_isr(self) -> bool: ...
+    def check_replica(
+        self, replica_id: int, broker_epoch: int = -1, *, current_leader_epoch: int = -1
+    ) -> ReplicaState: ...
+    def on_follower_fetch(
+        self,
+        replica_id: int,
+        offset: int,
+        *,
+        log_start_offset: int,
+        leader_end: int,
+        broker_epoch: int,
+        monotonic_ms: int,
+    ) -> tuple[Effect, ...]: ...

@@ -1,0 +1,202 @@
+"""A leader's appends, its view of the followers, and the high watermark (Partition.scala, Replica.scala).
+
+The high watermark is the smallest log end of the maximal ISR (rules new-leader-watermark, maximal-isr and
+min-isr-commit). The leader's own log end counts at once. A follower's log end is the offset that it last fetched from.
+
+`replica/leader.py` explains the fields, and has the changes of the ISR.
+"""
+
+cimport cython
+from libc.stdint cimport int32_t, int64_t
+
+from kstore._native.log.log cimport LogAppendInfo, LogCore
+
+from kstore._native.replica.offset_effects import HighWatermarkAdvanced, LowWatermarkMoved, RecordsAppended
+from kstore.errors import NotEnoughReplicasError, NotLeaderOrFollowerError, UnknownLeaderEpochError
+
+NEVER_MS = -(1 << 62)
+NO_BROKER_EPOCH = -1
+# How long a producer may wait for a response of the previous leader: request.timeout.ms is 30 s by default.
+PREVIOUS_LEADER_MS = 30_000
+
+# Builds a named tuple without a call of Python code.
+cdef object new_tuple = tuple.__new__
+
+
+cdef tuple high_watermark_advanced(LogCore log):
+    return (new_tuple(HighWatermarkAdvanced, (log.topic_partition, log.high_watermark)),)
+
+
+@cython.final
+cdef class ReplicaState:
+    """The leader's view of one follower, above all the time when the follower was last caught up.
+
+    A follower is caught up at the time of a fetch from the leader's log end. A fetch from the log end of the previous
+    fetch means that it was caught up then, so small appends at a high rate throw no follower out (rule lag-by-time).
+    """
+
+    def __cinit__(self):
+        self.broker_epoch = self.log_start_offset = self.end_at_last_fetch = -1
+        self.last_fetch_ms = self.previous_fetch_ms = self.last_caught_up_ms = NEVER_MS
+
+    def start_epoch(self, *, int64_t end_offset, bint is_in_sync, bint is_new_leader, int64_t monotonic_ms):
+        """Resets the state for a new leader epoch. A replica outside the ISR must not hold the high watermark back
+        before it has fetched, so it does not count as caught up."""
+        self.last_caught_up_ms = monotonic_ms if is_in_sync else NEVER_MS
+        self.last_fetch_ms = monotonic_ms if is_in_sync and not is_new_leader else NEVER_MS
+        self.previous_fetch_ms = NEVER_MS
+        self.end_at_last_fetch = -1 if is_new_leader else end_offset
+        if is_new_leader:
+            self.broker_epoch = NO_BROKER_EPOCH
+
+    cpdef void on_fetch(
+        self, int64_t offset, int64_t log_start_offset, int64_t leader_end, int64_t broker_epoch, int64_t monotonic_ms
+    ):
+        if offset >= leader_end:
+            self.last_caught_up_ms = monotonic_ms
+        elif offset >= self.end_at_last_fetch:
+            self.last_caught_up_ms = max(self.last_caught_up_ms, self.last_fetch_ms)
+        self.end_at_last_fetch = max(self.end_at_last_fetch, leader_end)
+        self.record_fetch_time(monotonic_ms)
+        self.log_start_offset = log_start_offset
+        self.broker_epoch = broker_epoch
+
+    cpdef void on_fetch_at_end(self, int64_t monotonic_ms):
+        """Records a fetch from the log end that changes nothing else."""
+        self.last_caught_up_ms = monotonic_ms
+        self.record_fetch_time(monotonic_ms)
+
+    cdef void record_fetch_time(self, int64_t monotonic_ms) noexcept:
+        self.previous_fetch_ms = self.last_fetch_ms
+        self.last_fetch_ms = monotonic_ms
+
+    cpdef bint is_caught_up(self, int64_t end_offset, int64_t leader_end, int64_t lag_ms, int64_t monotonic_ms):
+        return end_offset == leader_end or monotonic_ms - self.last_caught_up_ms <= lag_ms
+
+
+cdef class LeaderCore:
+    @property
+    def isr_state(self):
+        return self.state
+
+    @isr_state.setter
+    def isr_state(self, state):
+        self.confirmed_isr = state.isr
+        self.maximal_isr = state.maximal
+        self.state = state
+
+    # --- the log ---
+
+    cpdef tuple append(
+        self, object buffer, Py_ssize_t position, Py_ssize_t size, int required_acks, int64_t now_ms, bint wait,
+        object checked, str origin,
+    ):
+        """Appends the batch in `buffer[position:position + size]`. Returns the LogAppendInfo and the effects.
+
+        Raises NotEnoughReplicasError if `required_acks` is -1 and the ISR is too small (rule acks-all), and the errors
+        of `PartitionLog.append_as_leader`.
+        """
+        if required_acks == -1 and not self.has_min_isr():
+            raise NotEnoughReplicasError(
+                f"{self.log.topic_partition} has {len(self.confirmed_isr)} in-sync replicas, fewer than"
+                " min.insync.replicas"
+            )
+        cdef LogAppendInfo info = self.log.append_as_leader(
+            buffer, position, size, self.epoch, now_ms, origin, self.previous_leader_may_hold_batches(), wait, checked
+        )
+        cdef tuple effects = self.advance_high_watermark()
+        if self.remote_end_offsets:
+            effects = (new_tuple(RecordsAppended, (self.log.topic_partition,)),) + effects
+        return info, effects
+
+    cpdef bint previous_leader_may_hold_batches(self) except -1:
+        """True if another broker led until recently, so that producers may still wait for its responses.
+
+        An idempotent producer has up to five batches in flight. It may send the first to the previous leader and the
+        second to this one, which does not know the producer. Kafka appends the second and refuses the first when it is
+        retried (KIP-360). The client then starts a new producer epoch and sends all batches again, so records are
+        duplicated. If this leader refuses the second batch instead, the client retries all of them in order.
+        """
+        if self.is_standalone or self.since_epoch == 0 or not self.remote_end_offsets:
+            return False
+        return self.last_activity_ms - self.elected_monotonic_ms < <int64_t>PREVIOUS_LEADER_MS
+
+    cpdef tuple advance_high_watermark(self):
+        """Raises the high watermark to the smallest log end of the in-sync replicas. If `flush.messages` is set,
+        records that are not flushed do not count (UnifiedLog.append flushes first)."""
+        return self.raise_high_watermark(self.log.recovery_point if self.log.needs_flush() else self.log.log_end_offset)
+
+    def start(self):
+        """Raises the high watermark at the start of the epoch, flushed or not."""
+        return self.raise_high_watermark(self.log.log_end_offset)
+
+    cdef tuple raise_high_watermark(self, int64_t end):
+        cdef int64_t other
+        for replica, other in self.remote_end_offsets.items():
+            # A follower could never catch up with a high watermark that does not wait for it (rule maximal-isr).
+            if other < end and (replica in self.maximal_isr or self.is_about_to_join(replica, other)):
+                end = other
+        if end <= self.log.high_watermark:
+            return ()
+        # Nothing is committed below min.insync.replicas (rule min-isr-commit, KAFKA-15583).
+        if self.remote_end_offsets and not self.is_standalone and not self.has_min_isr():
+            return ()
+        self.log.maybe_increment_high_watermark(end)
+        return high_watermark_advanced(self.log)
+
+    cdef bint is_about_to_join(self, object replica, int64_t end_offset) except -1:
+        if self.is_standalone or replica not in self.alive:
+            return False
+        cdef ReplicaState state = self.followers[replica]
+        return state.is_caught_up(end_offset, self.log.log_end_offset, self.lag_time_max_ms, self.last_activity_ms)
+
+    cpdef Py_ssize_t min_isr(self) except -1:
+        """`min.insync.replicas`, limited to the number of replicas (Partition.scala, effectiveMinIsr)."""
+        return min(<Py_ssize_t>self.log.config.min_insync_replicas, len(self.replicas))
+
+    cpdef bint has_min_isr(self) except -1:
+        """True if an append with acks=all may be accepted (rule acks-all)."""
+        return len(self.confirmed_isr) >= self.min_isr()
+
+    cpdef bint has_min_maximal_isr(self) except -1:
+        """True if an append with acks=all may be acknowledged (rule acks-all)."""
+        return len(self.maximal_isr) >= self.min_isr()
+
+    # --- followers ---
+
+    cpdef ReplicaState check_replica(self, int32_t replica_id, int64_t broker_epoch=-1, int32_t current_leader_epoch=-1):
+        """The state of a follower.
+
+        Raises NotLeaderOrFollowerError for a broker that has no replica, or that fetches with the broker epoch of an
+        earlier registration (rule broker-epoch). Raises UnknownLeaderEpochError instead if the request has our leader
+        epoch: the broker may know a newer assignment and has to retry (Partition.followerReplicaOrThrow).
+        """
+        cdef ReplicaState state = self.followers.get(replica_id)
+        if state is None:
+            facts = f"broker {replica_id} is no follower of {self.log.topic_partition}"
+            raise NotLeaderOrFollowerError(facts) if current_leader_epoch < 0 else UnknownLeaderEpochError(facts)
+        if 0 <= broker_epoch < state.broker_epoch:
+            raise NotLeaderOrFollowerError(
+                f"broker {replica_id} fetches {self.log.topic_partition} with broker epoch {broker_epoch}, after an"
+                f" earlier fetch with {state.broker_epoch}"
+            )
+        return state
+
+    cpdef tuple on_follower_fetch(
+        self, int32_t replica_id, int64_t offset, int64_t log_start_offset, int64_t leader_end, int64_t broker_epoch,
+        int64_t monotonic_ms,
+    ):
+        """Records that a follower fetched from `offset` when our log ended at `leader_end`, so it has everything below
+        `offset`. Only the first read of a fetch that has not diverged may call it (rule fetch-counts-once)."""
+        cdef object replica = replica_id
+        cdef ReplicaState state = self.followers[replica]
+        cdef tuple effects = ()
+        self.last_activity_ms = monotonic_ms
+        if state.log_start_offset != log_start_offset:
+            effects = (LowWatermarkMoved(self.log.topic_partition),)
+        state.on_fetch(offset, log_start_offset, leader_end, broker_epoch, monotonic_ms)
+        cdef bint has_moved = <int64_t>self.remote_end_offsets[replica] != offset
+        self.remote_end_offsets[replica] = offset
+        if replica not in self.confirmed_isr:
+            effects += self._maybe_expand_isr(replica)
+        return effects + self.advance_high_watermark() if has_moved else effects

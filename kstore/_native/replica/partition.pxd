@@ -1,0 +1,25 @@
+from libc.stdint cimport int32_t, int64_t
+
+from kstore._native.log.log cimport LogCore
+from kstore._native.replica.leader cimport LeaderCore
+
+
+cdef class PartitionCore:
+    cdef public object topic_partition
+    cdef public LogCore log
+    cdef public LeaderCore leader
+    cdef public int32_t leader_epoch
+    cdef public bint awaits_epoch
+
+    cpdef tuple append_as_leader(
+        self, object buffer, Py_ssize_t position, Py_ssize_t size, int required_acks, int64_t now_ms, bint wait=*,
+        object checked=*, str origin=*,
+    )
+    cpdef tuple append_as_follower(
+        self, object records, int32_t leader_epoch, int64_t high_watermark, int64_t log_start_offset, int64_t now_ms,
+        bint wait=*,
+    )
+    cpdef int check_epoch(self, int32_t current_leader_epoch) except -1
+    cpdef LeaderCore require_leader(self, int32_t current_leader_epoch)
+    cpdef int check_can_read(self, int32_t current_leader_epoch, bint leader_only) except -1
+    cpdef object diverging_epoch(self, int64_t fetch_offset, int32_t last_fetched_epoch)

@@ -1,0 +1,37 @@
+"""partition.pyx has the documentation."""
+
+from typing_extensions import Buffer
+
+from kstore._native.log.log import LogAppendInfo
+from kstore.log.partition.append import CheckedBatch
+from kstore.log.partition.leader_epoch import EpochEndOffset
+from kstore.replica.effects import Effect
+from kstore.replica.leader import Leader
+
+class PartitionCore:
+    def append_as_leader(
+        self,
+        buffer: Buffer,
+        position: int,
+        size: int,
+        *,
+        required_acks: int,
+        now_ms: int,
+        wait: bool = True,
+        checked: CheckedBatch | None = None,
+        origin: str = ...,
+    ) -> tuple[LogAppendInfo, tuple[Effect, ...]]: ...
+    def append_as_follower(
+        self,
+        records: bytes | memoryview,
+        *,
+        leader_epoch: int,
+        high_watermark: int,
+        log_start_offset: int,
+        now_ms: int,
+        wait: bool = True,
+    ) -> tuple[Effect, ...]: ...
+    def check_epoch(self, current_leader_epoch: int) -> None: ...
+    def check_can_read(self, current_leader_epoch: int, *, leader_only: bool) -> None: ...
+    def require_leader(self, current_leader_epoch: int) -> Leader: ...
+    def diverging_epoch(self, fetch_offset: int, last_fetched_epoch: int) -> EpochEndOffset | None: ...

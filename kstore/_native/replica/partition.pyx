@@ -1,0 +1,103 @@
+"""Appends to one partition in the role that this broker has, and the checks before a read (Partition.scala).
+
+Requests carry the leader epoch that their sender knows. A request with another epoch is refused before anything is read
+(rule epoch-fencing, KIP-320). `replica/partition.py` explains the fields, and has the changes of the role.
+"""
+
+from libc.stdint cimport int32_t, int64_t
+
+from kstore._native.log.log cimport LogCore
+from kstore._native.replica.leader cimport LeaderCore, high_watermark_advanced
+
+from kstore._native.log.append_rules import CLIENT, COORDINATOR
+from kstore.errors import (
+    FencedLeaderEpochError,
+    KafkaError,
+    KafkaStorageError,
+    NotLeaderOrFollowerError,
+    OffsetOutOfRangeError,
+    UnknownLeaderEpochError,
+)
+
+
+cdef class PartitionCore:
+    cpdef tuple append_as_leader(
+        self, object buffer, Py_ssize_t position, Py_ssize_t size, int required_acks, int64_t now_ms, bint wait=True,
+        object checked=None, str origin=CLIENT,
+    ):
+        """Appends one batch (see Leader.append). Raises NotLeaderOrFollowerError if this broker is not the leader."""
+        cdef LeaderCore leader = self.require_leader(-1)
+        if self.awaits_epoch:
+            raise KafkaStorageError(f"{self.topic_partition} needs a new leader epoch, which the full disk has refused")
+        if origin == COORDINATOR and self.log.log_dir.space.is_short:
+            with self.coordinator_loan(size):
+                return leader.append(buffer, position, size, required_acks, now_ms, wait, checked, origin)
+        return leader.append(buffer, position, size, required_acks, now_ms, wait, checked, origin)
+
+    cpdef tuple append_as_follower(
+        self, object records, int32_t leader_epoch, int64_t high_watermark, int64_t log_start_offset, int64_t now_ms,
+        bint wait=True,
+    ):
+        """Appends records that were fetched in `leader_epoch`, then takes over the leader's high watermark and log
+        start, in this order (rules no-later-epoch, watermark-moves-forward and offset-order). Returns the effects.
+
+        Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError.
+        """
+        cdef LogCore log = self.log
+        cdef int64_t old_high_watermark = log.high_watermark
+        if len(records):
+            try:
+                log.append_as_follower(records, 0, -1, leader_epoch, now_ms, wait)
+            except KafkaError as error:
+                if not self.restart_log_for(error, log_start_offset, now_ms, wait):
+                    raise
+                log.append_as_follower(records, 0, -1, leader_epoch, now_ms, wait)
+        log.update_high_watermark(high_watermark)
+        if log.log_start_offset < log_start_offset <= log.high_watermark:
+            log.maybe_increment_log_start_offset(log_start_offset)
+        # Report the new high watermark on a follower too, because consumers may wait here (KIP-392).
+        return () if log.high_watermark == old_high_watermark else high_watermark_advanced(log)
+
+    cpdef int check_epoch(self, int32_t current_leader_epoch) except -1:
+        """Refuses a request with another leader epoch than ours; -1 is no epoch (rule epoch-fencing)."""
+        if current_leader_epoch not in (-1, self.leader_epoch):
+            facts = f"{self.topic_partition} is in epoch {self.leader_epoch}, the request has {current_leader_epoch}"
+            if current_leader_epoch < self.leader_epoch:
+                raise FencedLeaderEpochError(facts)
+            raise UnknownLeaderEpochError(facts)
+        return 0
+
+    cpdef int check_can_read(self, int32_t current_leader_epoch, bint leader_only) except -1:
+        """As `check_epoch`. Any replica may respond (KIP-392); with `leader_only` others raise
+        NotLeaderOrFollowerError."""
+        self.check_epoch(current_leader_epoch)
+        if leader_only and self.leader is None:
+            raise NotLeaderOrFollowerError(f"this broker does not lead {self.topic_partition}")
+        return 0
+
+    cpdef LeaderCore require_leader(self, int32_t current_leader_epoch):
+        self.check_can_read(current_leader_epoch, True)
+        return self.leader
+
+    cpdef object diverging_epoch(self, int64_t fetch_offset, int32_t last_fetched_epoch):
+        """The end of the last epoch that the reader's log has in common with ours, None if it has not diverged (rule
+        divergence-check).
+
+        Raises OffsetOutOfRangeError for an unknown epoch (Partition.scala, readRecords).
+        """
+        cdef LogCore log = self.log
+        if last_fetched_epoch < 0:
+            return None
+        cache = log.leader_epoch_cache
+        if last_fetched_epoch == cache.latest_epoch and log.log_start_offset <= fetch_offset <= log.log_end_offset:
+            return None  # The latest epoch ends at the log end.
+        end = log.epoch_end_offset(last_fetched_epoch)
+        if end.epoch < 0 or end.end_offset < 0:
+            raise OffsetOutOfRangeError(f"{self.topic_partition} has no end for leader epoch {last_fetched_epoch}")
+        if fetch_offset < log.log_start_offset:
+            raise OffsetOutOfRangeError(
+                f"offset {fetch_offset} of {self.topic_partition} is before its start, {log.log_start_offset}"
+            )
+        if end.epoch < last_fetched_epoch or end.end_offset < fetch_offset:
+            return end
+        return None
