@@ -10,6 +10,7 @@ import ssl
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from struct import Struct
 from typing import TYPE_CHECKING, Self, TypeAlias, cast
 
@@ -39,14 +40,28 @@ AnyRequest = Message | FollowerFetchRequest
 
 
 class Series:
-    """Requests of which each is sent as soon as the one before has its response. `sent_s` is the time of the last."""
+    """Requests of which each is sent as soon as the one before has its response. `sent_s` is the time of the last.
 
-    __slots__ = ("next_request", "sent_s", "version")
+    `on_timeout` is called if a request has no response for `timeout_s`. All requests share one timer.
+    """
 
-    def __init__(self, next_request: Callable[[Response], AnyRequest | None], version: int, sent_s: float) -> None:
+    __slots__ = ("_loop", "_on_timeout", "_timeout_s", "next_request", "sent_s", "timer", "version")
+
+    def __init__(self, next_request: Callable[[Response], AnyRequest | None], version: int, timeout_s: float, on_timeout: Callable[[], None]) -> None:
         self.next_request = next_request
         self.version = version
-        self.sent_s = sent_s
+        self._timeout_s = timeout_s
+        self._on_timeout = on_timeout
+        self._loop = asyncio.get_running_loop()
+        self.sent_s = self._loop.time()
+        self.timer = self._loop.call_later(timeout_s, self._check, self.sent_s)
+
+    def _check(self, sent_s: float) -> None:
+        if self.sent_s == sent_s:
+            self._on_timeout()
+        else:
+            left_s = max(0, self.sent_s + self._timeout_s - self._loop.time())
+            self.timer = self._loop.call_later(left_s, self._check, self.sent_s)
 
 
 class _Link(asyncio.BufferedProtocol):
@@ -211,26 +226,15 @@ class BrokerClient:
         link = self._link
         if link is None or not link.is_open:
             link = await self._connected()
-        loop = asyncio.get_running_loop()
-        series = Series(next_request, version, loop.time())
-        waiting = link.ask(first, version, series)
-        timer: asyncio.TimerHandle
-
-        def check(sent_s: float) -> None:
-            nonlocal timer
-            if series.sent_s == sent_s:
-                link.close(f"{self.host}:{self.port} did not respond within {timeout_ms} ms")
-            else:
-                timer = loop.call_later(max(0, series.sent_s + timeout_ms / 1000 - loop.time()), check, series.sent_s)
-
-        timer = loop.call_later(timeout_ms / 1000, check, series.sent_s)
+        timed_out = f"{self.host}:{self.port} did not respond within {timeout_ms} ms"
+        series = Series(next_request, version, timeout_ms / 1000, partial(link.close, timed_out))
         try:
-            await waiting
+            await link.ask(first, version, series)
         except asyncio.CancelledError:
             link.close("the request was cancelled")
             raise
         finally:
-            timer.cancel()
+            series.timer.cancel()
 
     async def _connected(self) -> _Link:
         close_count = self._close_count

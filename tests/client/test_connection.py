@@ -4,7 +4,8 @@ from typing import Any
 
 import pytest
 
-from kstore.client.connection import BUFFER_SIZE, MAX_OTHER, ClientConnection
+from kstore._native.codec.client_connection import BUFFER_SIZE, MAX_OTHER
+from kstore.client.connection import ClientConnection
 from kstore.errors import InvalidRequestError
 from kstore.protocol.headers import decode_request_header, encode_response_header
 from kstore.protocol.messages.controlled_shutdown import ControlledShutdownRequest, ControlledShutdownResponse
@@ -70,7 +71,7 @@ def fetch_response(connection: ClientConnection, records: bytes) -> bytes:
 
 def records_of(responses: list[Any]) -> memoryview:
     (response,) = responses
-    records: memoryview = response.responses[0].partitions[0].records
+    records: memoryview = response.partitions[0].records
     return records
 
 

@@ -49,15 +49,20 @@ def random_response(seed: int) -> FetchResponse:
     )
 
 
-def follower_fields(answer: object) -> list[object]:
+def follower_fields(answer) -> list[object]:
     """The fields that a follower uses."""
-    found: list[object] = [answer.error_code, answer.session_id]  # type: ignore[attr-defined]
-    for topic in answer.responses:  # type: ignore[attr-defined]
-        for part in topic.partitions:
-            diverging = (part.diverging_epoch.epoch, part.diverging_epoch.end_offset)
-            records = bytes(part.records or b"")
-            place = topic.topic_id, part.partition_index, part.error_code
-            found.append((*place, part.high_watermark, part.log_start_offset, diverging, records))
+    if type(answer) is FollowerFetchResponse:
+        parts = [(each.topic_id, each, each.diverging_epoch, each.diverging_end_offset) for each in answer.partitions]
+    else:
+        parts = [
+            (topic.topic_id, each, each.diverging_epoch.epoch, each.diverging_epoch.end_offset)
+            for topic in answer.responses
+            for each in topic.partitions
+        ]
+    found: list[object] = [answer.error_code, answer.session_id]
+    for topic_id, part, *diverging in parts:
+        place = topic_id, part.partition_index, part.error_code
+        found.append((*place, part.high_watermark, part.log_start_offset, diverging, bytes(part.records or b"")))
     return found
 
 
@@ -74,14 +79,14 @@ def test_incomplete_or_too_long_response_is_refused() -> None:
     for end in range(len(data)):
         with pytest.raises(InvalidRequestError):
             decode_fetch_response(bytearray(data[:end]), 0, end)
-    with pytest.raises(InvalidRequestError, match="1 bytes too many"):
+    with pytest.raises(InvalidRequestError, match="1 bytes after the last field"):
         decode_fetch_response(bytearray(data + b"x"), 0, len(data) + 1)
 
 
 def test_too_long_varint_is_refused() -> None:
     """The varint used to be read to the end of the response, which took minutes for a megabyte."""
     data = bytes(10) + b"\xff" * 1000
-    with pytest.raises(InvalidRequestError, match="five bytes"):
+    with pytest.raises(InvalidRequestError, match="5 bytes"):
         decode_fetch_response(bytearray(data), 0, len(data))
 
 

@@ -23,7 +23,7 @@ from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.checksum import crc32c
 from kstore._native.compression import compress, decompress
-from kstore._native.log.producer_batches import BatchMetadata
+from kstore._native.log.producers import BatchMetadata
 from kstore.client.connection import ClientConnection
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.quorum_state import read_quorum_state

@@ -17,7 +17,8 @@ def segment(base_offset: int = 40, *, directory: MemoryDirectory | None = None, 
 
 def add(made: Segment, offset: int, count: int = 1, *, timestamp: int = NOW) -> None:
     records = batch(count, base_offset=offset, timestamp=timestamp)
-    made.append(records, 0, len(records), offset + count - 1, timestamp)
+    position = made.write(records, 0, len(records), timestamp)
+    made.index_batch_header(position, len(records), offset + count - 1, timestamp)
 
 
 def found(made: Segment, offset: int) -> tuple[int, int] | None:

@@ -5,13 +5,13 @@ from typing import Any
 
 import pytest
 
-from kstore._native.replica.fetcher import FetchSession
+from kstore._native.replica.fetcher import DISK_WAIT_MS, FetchSession
 from kstore.errors import CorruptRecordError, KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from kstore.protocol.messages.fetch import FetchResponse
-from kstore.replica.fetcher import DISK_WAIT_MS, Fetcher, FetchLimits
+from kstore.replica.fetcher import Fetcher, FetchLimits
 from kstore.replica.partition import Partition
 from tests.log.build import append, batch
 from tests.replica.pair import ID, NOW, START, Broker, as_message, as_received, sync, sync_blocked

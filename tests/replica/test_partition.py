@@ -16,7 +16,7 @@ from kstore.errors import (
     UnknownLeaderEpochError,
 )
 from kstore.log.config import LogConfig
-from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.partition.partition_log import HIGH_WATERMARK, TXN_COMMITTED, PartitionLog
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, MAX_TIMESTAMP, TopicPartition
 from kstore.replica.effects import (
     HighWatermarkAdvanced,
@@ -57,10 +57,12 @@ def append(partition: Partition, *values: bytes, acks: int = 1, timestamp: int =
     return partition.append_as_leader(data, 0, len(data), required_acks=acks, now_ms=NOW)
 
 
-def read(partition: Partition, offset: int, *, isolation: int = READ_UNCOMMITTED, epoch: int = -1):
-    return partition.read(
-        offset, max_bytes=1 << 20, isolation_level=isolation, min_one_message=True, current_leader_epoch=epoch
-    )
+def read(
+    partition: Partition, offset: int, *, isolation: int = READ_UNCOMMITTED, epoch: int = -1, leader_only: bool = True
+):
+    """Reads as a consumer's fetch does."""
+    partition.check_can_read(epoch, leader_only=leader_only)
+    return partition.log.read(offset, 1 << 20, TXN_COMMITTED if isolation == READ_COMMITTED else HIGH_WATERMARK)
 
 
 def test_append_is_committed_at_once_if_leader_is_alone_in_isr(partition: Partition) -> None:
@@ -228,7 +230,7 @@ def test_reader_with_unknown_epoch_is_out_of_range(partition: Partition) -> None
 
 
 def diverging(partition: Partition, offset: int, epoch: int) -> tuple[int, int] | None:
-    return partition.diverging_epoch(offset, epoch, current_leader_epoch=-1)
+    return partition.diverging_epoch(offset, epoch)
 
 
 def test_read_outside_log_is_out_of_range(partition: Partition) -> None:
@@ -342,14 +344,7 @@ def test_follower_serves_consumers_up_to_its_high_watermark(partition: Partition
     partition.log.update_high_watermark(1)
 
     def read_here(offset: int, epoch: int = -1):
-        return partition.read(
-            offset,
-            max_bytes=100,
-            isolation_level=0,
-            min_one_message=True,
-            current_leader_epoch=epoch,
-            leader_only=False,
-        )
+        return read(partition, offset, epoch=epoch, leader_only=False)
 
     assert read_here(0).records.size > 0
     assert read_here(1).records == b""
@@ -372,12 +367,12 @@ def test_low_watermark_is_smallest_log_start_of_live_replicas(partition: Partiti
     # Broker 2 has not said yet where it begins; broker 3 is not waited for.
     assert partition.low_watermark == -1
     for start in (0, 2):
-        effects = partition.on_follower_fetch(
+        effects = partition.leader.on_follower_fetch(
             2, 2, log_start_offset=start, leader_end=2, broker_epoch=5, monotonic_ms=0
         )
         assert LowWatermarkMoved(KEY) in effects
         assert partition.low_watermark == start
-    assert LowWatermarkMoved(KEY) not in partition.on_follower_fetch(
+    assert LowWatermarkMoved(KEY) not in partition.leader.on_follower_fetch(
         2, 2, log_start_offset=2, leader_end=2, broker_epoch=5, monotonic_ms=0
     )
     alive.add(3)

@@ -24,7 +24,7 @@ def leader(tmp_path: Path) -> Iterator[Leader]:
 
 def held(leader: Leader, replica: int, offset: int, *, start: int = 0, monotonic_ms: int = START) -> None:
     leader.on_follower_fetch(
-        replica, offset, log_start_offset=start, leader_end=3, broker_epoch=1, topic_id=b"", monotonic_ms=monotonic_ms
+        replica, offset, log_start_offset=start, leader_end=3, broker_epoch=1, monotonic_ms=monotonic_ms
     )
 
 

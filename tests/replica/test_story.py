@@ -31,7 +31,7 @@ def test_restarted_follower_with_old_high_watermark_loses_nothing(tmp_path: Path
     # Its next fetch says so: m2 is committed and acknowledged. The answer of that fetch never arrives.
     request = as_message(b.fetcher.fetch_request(broker_epoch=50, monotonic_ms=START))
     (asked,) = request.topics[0].partitions
-    effects = a.partition.on_follower_fetch(
+    effects = a.partition.leader.on_follower_fetch(
         2, asked.fetch_offset, log_start_offset=0, leader_end=2, broker_epoch=50, monotonic_ms=START
     )
     assert HighWatermarkAdvanced(KEY, 2) in effects
@@ -51,7 +51,7 @@ def test_restarted_follower_with_old_high_watermark_loses_nothing(tmp_path: Path
     assert (asked.fetch_offset, asked.last_fetched_epoch, asked.current_leader_epoch) == (2, 0, 1)
 
     # The leader knows where epoch 0 ended: here. The histories are one, nothing is to be cut.
-    assert a.partition.diverging_epoch(2, 0, current_leader_epoch=1) is None
+    assert a.partition.diverging_epoch(2, 0) is None
     (proposed,) = b.fetch(a, broker_epoch=60)
     assert [replica for replica, _ in proposed.isr] == [1, 2]
     a.partition.on_isr_confirmed(frozenset({1, 2}), leader_epoch=1, partition_epoch=2)

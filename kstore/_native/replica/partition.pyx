@@ -41,7 +41,7 @@ cdef class PartitionCore:
         """Appends records that were fetched in `leader_epoch`, then takes over the leader's high watermark and log
         start, in this order (rules no-later-epoch, watermark-moves-forward and offset-order). Returns the effects.
 
-        Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError.
+        Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError, and without `wait` DiskWaitError.
         """
         cdef LogCore log = self.log
         cdef int64_t old_high_watermark = log.high_watermark

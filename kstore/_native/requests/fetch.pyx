@@ -143,14 +143,14 @@ cdef class Fetch:
         for wanted in self.fetch_context.in_order():
             try:
                 partition = self.find(wanted)
-                if self.session is not None and partition is not None and self.skip_if_idle(partition, wanted):
-                    self.session.deactivate(wanted)
-                    continue
                 result = self.result_before_read(wanted)
                 if result is not None:
                     self.must_respond = True
                 elif partition is None:
                     raise self.handler.missing_error(wanted)
+                elif self.session is not None and self.skip_if_idle(partition, wanted):
+                    self.session.deactivate(wanted)
+                    continue
                 else:
                     result = self.read_partition(partition, wanted, wait)
             except NotCachedError as error:
@@ -236,7 +236,16 @@ cdef class Fetch:
         self.results = None
         self.handler.changes.fetches.add_fetch(self, self.session, max_wait_ms)
         self.request.on_gone = self
+        if self.session is not None and self.session.is_closed:
+            self.on_session_closed()
         return 0
+
+    def on_session_closed(self):
+        """Goes on to wait as a fetch without a session does."""
+        cdef FetchPartition wanted
+        for wanted in self.session.partitions.values():
+            self.partitions[wanted.topic_partition] = wanted
+        self.handler.changes.fetches.add(self, self.partitions)
 
     def __call__(self):
         """Called when the connection closes while the fetch waits."""
@@ -384,7 +393,6 @@ cdef class ConsumerFetch(Fetch):
             and wanted.current_leader_epoch in (-1, partition.leader_epoch)
             and wanted.last_fetched_epoch < 0
             and (partition.leader is not None or self.request.api_version >= ANY_REPLICA_FROM)
-            and self.selector is None
             and knows_offsets(wanted, log)
         )
 

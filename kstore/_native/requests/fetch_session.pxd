@@ -43,6 +43,7 @@ cdef class Session:
     cdef readonly dict active
     # The fetch that waits in the purgatory, or None.
     cdef public object delayed_fetch
+    cdef bint is_closed
     cdef dict subscriptions
     cdef int64_t fully_checked_ms
     cdef int64_t next_order

@@ -49,6 +49,9 @@ cdef class FetchPartition:
     def __lt__(self, FetchPartition other not None):
         return self.order < other.order
 
+    def __hash__(self):
+        return <Py_hash_t>(<size_t><void *>self >> 4)
+
     cdef int set_topic(self, object topic) except -1:
         self.topic = topic
         if topic is not None:
@@ -156,7 +159,9 @@ cdef class Session:
 
     cpdef int deactivate(self, FetchPartition partition) except -1:
         """Marks the partition as idle, so that it is not read until it changes."""
-        partition.available = 0
+        partition.available = 0  # it adds nothing to the sum of a waiting fetch
+        if self.is_closed:
+            return 0
         self.active.pop(partition.key, None)
         return self.subscribe(partition)
 
@@ -179,11 +184,13 @@ cdef class Session:
     cdef int close(self) except -1:
         for partition in self.partitions.values():
             self.unsubscribe(partition)
-        # A fetch of this session may still subscribe. Its subscriptions go to an unused dictionary, and its timeout
-        # ends it, with a read of all partitions.
+        # A fetch of this session may still subscribe, to an unused dictionary. So it has to read all partitions.
+        self.is_closed = True
         self.subscriptions = {}
         self.active.update(self.partitions)
-        self.delayed_fetch = None
+        fetch, self.delayed_fetch = self.delayed_fetch, None
+        if fetch is not None:
+            fetch.on_session_closed()
         return 0
 
 

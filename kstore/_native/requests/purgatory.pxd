@@ -47,5 +47,5 @@ cdef class FetchPurgatory(Purgatory):
 
     cdef int add_fetch(self, fetch, Session session, long long timeout_ms) except -1
     cpdef list activate(self, topic_partition)
-    cdef bint is_waited_for(self, topic_partition) except -1
+    cdef bint on_changed(self, topic_partition) except -1
     cpdef on_new_data(self, object topic_partition)

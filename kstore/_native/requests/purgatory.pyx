@@ -187,22 +187,21 @@ cdef class FetchPurgatory(Purgatory):
                 waiting.append((session, partition))
         return waiting
 
-    cdef bint is_waited_for(self, topic_partition) except -1:
-        return topic_partition in self.subscriptions or topic_partition in self.watched
+    cdef bint on_changed(self, topic_partition) except -1:
+        """Activates the partition in all sessions. True if a fetch waits for it."""
+        return len(self.activate(topic_partition)) > 0 or topic_partition in self.watched
 
     cpdef on_new_data(self, object topic_partition):
         cdef Session session
-        cdef list waiting = self.activate(topic_partition)
-        for request in list(self.watched.get(topic_partition, ())):
-            request.on_new_data(topic_partition)
-        for session, partition in waiting:
+        for session, partition in self.activate(topic_partition):
             if session.delayed_fetch is not None:
                 session.delayed_fetch.on_change(partition)
+        for request in list(self.watched.get(topic_partition, ())):
+            request.on_new_data(topic_partition)
 
     def on_leader_change(self, topic_partition):
         cdef Session session
-        cdef list waiting = self.activate(topic_partition)
-        Purgatory.on_leader_change(self, topic_partition)
-        for session, _ in waiting:
+        for session, _ in self.activate(topic_partition):
             if session.delayed_fetch is not None:
                 self.complete(session.delayed_fetch)
+        Purgatory.on_leader_change(self, topic_partition)

@@ -28,13 +28,13 @@ cdef class TurnChanges:
         return 0
 
     cdef int on_commit(self, object topic_partition, object high_watermark) except -1:
-        if topic_partition in self.produces.watched or self.fetches.is_waited_for(topic_partition):
+        if self.fetches.on_changed(topic_partition) or topic_partition in self.produces.watched:
             self.high_watermarks[topic_partition] = high_watermark
             self.schedule_end()
         return 0
 
     cdef int on_append(self, object topic_partition) except -1:
-        if self.fetches.is_waited_for(topic_partition):
+        if self.fetches.on_changed(topic_partition):
             self.appended[topic_partition] = None
             self.schedule_end()
         return 0
@@ -56,9 +56,6 @@ cdef class TurnChanges:
         self.appended = {}
         self.high_watermarks = {}
         appended.update(high_watermarks)
-        # Activate all partitions first, so that a session's response has all that changed in this turn.
-        for topic_partition in appended:
-            self.fetches.activate(topic_partition)
         if self.produces.watched:
             for topic_partition, high_watermark in high_watermarks.items():
                 self.produces.on_offset_reached(topic_partition, high_watermark)

@@ -95,7 +95,7 @@ def _format(entries: list[EpochEntry]) -> bytes:
 class EpochWrite:
     """A replacement of the file. Any thread may run it, but only one at a time for each cache."""
 
-    __slots__ = ("_cache", "entries", "latest_epoch", "version")
+    __slots__ = ("_cache", "entries", "version")
 
     def __init__(self, cache: "LeaderEpochCache", entries: list[EpochEntry], version: int) -> None:
         self._cache = cache

@@ -260,7 +260,7 @@ class ProduceOperation(ProduceCore):
                 batch = checked.batch
                 return self.append(partition, batch.buffer, batch.position, batch.size_in_bytes, now_ms, checked)
             except (SlowBatchError, DiskWaitError) as error:
-                reason = error
+                reason = error.with_traceback(None)  # the traceback would keep this frame and its buffers alive
             except KafkaError as error:
                 return self.on_refusal(*partition.topic_partition, partition, position, size, error)
 

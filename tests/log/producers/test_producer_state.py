@@ -2,7 +2,7 @@
 
 import pytest
 
-from kstore._native.log.producer_batches import BatchMetadata
+from kstore._native.log.producers import BatchMetadata
 from kstore.errors import (
     InvalidProducerEpochError,
     InvalidTxnStateError,

@@ -119,7 +119,7 @@ def follower_begins_at(app, topic, start):
     partition = app.context.replicas.get(topic, 0)
     end = partition.log.log_end_offset
     told = {"log_start_offset": start, "leader_end": end, "broker_epoch": 1, "monotonic_ms": app.clock.monotonic_ms()}
-    app.context.deliver(partition.on_follower_fetch(2, end, **told))
+    app.context.deliver(partition.leader.on_follower_fetch(2, end, **told))
     app.context.deliver.end_turn()
 
 

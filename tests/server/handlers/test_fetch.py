@@ -2,13 +2,12 @@
 
 import shutil
 import time
-from types import SimpleNamespace
 
 import pytest
 
 from kstore._native.batches.batch import RecordBatch, iter_batches
-from kstore._native.requests.fetch_session import FetchContext, FetchPartition
 from kstore.errors import UnknownServerError
+from kstore.log.partition.partition_log import PartitionLog
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.fetch import FetchRequest
 from kstore.server.handlers import fetch as fetch_handler
@@ -470,31 +469,22 @@ def test_a_follower_is_refused(client):
 
 
 @pytest.mark.parametrize(
-    ("leader_epoch", "replica_epoch", "held"), [(7, 50, 1), (-1, 50, -1), (7, -1, -1)], ids=["both", "no", "neither"]
+    ("leader_epoch", "replica_epoch", "held"), [(5, 50, 1), (-1, 50, -1), (5, -1, -1)], ids=["both", "no", "neither"]
 )
-def test_follower_fetch_counts_only_with_both_epochs(broker, leader_epoch, replica_epoch, held):
-    """A delayed fetch of an earlier registration may name an offset that the follower has lost since."""
-    topic = f"held.{leader_epoch}.{replica_epoch}"
-    with broker.connect() as client:
-        client.create_topic(topic)
-        client.produce(topic, batch(b"a"))
-
-    def fetch_as_2(app):
-        partition = app.context.replicas.get(topic, 0)
-        me = app.context.node_id
-        isr = frozenset((me, 2))
-        partition.become_leader(broker_id=me, epoch=7, replicas=(me, 2), isr=isr, alive=isr)
-        payload = SimpleNamespace(
-            min_bytes=1, max_bytes=1000, replica_id=2, replica_epoch=replica_epoch, isolation_level=0
-        )
-        wanted = FetchPartition(topic, None, (0, leader_epoch, 1, -1, 0, 1000))
-        opened = FetchContext({(topic, 0): wanted}, None, may_create_session=False)
-        fetch = fetch_handler.FetchOperation(app.context, SimpleNamespace(api_version=17), payload, opened)
-        fetch.read()
-        ((_, _, result),) = fetch.results
-        return result.error_code, partition.leader.remote_end_offsets[2], partition.leader.followers[2].broker_epoch
-
-    assert broker.call(fetch_as_2) == (NONE, held, replica_epoch if held >= 0 else -1)
+def test_follower_fetch_counts_only_with_both_epochs(broker, client, monkeypatch, leader_epoch, replica_epoch, held):
+    """A fetch without them may come from an earlier registration of the follower."""
+    topic = f"epochs.{leader_epoch}.{replica_epoch}"
+    filled(client, topic, b"a")
+    with_follower(broker, monkeypatch, topic)
+    topic_id = broker.call(lambda app: app.context.replicas.get(topic, 0).log.topic_id)
+    replica = FetchRequest.ReplicaState(replica_id=2, replica_epoch=replica_epoch)
+    request = fetch_request({(topic_id, 0): 1}, replica_state=replica, max_wait_ms=1, current_leader_epoch=leader_epoch)
+    assert partitions_of(client.ask(request, 17))[topic_id, 0].error_code == NONE
+    leader = broker.call(lambda app: app.context.replicas.get(topic, 0).leader)
+    assert (leader.remote_end_offsets[2], leader.followers[2].broker_epoch) == (
+        held,
+        replica_epoch if held >= 0 else -1,
+    )
 
 
 def with_follower(broker, monkeypatch, topic):
@@ -579,14 +569,15 @@ def test_fetch_that_fails_does_not_keep_others_waiting(broker, client, monkeypat
             before = broker.call(waiters_on_both)
             waiter.send(fetch_request({("both.wait", 0): 0}, min_bytes=2, max_wait_ms=600_000), 12)
             broker.wait_for(lambda app, before=before: waiters_on_both(app) > before)
-        respond, failures = fetch_handler.FetchOperation._respond, [RuntimeError("broken")]
+        read, failures = PartitionLog.read, [RuntimeError("broken")]
 
-        def fail_once(fetch):
-            if failures:
+        def fail_once(log, *arguments):
+            # The waiting fetch measures without `recent`, and then reads with it.
+            if failures and arguments[-1] is not None:
                 raise failures.pop()
-            return respond(fetch)
+            return read(log, *arguments)
 
-        monkeypatch.setattr(fetch_handler.FetchOperation, "_respond", fail_once)
+        monkeypatch.setattr(PartitionLog, "read", fail_once)
         assert client.produce("both.wait", batch(b"x")).error_code == 0
         assert first.receive().error_code == UnknownServerError.code
         assert len(second.receive().responses[0].partitions[0].records) > 0

@@ -28,7 +28,8 @@ from kstore.server.access.authorizer import Authorizer
 from kstore.server.background_tasks import Tasks
 from kstore.server.handlers import fetch
 from kstore.server.requests.effect_dispatcher import EffectDispatcher
-from kstore.server.requests.fetch_session import EVICTION_MS, FULL_CHECK_MS, FetchSessionCache
+from kstore.server.requests.fetch_session import EVICTION_MS, FetchSessionCache
+from kstore._native.requests.fetch_session import FULL_CHECK_MS
 from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
 from kstore.server.topic_stats import Traffic
 from tests.fix_broker import batch

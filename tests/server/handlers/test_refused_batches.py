@@ -3,6 +3,8 @@
 import errno
 from contextlib import contextmanager
 
+from types import SimpleNamespace
+
 import pytest
 
 from kstore import errors
@@ -14,7 +16,6 @@ from kstore.log.segment.segment import Segment
 from kstore.replica.leader import Leader
 from kstore.replica.partition import Partition
 from kstore.replica.refused_batches import REMEMBERED_MS
-from kstore.server.handlers import produce
 from kstore.server.transactions.transaction_coordinator import TransactionCoordinator
 from kstore.server.transactions.verification import Verification
 from tests.fix_broker import batch, produce_request
@@ -53,14 +54,6 @@ def raising(error):
     return fail
 
 
-@contextmanager
-def on_general_path(producer):
-    """The short path leaves partitions with followers to the general one."""
-    producer.on_partition(lambda partition: setattr(partition.leader, "replicas", (1, 2)))
-    yield
-    producer.on_partition(lambda partition: setattr(partition.leader, "replicas", (1,)))
-
-
 def unknown_partition(producer, _patch):
     key = (producer.topic, 0)
     partition = producer.broker.call(lambda app: app.context.replicas.partitions.pop(key))
@@ -76,29 +69,25 @@ def not_leader(producer, _patch):
 
 
 def expired_session(producer, patch):
-    patch.setattr(produce, "has_lost_session", lambda _context, _acks: True)
-    with on_general_path(producer):
-        yield errors.NotLeaderOrFollowerError
+    producer.broker.call(lambda app: patch.setattr(app.context, "cluster", SimpleNamespace(is_confirmed=False)))
+    yield errors.NotLeaderOrFollowerError
 
 
 def too_few_replicas(producer, patch):
     patch.setattr(Leader, "has_min_isr", lambda _leader: False)
     producer.acks = -1
-    with on_general_path(producer):
-        yield errors.NotEnoughReplicasError
+    yield errors.NotEnoughReplicasError
 
 
 def full_disk(producer, patch):
-    patch.setattr(Segment, "append", raising(OSError(errno.ENOSPC, "full")))
-    with on_general_path(producer):
-        yield KafkaStorageError
+    patch.setattr(Segment, "write", raising(OSError(errno.ENOSPC, "full")))
+    yield KafkaStorageError
 
 
 def failed_roll(producer, patch):
     patch.setattr(Segment, "fits", lambda *_arguments: False)
     patch.setattr(rolling, "roll", raising(KafkaStorageError("no file descriptor")))
-    with on_general_path(producer):
-        yield KafkaStorageError
+    yield KafkaStorageError
 
 
 def wrong_checksum(producer, _patch):
@@ -109,8 +98,7 @@ def wrong_checksum(producer, _patch):
 
 def too_large(producer, patch):
     patch.setattr(AppendRules, "check", raising(errors.MessageTooLargeError("to be split")))
-    with on_general_path(producer):
-        yield errors.MessageTooLargeError
+    yield errors.MessageTooLargeError
 
 
 def absent_coordinator(producer, _patch):
@@ -151,7 +139,6 @@ def refuse(producer, refusal, *numbers):
 def any_error(kind):
     def refusal(producer, patch):
         patch.setattr(Partition, "append_as_leader", raising(kind("refused")))
-        with on_general_path(producer):
             yield kind
 
     refusal.__name__ = kind.__name__

@@ -1,5 +1,6 @@
 import pytest
 
+from kstore._native.codec.produce_fetch import FetchResult
 from kstore._native.requests.fetch_session import (
     FINAL_EPOCH,
     INITIAL_EPOCH,
@@ -14,6 +15,7 @@ from kstore.errors import (
     InvalidFetchSessionEpochError,
 )
 from kstore.server.requests.fetch_session import EVICTION_MS, FOLLOWER_SESSION_TIMEOUT_MS, FetchSessionCache
+from kstore.server.requests.purgatory import FetchPurgatory
 
 
 def asked(*partitions, topic="t", offset=0, max_bytes=1000):
@@ -155,12 +157,9 @@ def want_in(cache):
 
 
 def news(want, *, error_code=0, diverges=False, high_watermark=10, log_start_offset=0, must_send=False):
-    return want.update_sent_state(
-        error_code=error_code,
-        diverges=diverges,
-        high_watermark=high_watermark,
-        log_start_offset=log_start_offset,
-        must_send=must_send,
+    records, diverging = b"x" if must_send else b"", (1, 5) if diverges else None
+    return want.remember_sent(
+        FetchResult(0, error_code, high_watermark, -1, log_start_offset, None, -1, records, diverging)
     )
 
 
@@ -192,9 +191,9 @@ def test_the_high_watermark_is_sent_again_after_a_divergence():
 def test_a_partition_that_gave_data_comes_last_next_time():
     cache = FetchSessionCache(1)
     session_id = found(cache, asked(0, 1, 2))
-    session = open_fetch(cache, session_id=session_id, epoch=1).session
-    session.move_to_end(("t", 0))
-    assert [key[1] for key in session.partitions] == [1, 2, 0]
+    opened = open_fetch(cache, session_id=session_id, epoch=1)
+    opened.session.move_to_end(opened.partitions["t", 0])
+    assert [want.partition for want in opened.in_order()] == [1, 2, 0]
 
 
 def founded(cache, *topics, is_followers, replica=(2, 50), monotonic_ms=0):
@@ -208,14 +207,13 @@ def founded(cache, *topics, is_followers, replica=(2, 50), monotonic_ms=0):
 
 
 def test_follower_sessions_of_an_old_broker_epoch_or_without_use_are_closed():
-    """An abandoned session must be closed, because every append notifies each subscribed session."""
     cache = FetchSessionCache(10)
     for broker_epoch in (50, 50, 60):
         founded(cache, asked(0), is_followers=True, replica=(2, broker_epoch))
     other = founded(cache, asked(0), is_followers=True, replica=(3, 40))
     assert sorted(session.replica for session in cache.sessions.values()) == [(2, 60), (3, 40)]
     # A follower may have several fetchers. Only the session that has not been used lately is closed.
-    cache.sessions[other].used_ms = FOLLOWER_SESSION_TIMEOUT_MS
+    cache.open(other, 1, [], [], False, FOLLOWER_SESSION_TIMEOUT_MS, (3, 40))
     used = founded(cache, asked(1), is_followers=True, replica=(2, 60), monotonic_ms=FOLLOWER_SESSION_TIMEOUT_MS)
     last = founded(cache, asked(1), is_followers=True, replica=(2, 60), monotonic_ms=FOLLOWER_SESSION_TIMEOUT_MS + 1)
     assert set(cache.sessions) == {other, used, last}
@@ -232,8 +230,8 @@ def test_a_follower_takes_the_place_of_a_consumer_and_keeps_it():
     assert set(cache.sessions) == {follower, second}
     # A follower's session is not evicted while it is in use, however old and small it is.
     monotonic_ms = EVICTION_MS + 1
-    for session in cache.sessions.values():
-        session.used_ms = monotonic_ms
+    for session in list(cache.sessions.values()):
+        cache.open(session.id, 1, [], [], False, monotonic_ms, session.replica)
     assert founded(cache, asked(0, 1, 2, 3), is_followers=False, monotonic_ms=monotonic_ms) == NO_SESSION
     assert founded(cache, asked(0, 1), is_followers=True, monotonic_ms=monotonic_ms) != NO_SESSION
 
@@ -241,21 +239,19 @@ def test_a_follower_takes_the_place_of_a_consumer_and_keeps_it():
 def test_an_evicted_session_loses_its_subscriptions():
     cache = FetchSessionCache(1)
     session = cache.sessions[founded(cache, asked(0, 1), is_followers=True)]
-    for key, want in session.partitions.items():
-        session.deactivate(key, want)
+    for want in session.partitions.values():
+        session.deactivate(want)
     assert sorted(cache.subscriptions) == [("t", 0), ("t", 1)]
     founded(cache, asked(2), is_followers=True, monotonic_ms=EVICTION_MS + 1)
     assert cache.subscriptions == {}
 
 
-def test_forgetting_the_old_id_of_a_recreated_topic_keeps_the_new_subscription():
+def test_a_change_activates_an_idle_partition_and_ends_its_subscription():
+    """So a session whose client is gone costs later appends nothing."""
     cache = FetchSessionCache(1)
-    old, new = (b"1" * 16, 0), (b"2" * 16, 0)
-    opened = open_fetch(cache, topics=[(None, old[0], [(0, -1, 0, -1, -1, 1000)])], ids=True)
-    session = cache.sessions[cache.create(opened.partitions, uses_topic_ids=True, replica=(2, 50), monotonic_ms=0)]
-    session.update(None, new[0], new, (0, -1, 0, -1, -1, 1000))
-    for key, want in session.partitions.items():
-        want.topic = "t"
-        session.deactivate(key, want)
-    session.forget(old)
-    assert cache.subscriptions == {("t", 0): {session: new}}
+    session = cache.sessions[founded(cache, asked(0, 1), is_followers=False)]
+    for want in session.partitions.values():
+        session.deactivate(want)
+    assert session.active == {}
+    FetchPurgatory(None, cache.subscriptions).activate(("t", 1))
+    assert (list(session.active), list(cache.subscriptions)) == ([("t", 1)], [("t", 0)])
