@@ -47,7 +47,13 @@ class Series:
 
     __slots__ = ("_loop", "_on_timeout", "_timeout_s", "next_request", "sent_s", "timer", "version")
 
-    def __init__(self, next_request: Callable[[Response], AnyRequest | None], version: int, timeout_s: float, on_timeout: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        next_request: Callable[[Response], AnyRequest | None],
+        version: int,
+        timeout_s: float,
+        on_timeout: Callable[[], None],
+    ) -> None:
         self.next_request = next_request
         self.version = version
         self._timeout_s = timeout_s

@@ -13,7 +13,7 @@ import pytest
 
 from kstore._native.network.connection import PENDING, Connection, MemoryBudget, Request
 from kstore._native.requests.fetch import has_nothing_new
-from kstore._native.requests.fetch_session import FINAL_EPOCH, NO_SESSION, NOT_COMPARED
+from kstore._native.requests.fetch_session import FINAL_EPOCH, FULL_CHECK_MS, NO_SESSION, NOT_COMPARED
 from kstore.clock import ManualClock
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage
 from kstore.log.config import LogConfig
@@ -29,7 +29,6 @@ from kstore.server.background_tasks import Tasks
 from kstore.server.handlers import fetch
 from kstore.server.requests.effect_dispatcher import EffectDispatcher
 from kstore.server.requests.fetch_session import EVICTION_MS, FetchSessionCache
-from kstore._native.requests.fetch_session import FULL_CHECK_MS
 from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
 from kstore.server.topic_stats import Traffic
 from tests.fix_broker import batch
@@ -480,7 +479,7 @@ def test_records_of_a_lost_response_are_sent_again(leader: Leader, looks: list[i
 
 
 def heard_of(leader: Leader) -> set[int]:
-    return {key.partition for key in leader.sessions.subscriptions}
+    return {number for _, number in leader.sessions.subscriptions}
 
 
 def test_a_session_subscribes_to_its_partitions_until_it_ends(leader: Leader) -> None:
@@ -631,7 +630,8 @@ class Reader:
                 session_epoch=self.session_epoch,
                 topics=topics,
                 rack_id="b",
-            )
+            ),
+            leader.request,
         )
         asking.complete(fetch.handle(self.leader.context, asking))  # type: ignore[arg-type]
         self.session_id, self.session_epoch = asking.answer.session_id, self.session_epoch + 1
@@ -668,9 +668,10 @@ def consumer_is_told(leader: Leader, number: int, offset: int) -> int:
     wanted = FetchRequest.FetchPartition(partition=number, fetch_offset=offset, partition_max_bytes=1 << 20)
     topic = FetchRequest.FetchTopic(topic_id=ID, partitions=[wanted])
     asking = Asking(
-        FetchRequest(max_wait_ms=0, min_bytes=1, max_bytes=1 << 20, session_epoch=FINAL_EPOCH, topics=[topic])
+        FetchRequest(max_wait_ms=0, min_bytes=1, max_bytes=1 << 20, session_epoch=FINAL_EPOCH, topics=[topic]),
+        leader.request,
     )
-    asking.complete(fetch.handle(leader.context, asking))  # type: ignore[arg-type]
+    asking.complete(leader.handler(leader.context, asking.request))
     found: int = asking.answer.responses[0].partitions[0].error_code
     return found
 

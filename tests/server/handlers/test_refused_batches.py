@@ -2,7 +2,6 @@
 
 import errno
 from contextlib import contextmanager
-
 from types import SimpleNamespace
 
 import pytest
@@ -139,7 +138,7 @@ def refuse(producer, refusal, *numbers):
 def any_error(kind):
     def refusal(producer, patch):
         patch.setattr(Partition, "append_as_leader", raising(kind("refused")))
-            yield kind
+        yield kind
 
     refusal.__name__ = kind.__name__
     return refusal
