@@ -155,7 +155,7 @@ cdef class FetchPurgatory(Purgatory):
         self.sessions = {}
 
     def __len__(self):
-        return Purgatory.__len__(self) + len(self.sessions)
+        return len({*self.sessions, *(request for requests in self.watched.values() for request in requests)})
 
     cdef int add_fetch(self, fetch, Session session, long long timeout_ms) except -1:
         """Watches a fetch. With a session it waits for the partitions that are subscribed."""

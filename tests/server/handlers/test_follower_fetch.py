@@ -16,6 +16,7 @@ from kstore._native.requests.fetch import has_nothing_new
 from kstore._native.requests.fetch_session import FINAL_EPOCH, FULL_CHECK_MS, NO_SESSION, NOT_COMPARED
 from kstore.clock import ManualClock
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage
+from kstore.errors import TopicAuthorizationError
 from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
@@ -631,9 +632,9 @@ class Reader:
                 topics=topics,
                 rack_id="b",
             ),
-            leader.request,
+            self.leader.request,
         )
-        asking.complete(fetch.handle(self.leader.context, asking))  # type: ignore[arg-type]
+        asking.complete(self.leader.handler(self.leader.context, asking.request))
         self.session_id, self.session_epoch = asking.answer.session_id, self.session_epoch + 1
         return {
             each.partition_index: each.preferred_read_replica
@@ -714,3 +715,74 @@ def test_a_leader_alone_in_the_isr_returns_offset_out_of_range(leader: Leader) -
     assert consumer_is_told(leader, 7, 9) == NOT_LEADER_OR_FOLLOWER
     partition.leader.isr = frozenset({1})
     assert consumer_is_told(leader, 7, 9) == OFFSET_OUT_OF_RANGE
+
+
+class Consumer:
+    """Reads all partitions from offset 0 in a session, until they are idle."""
+
+    def __init__(self, leader: Leader) -> None:
+        self.leader = leader
+        self.session_id = self.session_epoch = 0
+        parts = [FetchRequest.FetchPartition(partition=number, partition_max_bytes=1 << 20) for number in range(MANY)]
+        self.session_id = self.ask(topics=[FetchRequest.FetchTopic(topic_id=ID, partitions=parts)]).answer.session_id
+        assert self.ask().answer.responses == []
+
+    def ask(self, **fields: Any) -> Asking:
+        session = {"session_id": self.session_id, "session_epoch": self.session_epoch}
+        asking = Asking(FetchRequest(**{"min_bytes": 1, "max_wait_ms": 0, **session, **fields}), self.leader.request)
+        self.session_epoch += 1
+        response = self.leader.handler(self.leader.context, asking.request)
+        if response is not PENDING:
+            asking.complete(response)
+        return asking
+
+
+def commit(leader: Leader, number: int) -> None:
+    """Appends one record that needs no follower, and does not end the turn."""
+    partition, data = leader.partitions[place(number)], bytearray(batch(b"new"))
+    partition.leader.isr, partition.leader.alive = frozenset({1}), {1}
+    leader.deliver(partition.append_as_leader(data, 0, len(data), required_acks=1, now_ms=leader.clock.now_ms())[1])
+
+
+def with_records(asking: Asking) -> list[int]:
+    return [each.partition_index for topic in asking.answer.responses for each in topic.partitions if each.records]
+
+
+def test_consumer_session_reads_only_the_partition_that_changed(leader: Leader, looks: list[int]) -> None:
+    consumer = Consumer(leader)
+    looks.clear()
+    commit(leader, 7)
+    assert with_records(consumer.ask()) == [7]
+    assert looks == [7]
+
+
+@pytest.mark.parametrize("is_evicted", [False, True])
+def test_waiting_consumer_gets_records_of_an_idle_partition(leader: Leader, is_evicted: bool) -> None:
+    consumer = Consumer(leader)
+    asking = consumer.ask(max_wait_ms=500)
+    if is_evicted:
+        leader.sessions.close(consumer.session_id)
+    assert (asking.answer, len(leader.fetches)) == (None, 1)
+    commit(leader, 7)
+    leader.deliver.end_turn()
+    assert with_records(asking) == [7]
+    assert (len(leader.fetches), leader.fetches.watched, leader.timers.callbacks) == (0, {}, [])
+
+
+def test_consumer_waits_until_its_partitions_together_have_min_bytes(leader: Leader) -> None:
+    asking = Consumer(leader).ask(max_wait_ms=500, min_bytes=len(batch(b"new")) + 1)
+    for number in (3, 7):
+        assert asking.answer is None
+        commit(leader, number)
+        leader.deliver.end_turn()
+    assert with_records(asking) == [3, 7]
+
+
+def test_full_check_denies_the_idle_partitions_of_a_consumer_without_read(leader: Leader) -> None:
+    leader.context.authorizer = Mock(is_enabled=True)
+    leader.handler = fetch.create_handler(leader.context)
+    consumer = Consumer(leader)
+    leader.context.authorizer.require.side_effect = TopicAuthorizationError("denied")
+    leader.clock.advance(FULL_CHECK_MS)
+    (topic,) = consumer.ask().answer.responses
+    assert [each.error_code for each in topic.partitions] == [TopicAuthorizationError.code] * MANY
