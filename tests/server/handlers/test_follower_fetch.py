@@ -2,7 +2,6 @@
 
 import asyncio
 import socket
-from collections import defaultdict
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
@@ -616,7 +615,6 @@ class Reader:
         self.leader = leader
         self.session_id = self.session_epoch = 0
         leader.context.config.replica_selector_class = RACK_AWARE_SELECTOR
-        leader.context.traffic = defaultdict(lambda: SimpleNamespace(fetches=0, failed_fetches=0, bytes_out=0))
 
     def fetch(self) -> dict[int, int]:
         """Returns the preferred read replica of each partition in the response."""
