@@ -1,13 +1,15 @@
 """A follower's check of the batches from its leader equals a check of one batch after the other."""
 
 import random
+from pathlib import Path
 
 import pytest
 
 from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.replicated import ReplicatedBatches
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
-from tests.log.build import NOW, batch
+from kstore.log.config import LogConfig
+from tests.log.build import NOW, batch, open_log
 
 ANY_EPOCH = 2**31 - 1
 
@@ -52,20 +54,28 @@ def test_the_same_is_found_as_in_one_batch_after_the_other(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_indexes_are_told_what_each_batch_would_tell_them(seed: int) -> None:
+def test_indexes_get_the_entries_that_each_batch_would_give_them(seed: int, tmp_path: Path) -> None:
     data = stream(seed)
-    since, interval, max_timestamp, offset_of_max = 100, 300, NOW - 10, 77
-    found = ReplicatedBatches(data, next_offset=0, max_leader_epoch=ANY_EPOCH)
-    told = found.index_points(5000, since, interval, max_timestamp, offset_of_max)
-    points = []
+    interval = 300
+    log = open_log(tmp_path, LogConfig(index_interval_bytes=interval))
+    log.append_as_follower(data, leader_epoch=ANY_EPOCH, now_ms=NOW)
+    since, max_timestamp, offset_of_max = 0, -1, -1
+    positions: list[tuple[int, int]] = []
+    times: dict[int, int] = {}
     for item in iter_batches(data):
         if item.max_timestamp > max_timestamp:
             max_timestamp, offset_of_max = item.max_timestamp, item.last_offset
         if since > interval:
-            points.append((item.last_offset, 5000 + item.position, max_timestamp, offset_of_max))
+            positions.append((item.last_offset, item.position))
+            times[max_timestamp] = offset_of_max
             since = 0
         since += item.size_in_bytes
-    assert told == (points, since, max_timestamp, offset_of_max)
+    segment = log.segments.active
+    assert [segment.offset_index.entry(n) for n in range(segment.offset_index.entries)] == positions
+    assert [segment.time_index.entry(n) for n in range(segment.time_index.entries)] == list(times.items())
+    assert (segment.max_timestamp, segment.max_timestamp_offset) == (max_timestamp, offset_of_max)
+    assert segment.bytes_since_index_entry == since
+    log.close()
 
 
 def test_every_bit_that_a_crc_covers_is_checked_in_every_batch() -> None:
@@ -95,7 +105,6 @@ def test_nothing_is_taken_of_nothing() -> None:
     found = ReplicatedBatches(b"", next_offset=5, max_leader_epoch=0)
     assert (found.size_in_bytes, found.first_offset, found.next_offset) == (0, -1, 5)
     assert (found.max_timestamp, found.last_leader_epoch, found.epochs, found.with_producer) == (-1, -1, [], [])
-    assert found.index_points(0, 7, 4096, -1, 0) == ([], 7, -1, 0)
 
 
 def test_a_length_or_a_format_that_no_batch_has_is_refused() -> None:
