@@ -24,7 +24,7 @@ from kstore.cluster.snapshot import SnapshotId, find_snapshots, remove_unfinishe
 from kstore.errors import DiskWaitError, KafkaError, RecordListTooLargeError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.dir_lock import DirLock
-from kstore.log.partition.append import COORDINATOR
+from kstore.log.partition.append import COORDINATOR, LogAppendInfo
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import fsync_directory
@@ -51,12 +51,12 @@ LOAN_BYTES_PER_RECORD = 128
 class MetadataWrite:
     """A pending change. Call `run` in any thread, then `MetadataLog.complete` in the thread that owns the log."""
 
-    __slots__ = ("image", "job", "size_in_bytes")
+    __slots__ = ("image", "info", "job")
 
-    def __init__(self, image: ClusterImage, job: FlushJob | None, size_in_bytes: int) -> None:
+    def __init__(self, image: ClusterImage, job: FlushJob | None, info: LogAppendInfo) -> None:
         self.image = image
         self.job = job
-        self.size_in_bytes = size_in_bytes
+        self.info = info
 
     def run(self) -> None:
         if self.job is not None:
@@ -298,26 +298,37 @@ class MetadataLog:
         try:
             job = self._log.begin_flush()
         except KafkaError:
-            # A full disk refused the index. The change is reported as failed, so the log must not keep it.
-            self._log.truncate_to(info.first_offset, now_ms=now_ms)
+            self._take_back(info.first_offset, now_ms)
             raise
         image = builder.build(offset=info.last_offset, epoch=self.epoch)
-        self._writing = MetadataWrite(image, job, len(data))
+        self._writing = MetadataWrite(image, job, info)
         return self._writing
 
     def complete(self, write: MetadataWrite, *, now_ms: int) -> None:
         """Adds a durable change to `image`.
 
-        Raises KafkaStorageError if the flush failed. The directory stays offline then.
+        Raises KafkaStorageError if the flush failed. The log is unchanged then, or its directory is offline.
         """
         assert write is self._writing, "a change is completed once"
         self._writing = None
         if write.job is not None:
-            self._log.complete_flush(write.job, now_ms=now_ms)
+            try:
+                self._log.complete_flush(write.job, now_ms=now_ms)
+            except KafkaError:
+                self._take_back(write.info.first_offset, now_ms)
+                raise
         self._log.maybe_increment_high_watermark(write.image.offset + 1)
         self._must_abort = False
-        self._unsnapshotted += write.size_in_bytes
+        self._unsnapshotted += write.info.size_in_bytes
         self.image = write.image
+
+    def _take_back(self, offset: int, now_ms: int) -> None:
+        """Removes a change that is reported as failed, because the next start would apply it. A full disk may have
+        refused its index entries or its leader epoch."""
+        try:
+            self._log.truncate_to(offset, now_ms=now_ms)
+        except KafkaError as error:
+            self.log_dir.fail("removing a refused change of the metadata", OSError(str(error)))
 
     def _lead(self) -> None:
         preparation = self.begin_preparation()

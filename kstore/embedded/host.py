@@ -323,8 +323,8 @@ class LocalHost(Guard):
             with self.lock:
                 self.check()
                 work = self.due()
-            if not work:
-                return
+                if not work and not self.logs.has_pending_retention:
+                    return
             for piece in work:
                 piece.run()
                 with self.lock:

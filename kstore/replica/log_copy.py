@@ -54,7 +54,8 @@ def append_to_copy(
     except KafkaError as error:
         if not restart_at_first_batch(copy, error, -1, now_ms=now_ms, wait=wait):
             raise
-        info = append()
+        # Wait for the disk now, because `truncate_copy` would move an empty copy back to the source's log start.
+        info = append(wait=True)
     copy.update_high_watermark(high_watermark)
     return info.size_in_bytes
 

@@ -159,8 +159,9 @@ class Tasks:
     def _run_group(self, group: list[Work], finished: list[Work]) -> None:
         """Runs in a thread, and adds the work that has run to `finished`."""
         for work in group:
-            if self._stopping:
-                return  # Logs are flushed when they are closed, and the next start finds what is left to delete.
+            # The next start finds what is left to delete. A flush has taken files from its log, so it has to run.
+            if self._stopping and not isinstance(work, FlushWork):
+                continue
             with isolated("running %s", type(work).__name__):
                 if isinstance(work, FlushWork):
                     self._context.flusher.run_measured(work)

@@ -15,6 +15,7 @@ from kstore.cluster.metadata_log import MetadataLog
 from kstore.cluster.quorum_state import QuorumState, read_quorum_state, write_quorum_state
 from kstore.cluster.snapshot import SnapshotId, find_snapshots
 from kstore.errors import ConfigError, CorruptRecordError, KafkaStorageError, RecordListTooLargeError
+from kstore.log.partition.leader_epoch import EpochWrite
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import uuid_from_text
 from kstore.protocol.messages import metadata_records as kinds
@@ -367,6 +368,26 @@ def test_change_succeeds_after_a_full_disk_refused_one(tmp_path: Path, monkeypat
     assert set(image.topics) == {"topic-1", "topic-3"}
     metadata.close(now_ms=NOW)
     assert start(tmp_path).image == image
+
+
+def test_change_whose_epoch_found_no_space_does_not_return_at_the_next_start(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    metadata = start(tmp_path)
+    write(metadata, *topic(1))
+    metadata.close(now_ms=NOW)
+    metadata = start(tmp_path)
+
+    def full(_write: EpochWrite) -> None:
+        raise OSError(errno.ENOSPC, "No space left")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(EpochWrite, "run", full)
+        with pytest.raises(KafkaStorageError):
+            write(metadata, *topic(2))
+    assert set(write(metadata, *topic(3)).topics) == {"topic-1", "topic-3"}
+    metadata.close(now_ms=NOW)
+    assert set(start(tmp_path).image.topics) == {"topic-1", "topic-3"}
 
 
 @pytest.mark.parametrize("name", KRAFT)

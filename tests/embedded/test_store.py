@@ -239,3 +239,15 @@ print(sorted(os.listdir(sys.argv[1])).count(".kafka_cleanshutdown"))
         tmp_path,
     )
     assert done.stdout.splitlines() == ["refused"] * 3 + ["1"]
+
+
+def test_one_tend_applies_retention_to_all_partitions(tmp_path: Path) -> None:
+    clock = kstore.ManualClock(NOW)
+    with kstore.LogStore.open(tmp_path / "data", clock=clock, background=False) as store:
+        store.create("orders", partitions=100, retention_ms=1000)
+        logs = [store.log("orders", number) for number in range(100)]
+        for log in logs:
+            log.append(b"old")
+        clock.advance(hours=1)
+        store.tend()
+        assert [log.start_offset for log in logs] == [1] * 100

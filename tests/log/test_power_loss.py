@@ -461,3 +461,15 @@ def test_stop_syncs_only_the_files_that_have_changed() -> None:
     log.memory.syncs.clear()
     stopped_and_started(log, NOW)
     assert log.memory.syncs == [f"{0:020}.log", f"{0:020}.index", f"{0:020}.timeindex"]
+
+
+def test_truncated_records_do_not_return_beside_a_new_segment() -> None:
+    log = MemoryLog.create(TP, LogConfig(), now_ms=NOW)
+    for _ in range(4):
+        append(log, batch())
+    log.flush(now_ms=NOW)
+    log.truncate_to(2, now_ms=NOW, wait=False)
+    assert log.postpone_roll()
+    log.roll(now_ms=NOW)
+    log.memory.sync()
+    assert [segment.size for segment in log.crash(now_ms=NOW).segments] == [2 * SIZE, 0]

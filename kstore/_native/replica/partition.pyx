@@ -29,9 +29,13 @@ cdef class PartitionCore:
         cdef LeaderCore leader = self.require_leader(-1)
         if self.awaits_epoch:
             raise KafkaStorageError(f"{self.topic_partition} needs a new leader epoch, which the full disk has refused")
-        if origin == COORDINATOR and self.log.log_dir.space.is_short:
+        space = self.log.log_dir.space
+        if origin == COORDINATOR and space.is_short:
             with self.coordinator_loan(size):
                 return leader.append(buffer, position, size, required_acks, now_ms, wait, checked, origin)
+        if space.loans:
+            # A thread is using the reserve. Records would take its space, and the reserve could not be filled again.
+            raise KafkaStorageError(f"{self.topic_partition}: no space left on the disk")
         return leader.append(buffer, position, size, required_acks, now_ms, wait, checked, origin)
 
     cpdef tuple append_as_follower(

@@ -27,7 +27,7 @@ class IdleSegments:
         for log in logs:
             if log.config.compact and log.log_dir.failure is None:
                 with isolated("%s: rolling an idle segment", log.topic_partition):
-                    if self._is_due(log, now_ms, monotonic_ms) and rolls < ROLLS_PER_CHECK:
+                    if self._is_due(log, now_ms, monotonic_ms) and rolls < ROLLS_PER_CHECK and not log.postpone_roll():
                         with suppress(KafkaStorageError):  # logged by the log directory, and tried again
                             log.roll(now_ms=now_ms)
                             rolls += 1

@@ -375,6 +375,9 @@ class LogManager(LogTable):
             work.complete(now_ms)
 
         run_all([partial(flush, work) for work in closing], CLOSING_THREADS, "flushed")
+        for work in closing:
+            if work.job.error is not None:
+                not_closed.setdefault(work.log.log_dir, f"flushing {work.log.topic_partition}: {work.job.error}")
         for log_dir in self.live_dirs:
             try:
                 self._close_dir(log_dir, is_clean=log_dir not in not_closed)

@@ -10,6 +10,7 @@ from kstore.log.storage.checkpoint_file import LEADER_EPOCH_CHECKPOINT
 from kstore.log.storage.directory import PARTITION_METADATA
 from kstore.log.storage.disk_space import BLOCK_BYTES, SMALL_LOAN_BYTES
 from kstore.log.storage.files import RecordsFile
+from kstore.log.storage.log_dir import DISK_FAILURE_ERRNOS
 from kstore.log.storage.offset_checkpoint import Replacement
 
 
@@ -74,7 +75,8 @@ class FlushJob:
             except OSError as error:
                 self.error = error
                 # The owner of the log judges a failed write, because the partition may have been deleted since.
-                if not self.is_writing:
+                # A broken disk goes offline before the next job gets the lock.
+                if not self.is_writing or error.errno in DISK_FAILURE_ERRNOS:
                     self.log_dir.sync_error(f"flushing {self.directory.path}", error)
 
     def _sync_files(self) -> None:

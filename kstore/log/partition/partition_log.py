@@ -10,7 +10,7 @@ import logging
 from itertools import pairwise
 
 from kstore._native.log.log import HIGH_WATERMARK, LOG_END, TXN_COMMITTED, FetchData
-from kstore.errors import InconsistentTopicIdError, NotCachedError
+from kstore.errors import CorruptRecordError, InconsistentTopicIdError, NotCachedError
 from kstore.log.config import LogConfig
 from kstore.log.partition import flush, log_reader, rolling, wrong_offsets
 from kstore.log.partition.flush import wait_for_disk
@@ -69,6 +69,7 @@ class PartitionLog(LogState):
     warmup_view = log_reader.warmup_view
 
     wrong_offset_error = wrong_offsets.wrong_offset_error
+    postpone_roll = rolling.postpone_roll
     roll = rolling.roll
     roll_for = rolling.roll_for
     skip_to = rolling.skip_to
@@ -124,6 +125,9 @@ class PartitionLog(LogState):
         if loaded.is_new or loaded.recovered_from_crash:
             # A process that was killed may not have synced the files that it created.
             log.durability.require_own_name(log_dir)
+        if loaded.recovered_from_crash:
+            # The same holds for its last truncation, and recovery may have made another one.
+            log.durability.cut_segment = log._active
         if loaded.is_new:
             log_dir.unsynced_partitions[topic_partition] = None
         if topic_id is not None:
@@ -156,6 +160,7 @@ class PartitionLog(LogState):
         try:
             self.directory.replace_file(PARTITION_METADATA, content, sync=False)
         except OSError as error:
+            self.durability.topic_id_file = content  # The first append waits for another attempt.
             raise self.log_dir.io_error(f"writing partition metadata of {self.topic_partition}", error) from error
 
     def assign_epoch_start_offset(self, leader_epoch: int, offset: int) -> None:
@@ -278,6 +283,8 @@ class PartitionLog(LogState):
         if sealed:
             self.maybe_increment_log_start_offset(ends[sealed - 1])
             self._remove_segments(segments[:sealed], now_ms)
+        if sealed < verdict.segments and not wait and self.postpone_roll():
+            return sealed
         if sealed < verdict.segments:
             # Roll and delete the active segment last, because rolling needs space, which a full disk may have only now.
             with self.log_dir.space.loan():
@@ -380,10 +387,14 @@ class PartitionLog(LogState):
                 # The later segments must be gone for good before this one is cut, or a crash would leave a gap.
                 self._remove_segments(above, now_ms)
                 self._require_names()
-                if not wait:
+                try:
                     self._truncate(above[0].base_offset, now_ms)
+                except CorruptRecordError:
+                    wait = True  # The segment is damaged behind `offset`, so the log cannot end there meanwhile.
                 wait_for_disk(self, wait)
             self._truncate(offset, now_ms)
+        if wait:
+            wait_for_disk(self, wait)
         return True
 
     def _truncate(self, offset: int, now_ms: int) -> None:
@@ -521,6 +532,8 @@ class PartitionLog(LogState):
         self.durability.on_names_changed()
         if closed.durability.is_blocking:
             self.durability.require_identity()
+        if closed.durability.cut_segment is not None:
+            self.durability.cut_segment = self._active
         self.log_dir.unsynced_partitions[self.topic_partition] = None
         if job is not None:
             sealed = [self.segments.get(segment.base_offset) for segment in job.sealed]

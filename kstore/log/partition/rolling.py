@@ -1,11 +1,14 @@
 """Rolling a log: the active segment is sealed, and a new one takes its place (UnifiedLog.roll).
 
-A roll waits for no fsync. It leaves the partition in `unflushed_partitions` for the next flush.
+A roll leaves the partition in `unflushed_partitions` for the next flush. It waits only for a truncation that is not
+synced yet, because a power loss could bring the old records back beside the new segment. An append has waited for that
+before, and background tasks ask `postpone_roll`.
 """
 
 import logging
 
 from kstore.errors import RecordListTooLargeError
+from kstore.log.partition.flush import wait_for_disk
 from kstore.log.partition.log_state import LogState
 from kstore.log.producers.producer_replay import take_snapshot
 from kstore.log.segment.segment import Segment, create_segment
@@ -23,6 +26,14 @@ def roll_for(log: LogState, size: int, first_offset: int, now_ms: int) -> Segmen
     return roll(log, now_ms=now_ms, expected_next_offset=first_offset)
 
 
+def postpone_roll(log: LogState) -> bool:
+    """True if a roll would wait for the disk. A background task then syncs the log."""
+    if log.durability.cut_segment is None:
+        return False
+    log.log_dir.unsynced_partitions[log.topic_partition] = None
+    return True
+
+
 def roll(log: LogState, *, now_ms: int, expected_next_offset: int = 0) -> Segment:
     """Seals the active segment and creates the next one. Raises KafkaStorageError."""
     new_offset = max(expected_next_offset, log.log_end_offset)
@@ -34,6 +45,8 @@ def roll(log: LogState, *, now_ms: int, expected_next_offset: int = 0) -> Segmen
             f"{log.topic_partition}: cannot roll to offset {new_offset}, below the active segment's"
             f" {active.base_offset}"
         )
+    if log.durability.cut_segment is not None:
+        wait_for_disk(log, wait=True)
     try:
         for suffix in SEGMENT_SUFFIXES:
             if log.directory.delete(file_name(new_offset, suffix)):

@@ -60,14 +60,15 @@ class DiskSpace:
     """The space of one log directory. Any thread may call its methods, and they raise no OSError.
 
     `is_full` is the result of the last measurement. `was_refused` is true if a write has found no space since then.
+    `loans` counts the loans for which a part of the reserve is free now.
     """
 
-    __slots__ = ("_loans", "_lock", "_path", "_wanted", "is_full", "was_refused")
+    __slots__ = ("_lock", "_path", "_wanted", "is_full", "loans", "was_refused")
 
     def __init__(self, path: str) -> None:
         self._path = path
         self._lock = Lock()
-        self._loans = 0
+        self.loans = 0
         self._wanted = 0
         self.is_full = False
         self.was_refused = False
@@ -84,7 +85,7 @@ class DiskSpace:
     def measure(self, reserve_bytes: int) -> bool:
         """Fills the reserve up to `reserve_bytes`, and returns whether the disk is full. It may wait for the disk."""
         with self._lock:
-            if self._loans:
+            if self.loans:
                 return self.is_full  # lent space would look free
             was_short, self.was_refused = self.is_short, False
             size = FileSystemSize(self._path)
@@ -107,7 +108,7 @@ class DiskSpace:
             if reserved:
                 with self._lock:
                     self._fill(reserved)
-                    self._loans -= 1
+                    self.loans -= 1
 
     def _lend(self, size: int | None) -> int:
         """Returns the size of the reserve before the loan, or 0 if nothing was lent."""
@@ -122,7 +123,7 @@ class DiskSpace:
                 os.truncate(os.path.join(self._path, RESERVE_FILE), max(0, reserved - size))
             except OSError:
                 return 0
-            self._loans += bool(reserved)
+            self.loans += bool(reserved)
         return reserved
 
     def _reserved(self) -> int:

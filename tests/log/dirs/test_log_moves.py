@@ -20,7 +20,6 @@ from kstore.log.storage.log_dir import CHECKPOINTS
 from kstore.model import TopicPartition
 from kstore.replica.log_copy import (
     ANY_EPOCH,
-    append_as_follower,
     append_to_copy,
     bytes_behind,
     skip_compacted_end,
@@ -57,7 +56,7 @@ def copy_all(source: PartitionLog, copy: PartitionLog) -> None:
     while copy.log_end_offset < source.log_end_offset:
         records = source.read(copy.log_end_offset, max_bytes=100).records
         data = records if isinstance(records, bytes) else records.read()
-        append_as_follower(copy, data, leader_epoch=ANY_EPOCH, now_ms=NOW)
+        copy.append_as_follower(data, leader_epoch=ANY_EPOCH, now_ms=NOW)
 
 
 def move(manager: LogManager, to: Path) -> PartitionLog:
@@ -99,7 +98,7 @@ def test_moved_replica_keeps_its_cleaner_checkpoint(manager: LogManager, tmp_pat
 def test_copy_of_a_replica_continues_after_a_crash(manager: LogManager, tmp_path: Path, managers: MakeManager) -> None:
     copy = manager.moves.begin(TP, str(tmp_path / "b"), NOW)
     assert copy is not None
-    append_as_follower(copy, manager.logs[TP].read(0, max_bytes=1).records.read(), leader_epoch=ANY_EPOCH, now_ms=NOW)
+    copy.append_as_follower(manager.logs[TP].read(0, max_bytes=1).records.read(), leader_epoch=ANY_EPOCH, now_ms=NOW)
     assert (names(tmp_path / "a"), names(tmp_path / "b")) == (["topic-0"], ["topic-0.future"])
     manager.close_handles()
     again = managers(tmp_path / "a", tmp_path / "b")
@@ -118,7 +117,7 @@ def test_copy_restarts_if_its_replica_may_have_been_compacted(
     """If the replica was compacted meanwhile, it may have lost tombstones for records that the copy still has."""
     copy = manager.moves.begin(TP, str(tmp_path / "b"), NOW)
     assert copy is not None
-    append_as_follower(copy, manager.logs[TP].read(0, max_bytes=1).records.read(), leader_epoch=ANY_EPOCH, now_ms=NOW)
+    copy.append_as_follower(manager.logs[TP].read(0, max_bytes=1).records.read(), leader_epoch=ANY_EPOCH, now_ms=NOW)
     manager.close_handles()
     if cleaned_up_to is not None:
         write_offsets(str(tmp_path / "a" / CLEANER_OFFSET_CHECKPOINT), {TP: cleaned_up_to})
@@ -414,7 +413,7 @@ def test_copy_keeps_a_gap_at_the_log_end(
     copy = manager.moves.begin(TP, str(tmp_path / "b"), NOW)
     assert copy is not None
     while records := source.read(copy.log_end_offset, max_bytes=100).records:
-        append_as_follower(copy, bytes(records.read()), leader_epoch=ANY_EPOCH, now_ms=NOW)
+        copy.append_as_follower(bytes(records.read()), leader_epoch=ANY_EPOCH, now_ms=NOW)
     assert (copy.log_end_offset, bytes_behind(source, copy)) == (5, 0)
     skip_compacted_end(source, copy, now_ms=NOW)
     truncate_copy(source, copy, now_ms=NOW)

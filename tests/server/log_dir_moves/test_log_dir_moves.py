@@ -456,3 +456,15 @@ def test_topic_id_of_an_empty_replica_is_durable_before_the_move(
     ask(broker, [0], str(there))
     broker.wait_for(lambda app: directory_of(app, "t") == str(there))
     assert is_durable == [True]
+
+
+def test_replica_moves_if_its_log_start_lies_inside_a_batch(start: Any, tmp_path: Path) -> None:
+    client = (broker := start()).connect()
+    client.create_topic("t")
+    client.produce("t", batch(b"a", b"b", b"c"))
+    there = other_than(broker, "t", tmp_path)
+    broker.call(lambda app: app.context.replicas.get("t", 0).delete_records(1))
+    assert move(client, "t", there) == NONE
+    broker.wait_for(lambda app: directory_of(app, "t") == str(there))
+    assert broker.call(lambda app: app.context.replicas.get("t", 0).log.log_start_offset) == 1
+    assert client.produce("t", batch(b"d")).base_offset == 3
