@@ -147,7 +147,9 @@ def test_offsets_are_committed_with_half_of_the_reserve(server: KstoreServer, di
         eventually(lambda: commit(client), wanted=lambda code: code == NONE)
         fill(disk / "filler")
         assert client.produce("large", LARGE).error_code == STORAGE_ERROR
-        assert 100 < next(number for number in range(1000) if commit(client) != NONE) < 200
+        # A thread that ends its own loan may take the space of a single commit.
+        refused = (number for number in range(1000) if all(commit(client) != NONE for _ in range(3)))
+        assert 100 < next(refused) < 200
         assert delete_topic(client) == NONE
 
 

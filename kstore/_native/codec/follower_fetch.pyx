@@ -115,11 +115,15 @@ cdef int write_topics(Writer *w, dict topics, FollowerFetchRequest request, bint
 cdef class FetchedPartition:
     """The fields of one partition in a response that a follower needs. `records` is a view of the receive buffer."""
 
+    def __repr__(self):
+        return f"FetchedPartition({self.partition_index}, error_code={self.error_code}, {len(self.records)} bytes)"
+
 
 @cython.final
 @cython.freelist(4)
 cdef class FollowerFetchResponse:
-    pass
+    def __repr__(self):
+        return f"FollowerFetchResponse(error_code={self.error_code}, partitions={self.partitions})"
 
 
 cpdef FollowerFetchResponse decode_fetch_response(object buffer, Py_ssize_t position, Py_ssize_t limit):

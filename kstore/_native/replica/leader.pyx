@@ -164,7 +164,9 @@ cdef class LeaderCore:
 
     # --- followers ---
 
-    cpdef ReplicaState check_replica(self, int32_t replica_id, int64_t broker_epoch=-1, int32_t current_leader_epoch=-1):
+    cpdef ReplicaState check_replica(
+        self, int32_t replica_id, int64_t broker_epoch=-1, int32_t current_leader_epoch=-1
+    ):
         """The state of a follower.
 
         Raises NotLeaderOrFollowerError for a broker that has no replica, or that fetches with the broker epoch of an

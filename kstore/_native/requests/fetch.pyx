@@ -74,7 +74,7 @@ cdef class FetchHandlerCore:
         return fetch.start(self, request, payload, opened)
 
     cdef object refusal_of_follower(self, Request request, FetchPayload payload):
-        """Asks `refuse_unless_broker`. Without an authorizer its decision only depends on listener and configuration."""
+        """Asks `refuse_unless_broker`. Without an authorizer it depends only on listener and configuration."""
         config, listener = self.context.config, request.connection.listener_name
         if config is self.checked_config and listener is self.checked_listener and not self.has_authorizer:
             return None

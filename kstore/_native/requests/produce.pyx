@@ -9,7 +9,7 @@ from cpython.bytearray cimport PyByteArray_AS_STRING
 from libc.stdint cimport int64_t, uint8_t
 
 from kstore._native.buffer cimport bytes_ptr
-from kstore._native.codec.produce_fetch cimport ProducePayload, ProduceResult, encode_produce_response, read_produce
+from kstore._native.codec.produce_fetch cimport ProduceResult, encode_produce_response, read_produce
 from kstore._native.libkstore cimport (
     KS_BATCH_ATTRIBUTES,
     KS_BATCH_HEADER_SIZE,

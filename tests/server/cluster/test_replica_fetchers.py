@@ -120,7 +120,7 @@ class Fetching(FetchTask):
         self.quota = context.replicas.quotas.follower
         self.fetcher.add(partition)
 
-    async def _send(self, request: Any) -> Any:
+    async def _fetch_series(self, first: Any) -> Any:
         self.asked += 1
         raise BrokerUnreachableError("nobody is there")
 

@@ -11,6 +11,7 @@ from kstore.model import EARLIEST_TIMESTAMP, TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.protocol.messages.list_offsets import ListOffsetsResponse
 from kstore.server.controller.log_end_query import find_log_ends
+from tests.replica.pair import as_received
 
 KEY = TopicPartition("orders", 0)
 ID = bytes(15) + b"\x07"
@@ -46,8 +47,10 @@ class Replica:
         else:
             epoch = max(known) if known else part.last_fetched_epoch
             answer.diverging_epoch = FetchResponse.EpochEndOffset(epoch=epoch, end_offset=self.epochs.get(epoch, 0))
-        return FetchResponse(
-            responses=[FetchResponse.FetchableTopicResponse(topic_id=topic.topic_id, partitions=[answer])]
+        return as_received(
+            FetchResponse(
+                responses=[FetchResponse.FetchableTopicResponse(topic_id=topic.topic_id, partitions=[answer])]
+            )
         )
 
 

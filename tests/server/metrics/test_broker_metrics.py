@@ -14,6 +14,7 @@ from tests.embedded.programs import run_program
 from tests.fix_broker import batch, fetch_request, produce_request
 from tests.server.handlers.members import Member
 from tests.server.transactions.test_transactions import TransactionalProducer
+from tests.zk.members import eventually
 
 # (name of a sample, labels) -> value
 Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]
@@ -219,10 +220,11 @@ def test_transactional_ids_are_counted_by_state_with_the_age_of_the_oldest_open_
         assert ask("kstore_transactional_ids", state="Empty") == 1
         assert ask(age) == 20
         producers[0].end(commit=True)
-        assert ask("kstore_transactional_ids", state="CompleteCommit") == 1
+        # The marker is the first record of its partition, so it may wait for the disk.
+        eventually(lambda: ask("kstore_transactional_ids", state="CompleteCommit"), wanted=lambda count: count == 1)
         assert ask(age) == 10
         producers[1].end(commit=False)
-        assert ask(age) == 0
+        eventually(lambda: ask(age), wanted=lambda seconds: seconds == 0)
     assert ask("kafka_coordinator_transaction_transactionmarkerchannelmanager_logappendretryqueuesize") == 0
 
 
