@@ -148,7 +148,8 @@ def extension(source: str) -> Extension:
         [source],
         include_dirs=["src"],
         depends=core_headers + core_sources,
-        extra_compile_args=["-D_GNU_SOURCE", *optimize, *sanitizers],
+        # Most of the time goes into short calls of libpython, which -fno-plt makes direct.
+        extra_compile_args=["-D_GNU_SOURCE", "-fno-plt", *optimize, *sanitizers],
         extra_link_args=sanitizers,
     )
 

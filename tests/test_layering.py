@@ -153,3 +153,10 @@ def test_lower_layers_use_no_sockets_and_no_event_loop(source: Path) -> None:
         return
     used = {imported.split(".")[0] for imported in imported_names(source)}
     assert not used & TOP_ONLY
+
+
+def test_lower_layers_do_not_use_the_native_packages_of_the_server() -> None:
+    of_server = ("kstore._native.network", "kstore._native.requests")
+    users = {module_name(each) for each in SOURCES if any(name.startswith(of_server) for name in imports_of(each))}
+    outside = {name.split(".")[1] for name in users if not name.startswith(of_server)}
+    assert min(layers()[name] for name in outside) == layers()["server"]

@@ -45,17 +45,22 @@ cdef class LogCore:
     cdef public int64_t high_watermark
     cdef public int64_t log_end_offset
     cdef public int64_t recovery_point
-    cdef public int64_t _flush_messages
     cdef public bint _unsynced
     cdef public bint _has_aborted
     cdef public object topic_id
     cdef public object topic_partition
-    cdef public object config
     cdef public object log_dir
     cdef public object leader_epoch_cache
     cdef public ProducerStateCore producer_state
     cdef public SegmentCore _active
     cdef public AppendRulesCore _rules
+
+    # `config`, and what each append or fetch needs of it.
+    cdef object log_config
+    cdef int64_t flush_messages
+    cdef int64_t min_insync_replicas
+    cdef bint has_leader_throttle
+    cdef bint has_follower_throttle
 
     # Positions that save a read the search: the log end, the last bound below it, and the end of the last read that
     # reached its bound.

@@ -129,6 +129,18 @@ cdef class LogCore:
         self.read_end = LogPosition()
         self.first_unstable_position = LogPosition()
 
+    @property
+    def config(self):
+        return self.log_config
+
+    @config.setter
+    def config(self, config):
+        self.flush_messages = config.flush_messages
+        self.min_insync_replicas = config.min_insync_replicas
+        self.has_leader_throttle = bool(config.leader_replication_throttled_replicas)
+        self.has_follower_throttle = bool(config.follower_replication_throttled_replicas)
+        self.log_config = config
+
     # --- offsets ---
 
     @property
@@ -146,7 +158,7 @@ cdef class LogCore:
         return self.needs_flush()
 
     cdef bint needs_flush(self) noexcept:
-        return self.log_end_offset - self.recovery_point >= self._flush_messages
+        return self.log_end_offset - self.recovery_point >= self.flush_messages
 
     cdef int check_online(self) except -1:
         if self.log_dir.failure is not None:

@@ -173,7 +173,7 @@ cdef class FetcherCore:
         if partition.log.log_dir.space.is_full and not state.reports_start:
             self.on_full_disk(state, monotonic_ms)
             return False
-        if partition.log.config.follower_replication_throttled_replicas and state.lag != 0:
+        if partition.log.has_follower_throttle and state.lag != 0:
             return not self.is_throttled(partition, monotonic_ms)
         return True
 
@@ -223,7 +223,6 @@ cdef class FetcherCore:
                 continue
             if state.offset != requested.offset or partition.leader_epoch != state.leader_epoch:
                 continue
-            self._changed[key] = None
             effects += self.apply(partition, state, data, now_ms, monotonic_ms)
             if self._session.epoch == FULL and data.records and key in self.fetch_states:
                 # Fetch it last next time, so that the size limit of a response starves no partition. Within a session
@@ -239,6 +238,7 @@ cdef class FetcherCore:
     ):
         """Applies the response for one partition. Never raises, because one partition must not stop the others."""
         if data.error_code:
+            self._changed[partition.topic_partition] = None
             self.on_partition_error(partition, state, data.error_code, monotonic_ms)
             return ()
         try:
@@ -248,6 +248,7 @@ cdef class FetcherCore:
             self.truncate(partition, state, data, now_ms)
         except Exception as error:
             self.on_append_error(partition, state, data, error, monotonic_ms)
+        self._changed[partition.topic_partition] = None
         return ()
 
     cdef tuple append(
@@ -258,16 +259,20 @@ cdef class FetcherCore:
         cdef int64_t start_offset = log.log_start_offset
         if state.offset != log.log_end_offset:
             raise AssertionError(f"{log} was fetched from {state.offset}, not from its end")
-        records = b"" if log.log_dir.space.is_full else data.records
+        records = b"" if not data.records or log.log_dir.space.is_full else data.records
         effects = partition.append_as_follower(
             records, state.leader_epoch, data.high_watermark, data.log_start_offset, now_ms, False
         )
+        # Many responses have only a new high watermark, which changes nothing for the next request.
+        if data.records or state.reports_start or log.has_follower_throttle or log.log_start_offset != start_offset:
+            self._changed[partition.topic_partition] = None
         state.offset = log.log_end_offset
         state.reports_start &= log.log_start_offset != start_offset
         state.lag = max(0, data.high_watermark - state.offset)
         if log.needs_flush():
             self._unflushed[partition.topic_partition] = partition
+            self._changed[partition.topic_partition] = None
         self.bytes_in += len(records)
-        if log.config.follower_replication_throttled_replicas:
+        if log.has_follower_throttle:
             self.count_for_throttle(partition, len(records), monotonic_ms)
         return effects

@@ -152,7 +152,7 @@ cdef class LeaderCore:
 
     cpdef Py_ssize_t min_isr(self) except -1:
         """`min.insync.replicas`, limited to the number of replicas (Partition.scala, effectiveMinIsr)."""
-        return min(<Py_ssize_t>self.log.config.min_insync_replicas, len(self.replicas))
+        return min(self.log.min_insync_replicas, len(self.replicas))
 
     cpdef bint has_min_isr(self) except -1:
         """True if an append with acks=all may be accepted (rule acks-all)."""

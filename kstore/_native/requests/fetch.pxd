@@ -12,6 +12,7 @@ from kstore._native.requests.turn_changes cimport TurnChanges
 
 cdef class FetchHandlerCore:
     cdef readonly object context
+    cdef object replicas
     cdef dict partitions
     cdef object clock
     cdef FetchSessions sessions

@@ -47,6 +47,7 @@ cdef enum:
 cdef class FetchHandlerCore:
     def __init__(self, context):
         self.context = context
+        self.replicas = context.replicas
         self.partitions = context.replicas.partitions
         self.clock = context.clock
         self.sessions = context.fetch_sessions
@@ -170,7 +171,11 @@ cdef class Fetch:
             if wanted.topic_id is not self.topic_id:
                 self.topic_id, self.topic = wanted.topic_id, self.handler.context.topics.name_of(wanted.topic_id)
             wanted.set_topic(self.topic)
-        return self.handler.partitions.get(wanted.topic_partition)
+        cdef PartitionCore partition = self.handler.partitions.get(wanted.topic_partition)
+        if partition is not None:
+            # Dictionaries find the same object faster than an equal one.
+            wanted.topic_partition = partition.topic_partition
+        return partition
 
     cdef FetchResult read_partition(self, PartitionCore partition, FetchPartition wanted, bint wait):
         """Reads one partition. Raises the KafkaError for the response, and NotCachedError."""
@@ -466,16 +471,14 @@ cdef class FollowerFetch(Fetch):
         return self.handler.changes.deliver(effects)
 
     cdef bint is_throttled(self, PartitionCore partition) except -1:
-        if not partition.log.config.leader_replication_throttled_replicas:
-            return False
-        return self.handler.is_throttled(partition, self.payload.replica_id)
+        return partition.log.has_leader_throttle and self.handler.is_throttled(partition, self.payload.replica_id)
 
     cdef int count(self, FetchPartition wanted, FetchResult result) except -1:
         cdef PartitionCore partition
         if result.size:
-            self.handler.context.replicas.bytes_out += result.size
+            self.handler.replicas.bytes_out += result.size
             partition = self.handler.partitions[wanted.topic_partition]
-            if partition.log.config.leader_replication_throttled_replicas:
+            if partition.log.has_leader_throttle:
                 self.handler.count_for_throttle(partition, result.size)
         return 0
 

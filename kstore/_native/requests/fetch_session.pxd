@@ -8,7 +8,7 @@ cdef class FetchPartition:
     cdef readonly tuple key
     # The topic is None until its id is looked up, and `topic_partition` until then too.
     cdef readonly object topic
-    cdef readonly tuple topic_partition
+    cdef readonly object topic_partition
     cdef public object topic_id
     cdef public int32_t partition
     cdef public int32_t current_leader_epoch
@@ -21,6 +21,7 @@ cdef class FetchPartition:
     cdef public int64_t sent_high_watermark
     cdef public int64_t sent_log_start_offset
     cdef readonly bint is_subscribed
+    cdef bint is_active
     # A session reads its partitions in this order.
     cdef int64_t order
     # The bytes that a waiting fetch found at its last look.
@@ -39,6 +40,7 @@ cdef class Session:
     cdef readonly int64_t created_ms
     cdef readonly int64_t used_ms
     cdef readonly tuple replica
+    cdef readonly bint is_follower
     # The partitions to read; all others are idle.
     cdef readonly dict active
     # The fetch that waits in the purgatory, or None.
@@ -51,6 +53,8 @@ cdef class Session:
     cdef int on_request(self, tuple replica, int64_t monotonic_ms) except -1
     cdef int check_all_if_due(self, int64_t monotonic_ms) except -1
     cdef int update(self, topic, topic_id, tuple key, tuple fields) except -1
+    cdef int activate(self, FetchPartition partition) except -1
+    cdef int activate_all(self) except -1
     cdef int forget(self, tuple key) except -1
     cpdef void move_to_end(self, FetchPartition partition)
     cpdef int deactivate(self, FetchPartition partition) except -1

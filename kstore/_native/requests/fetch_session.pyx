@@ -109,17 +109,15 @@ cdef class Session:
         self.id = id
         self.epoch = next_epoch(INITIAL_EPOCH)
         self.partitions = partitions
-        self.active = dict(partitions)
+        self.active = {}
         self.replica = replica
+        self.is_follower = replica != NO_REPLICA
         self.subscriptions = subscriptions
         self.uses_topic_ids = uses_topic_ids
         self.created_ms = self.used_ms = self.fully_checked_ms = monotonic_ms
         for partition in partitions.values():
             self.move_to_end(partition)
-
-    @property
-    def is_follower(self):
-        return self.replica != NO_REPLICA
+        self.activate_all()
 
     cdef int on_request(self, tuple replica, int64_t monotonic_ms) except -1:
         self.epoch = next_epoch(self.epoch)
@@ -132,7 +130,7 @@ cdef class Session:
     cdef int check_all_if_due(self, int64_t monotonic_ms) except -1:
         if monotonic_ms - self.fully_checked_ms >= FULL_CHECK_MS:
             self.fully_checked_ms = monotonic_ms
-            self.active.update(self.partitions)
+            self.activate_all()
         return 0
 
     cdef int update(self, topic, topic_id, tuple key, tuple fields) except -1:
@@ -142,7 +140,18 @@ cdef class Session:
             self.move_to_end(partition)
         else:
             partition.update(fields)
-        self.active[partition.key] = partition
+        return self.activate(partition)
+
+    cdef int activate(self, FetchPartition partition) except -1:
+        """Makes the next fetch read the partition, because it may have changed."""
+        if not partition.is_active:
+            partition.is_active = True
+            self.active[partition.key] = partition
+        return 0
+
+    cdef int activate_all(self) except -1:
+        for partition in self.partitions.values():
+            self.activate(partition)
         return 0
 
     cdef int forget(self, tuple key) except -1:
@@ -162,6 +171,7 @@ cdef class Session:
         partition.available = 0  # it adds nothing to the sum of a waiting fetch
         if self.is_closed:
             return 0
+        partition.is_active = False
         self.active.pop(partition.key, None)
         return self.subscribe(partition)
 
@@ -187,7 +197,7 @@ cdef class Session:
         # A fetch of this session may still subscribe, to an unused dictionary. So it has to read all partitions.
         self.is_closed = True
         self.subscriptions = {}
-        self.active.update(self.partitions)
+        self.activate_all()
         fetch, self.delayed_fetch = self.delayed_fetch, None
         if fetch is not None:
             fetch.on_session_closed()

@@ -174,30 +174,35 @@ cdef class FetchPurgatory(Purgatory):
     cpdef list activate(self, topic_partition):
         cdef FetchPartition partition
         cdef Session session
-        cdef list waiting = []
+        cdef list waiting = [], unused = None
         cdef dict subscribed = self.subscriptions.get(topic_partition)
         if subscribed is None:
             return waiting
-        for partition, session in list(subscribed.items()):
-            session.active[partition.key] = partition
-            if session.delayed_fetch is None:
-                # The next fetch subscribes again. So a session without a client is notified only once.
-                session.unsubscribe(partition)
-            else:
+        for partition, session in subscribed.items():
+            session.activate(partition)
+            if session.delayed_fetch is not None:
                 waiting.append((session, partition))
+            elif not session.is_follower:
+                unused = unused or []
+                unused.append((session, partition))
+        # A consumer's next fetch subscribes again. So the many sessions without a client are notified only once.
+        if unused is not None:
+            for session, partition in unused:
+                session.unsubscribe(partition)
         return waiting
 
     cdef bint on_changed(self, topic_partition) except -1:
         """Activates the partition in all sessions. True if a fetch waits for it."""
-        return len(self.activate(topic_partition)) > 0 or topic_partition in self.watched
+        return len(self.activate(topic_partition)) > 0 or (len(self.watched) > 0 and topic_partition in self.watched)
 
     cpdef on_new_data(self, object topic_partition):
         cdef Session session
         for session, partition in self.activate(topic_partition):
             if session.delayed_fetch is not None:
                 session.delayed_fetch.on_change(partition)
-        for request in list(self.watched.get(topic_partition, ())):
-            request.on_new_data(topic_partition)
+        if self.watched:
+            for request in list(self.watched.get(topic_partition, ())):
+                request.on_new_data(topic_partition)
 
     def on_leader_change(self, topic_partition):
         cdef Session session

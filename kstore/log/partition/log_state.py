@@ -83,7 +83,7 @@ class LogState(LogCore):
         self.future_segments: tuple[int, ...] = ()
         self.recovered_from_crash = loaded.recovered_from_crash
 
-        # Sets `config`, and `_rules` and `_flush_messages`, which are derived from it.
+        # Sets `config`, and `_rules`, which are derived from it.
         self.update_config(options.config)
         self._update_first_unstable_offset()
 
@@ -93,7 +93,6 @@ class LogState(LogCore):
         self.config = config
         self._rules = AppendRules(self.topic_partition, config)
         self._active.set_roll_limits(config.segment_bytes, config.max_segment_ms)
-        self._flush_messages = config.flush_messages
         if config.flush_ms < LONG_MAX:
             self.log_dir.has_flush_interval = True
 
