@@ -138,7 +138,8 @@ def test_partitions_are_selected(kstore: Kstore, bootstrap: str, topic: str, typ
     kstore("produce", f"{topic}-copy", "--json", "--keep-partitions", "-b", bootstrap)
     copied = kstore("consume", f"{topic}-copy", "-e", "--json", "-b", bootstrap).rows
     assert {(row["partition"], row["value"]) for row in copied} == {(number, f"in {number}") for number in range(3)}
-    assert kstore("consume", topic, "-e", "-p", 1, "-p", 2, "-b", bootstrap).out.splitlines() == ["in 1", "in 2"]
+    selected = kstore("consume", topic, "-e", "-p", 1, "-p", 2, "-b", bootstrap).out.splitlines()
+    assert sorted(selected) == ["in 1", "in 2"]
     ran = kstore("consume", topic, "-p", 3, "-b", bootstrap)
     assert (ran.status, ran.err) == (1, f"kstore: {topic} has no partition 3; it has 0 to 2\n")
 

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.sim import __main__ as command
+from tests.sim.mutants.checks import first_violation
 from tests.sim.mutants.rules import MUTANTS
 from tests.sim.plan import Event, Plan, plan_of
 from tests.sim.shrink import shrink
@@ -78,10 +79,6 @@ def broken(rule: str, seeds: range) -> str | None:
     (mutant,) = [each for each in MUTANTS if each.rule == rule]
     with mutant.prepared() as start, start(1) as process:
         return process.submit(first_violation, seeds).result()
-
-
-def first_violation(seeds: range) -> str | None:
-    return next((found for seed in seeds if (found := simulate(plan_of(seed)).violation) is not None), None)
 
 
 def test_a_broken_rule_is_found() -> None:

@@ -33,7 +33,7 @@ cdef class PartitionCore:
         if origin == COORDINATOR and space.is_short:
             with self.coordinator_loan(size):
                 return leader.append(buffer, position, size, required_acks, now_ms, wait, checked, origin)
-        if space.loans:
+        if space.loans and space.is_full:
             # A thread is using the reserve. Records would take its space, and the reserve could not be filled again.
             raise KafkaStorageError(f"{self.topic_partition}: no space left on the disk")
         return leader.append(buffer, position, size, required_acks, now_ms, wait, checked, origin)

@@ -1,4 +1,4 @@
-"""Flushes that responses wait for (`flush.messages`), and syncs that appends wait for (DiskWaitError).
+"""Flushes that responses wait for (`flush.messages`), and syncs that appends wait for (rule wait-alone).
 
 A partition has one flush at work at a time; what is appended meanwhile shares the next one. A producer is
 answered, and consumers see its records, only when they are on the disk, where Kafka would hold up its request thread

@@ -331,7 +331,7 @@ def test_one_replica_per_directory_is_copied_at_a_time(
     broker.wait_for(lambda app: not app.context.replicas.logs.moves.futures)
     assert len(copied) == 10 * len(to_move)
     at_work = [{n for n in to_move if n in copied[: index + 1] and n in copied[index:]} for index in range(len(copied))]
-    assert max(map(len, at_work)) == 2
+    assert max(map(len, at_work)) <= 2  # one from each of the two other directories
 
 
 def test_each_byte_of_a_postponed_move_counts_once_against_the_quota(

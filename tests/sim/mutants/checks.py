@@ -13,6 +13,10 @@ def violation_of(seed: int) -> str | None:
     return simulate(plan_of(seed)).violation
 
 
+def first_violation(seeds: range) -> str | None:
+    return next((found for seed in seeds if (found := violation_of(seed)) is not None), None)
+
+
 class FirstFailure:
     """A pytest plugin that records the name of the first failed test."""
 
