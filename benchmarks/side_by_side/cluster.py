@@ -134,11 +134,25 @@ class Cluster:
         """A topic with all replicas in sync, deleted with its files in the end."""
         self.create_topic(name, assignment, **config)
         self.wait_for_isr(name)
+        # A Kafka leader refuses batches until it has the metadata too, and may then accept a producer's second batch.
+        wait_until(
+            lambda: self._is_known_to_all(name), timeout=PATIENCE_S, what=f"all brokers know {name}", interval=0.1
+        )
         try:
             yield name
         finally:
             self._administer(lambda admin: admin.delete_topics([name], request_timeout=60)[name])
             wait_until(lambda: not self.files(name), timeout=PATIENCE_S, what=f"the files of {name} are deleted")
+
+    def _is_known_to_all(self, topic: str) -> bool:
+        for broker in self.brokers.values():
+            if broker.is_running:
+                with ClusterClient(broker.bootstrap, PATIENCE_S) as client:
+                    try:
+                        client.metadata([topic])
+                    except CommandError:
+                        return False
+        return True
 
     def _administer(self, ask: Callable[[AdminClient], Any]) -> None:
         """Asks by a client of its own: one from before may take another broker for the controller."""
