@@ -157,7 +157,8 @@ sanitize: $(VENV)/.test ## the native code under AddressSanitizer and UBSan
 	    ASAN_OPTIONS=detect_leaks=0:allocator_may_return_null=1 UBSAN_OPTIONS=print_stacktrace=1 \
 	    KSTORE_EXAMPLES=400 PYTHONMALLOC=malloc KSTORE_SANITIZED=$(SANITIZED) \
 	    $(BIN)/python -m pytest -n 2 -m "not kafka and not kcat" -p no:cacheprovider -p no:kstore \
-	    -o "pythonpath=$(SANITIZED) ." tests/_native
+	    -o "pythonpath=$(SANITIZED) ." tests/_native tests/replica tests/log/partition \
+	    tests/client tests/server/handlers/test_*fetch*.py tests/server/handlers/test_produce*.py
 
 # libFuzzer over the C core: MINUTES=n for all targets together, or RUNS=n inputs for each.
 fuzz: ## libFuzzer over the C code
