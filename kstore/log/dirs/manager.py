@@ -252,6 +252,9 @@ class LogManager(LogTable):
         if any(log_dir.needs_descriptors for log_dir in self.dirs):
             self._to_release = list(self.logs.values())
             count = len(self._to_release)
+            # A sealed segment stays open until it is flushed, and its flush may have failed for lack of a descriptor.
+            waiting = set(self._to_flush)
+            self._to_flush.extend(log for log in self._to_release if log.durability.sealed and log not in waiting)
         for log_dir in self.dirs:
             log_dir.needs_descriptors = False
         for _ in range(min(count, len(self._to_release))):
@@ -287,7 +290,12 @@ class LogManager(LogTable):
         work: list[Work] = []
         for _ in range(min(len(self._to_flush), self.FLUSHES_PER_TICK)):
             log = self._to_flush.popleft()
-            if log in self.flushing or self.logs.get(log.topic_partition) is not log:
+            if self.logs.get(log.topic_partition) is not log:
+                continue
+            if log in self.flushing:
+                if log.durability.sealed:
+                    # The running flush may have begun before the last roll.
+                    log.log_dir.unflushed_partitions.append(log.topic_partition)
                 continue
             with isolated("%s: flush", log.topic_partition):
                 try:

@@ -298,6 +298,36 @@ def test_sealed_segment_is_flushed_soon(tmp_path: Path, managers: MakeManager) -
     assert log.recovery_point == 3
 
 
+def test_segment_sealed_during_a_flush_is_flushed_after_it(tmp_path: Path, managers: MakeManager) -> None:
+    manager = managers(tmp_path)
+    manager.run_due(NOW)
+    log = create(manager, segment_bytes=2 * SIZE)
+    fill(log, 3)
+    running = manager.tick(NOW + 1, NOW + 1)
+    fill(log, 2)
+    running += manager.tick(NOW + 2, NOW + 2)
+    for work in running:
+        work.run()
+        work.complete(NOW + 2)
+    manager.run_due(NOW + 3)
+    assert log.recovery_point == 5
+
+
+def test_flush_that_lacked_a_descriptor_is_repeated(tmp_path: Path, managers: MakeManager) -> None:
+    manager = managers(tmp_path)
+    manager.run_due(NOW)
+    log = create(manager, segment_bytes=2 * SIZE)
+    fill(log, 3)
+    for work in manager.tick(NOW + 1, NOW + 1):
+        work.run()
+        if isinstance(getattr(work, "job", None), FlushJob):
+            work.job.error = OSError(errno.EMFILE, "Too many open files")
+        work.complete(NOW + 1)
+    assert log.recovery_point == 0
+    manager.run_due(NOW + 2)
+    assert log.recovery_point == 3
+
+
 def test_flush_ms_is_kept(tmp_path: Path, managers: MakeManager) -> None:
     manager = managers(tmp_path)
     manager.run_due(NOW)
