@@ -91,8 +91,22 @@ def fsync_directory(directory: str) -> None:
 
 def replace_file(path: str, content: bytes, *, sync: bool = True) -> None:
     """Replaces a file so that a crash leaves the old or the new content, never a part. Raises OSError."""
-    temporary = path + ".tmp"
-    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o644)
+    write_and_close(open_temporary(path), content, sync=sync)
+    install_temporary(path)
+    if sync:
+        fsync_directory(os.path.dirname(path))
+
+
+def open_temporary(path: str) -> int:
+    """The descriptor of an empty file that will replace `path`."""
+    return os.open(path + ".tmp", os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o644)
+
+
+def install_temporary(path: str) -> None:
+    os.replace(path + ".tmp", path)
+
+
+def write_and_close(descriptor: int, content: bytes, *, sync: bool) -> None:
     try:
         view = memoryview(content)
         while view:
@@ -101,9 +115,6 @@ def replace_file(path: str, content: bytes, *, sync: bool = True) -> None:
             os.fsync(descriptor)
     finally:
         os.close(descriptor)
-    os.replace(temporary, path)
-    if sync:
-        fsync_directory(os.path.dirname(path))
 
 
 def read_file(path: str) -> bytes | None:

@@ -19,11 +19,18 @@ The log changes its files only through this class, so that tests can replace it 
 import os
 from contextlib import suppress
 from functools import lru_cache
+from threading import Lock
 
 from kstore._native.storage.file import modified_ns
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.index import OffsetIndex, TimeIndex
-from kstore.log.storage.checkpoint_file import fsync_directory, read_file, replace_file
+from kstore.log.storage.checkpoint_file import (
+    fsync_directory,
+    install_temporary,
+    open_temporary,
+    read_file,
+    write_and_close,
+)
 from kstore.model import TopicPartition, uuid_from_text
 
 LOG_SUFFIX = ".log"
@@ -60,10 +67,13 @@ def offset_of(name: str) -> int:
 class DiskDirectory:
     """The files of one partition on disk. Methods raise OSError, and the caller decides what it means for the log."""
 
-    __slots__ = ("path",)
+    __slots__ = ("_is_deleted", "_path_lock", "path")
 
     def __init__(self, path: str) -> None:
         self.path = path
+        # Keeps `path` valid for a system call in another thread. Never held during an fsync.
+        self._path_lock = Lock()
+        self._is_deleted = False
 
     @property
     def parent(self) -> str:
@@ -91,7 +101,21 @@ class DiskDirectory:
         return read_file(f"{self.path}/{name}")
 
     def replace_file(self, name: str, content: bytes, *, sync: bool = True) -> None:
-        replace_file(f"{self.path}/{name}", content, sync=sync)
+        """Replaces a file atomically, in any thread. Does nothing after `delete_self`.
+
+        The partition may be deleted meanwhile, and a new one of the same name may take over its path.
+        """
+        with self._path_lock:
+            if self._is_deleted:
+                return
+            descriptor = open_temporary(f"{self.path}/{name}")
+        write_and_close(descriptor, content, sync=sync)
+        with self._path_lock:
+            if self._is_deleted:
+                return
+            install_temporary(f"{self.path}/{name}")
+        if sync:
+            self.sync()
 
     def write_file(self, name: str, content: bytes) -> None:
         """Writes a file without fsync. A partly written file is deleted."""
@@ -192,13 +216,16 @@ class DiskDirectory:
         deleted partition to `-stray`, because the metadata says that it is deleted.
         """
         new_path = os.path.join(self.parent, new_name)
-        os.rename(self.path, new_path)
-        self.path = new_path
+        with self._path_lock:
+            os.rename(self.path, new_path)
+            self.path = new_path
 
     def delete_self(self) -> None:
         """Deletes the directory and everything in it."""
         import shutil
 
+        with self._path_lock:
+            self._is_deleted = True
         shutil.rmtree(self.path)
 
 

@@ -12,6 +12,7 @@ from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.storage.directory import DiskDirectory
 from kstore.model import TopicPartition
 from tests.log.build import NOW, append, batch, batches_of, checkpoint, create, fill, loaded, offsets_of
 from tests.log.conftest import MakeManager
@@ -279,6 +280,35 @@ def test_epoch_assigned_during_the_first_sync_is_kept(tmp_path: Path, managers: 
     append(log, batch(), leader_epoch=4)
     manager.run_due(NOW)
     assert log.directory.read_file("leader-epoch-checkpoint") == b"0\n1\n4 0\n"
+
+
+def test_epochs_of_a_deleted_partition_stay_out_of_its_successor(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    directory = DiskDirectory(str(tmp_path / "topic-0"))
+    directory.create()
+    successor = DiskDirectory(directory.path)
+
+    def delete_and_create(_descriptor: int) -> None:
+        monkeypatch.undo()
+        directory.rename_self("topic-0.1-delete")
+        successor.create()
+
+    monkeypatch.setattr(os, "fsync", delete_and_create)
+    directory.replace_file("leader-epoch-checkpoint", b"old")
+    assert (directory.read_file("leader-epoch-checkpoint"), successor.names()) == (b"old", [])
+
+
+def test_sync_of_a_partition_that_is_gone_leaves_the_directory_online(tmp_path: Path, managers: MakeManager) -> None:
+    log = create(managers(tmp_path))
+    append(log, batch(), leader_epoch=3)
+    job = log.begin_sync()
+    assert job is not None
+    assert job.epochs is not None
+    log.directory.delete_self()
+    job.run()
+    log.complete_sync(job)
+    assert log.log_dir.failure is None
 
 
 def test_one_tick_begins_few_flushes(tmp_path: Path, managers: MakeManager) -> None:
