@@ -68,6 +68,15 @@ class Replica:
         self.look()
 
 
+def test_repeated_append_of_several_epochs_is_no_conflict(caplog: pytest.LogCaptureFixture) -> None:
+    log = MemoryLog.create(TP, CONFIG, now_ms=NOW)
+    for _ in range(2):
+        log.prepare_append(3, 0)
+        log.prepare_append(4, 2)
+    assert log.leader_epoch_cache.entries == [(3, 0), (4, 2)]
+    assert "conflicting" not in caplog.text
+
+
 @pytest.mark.parametrize("seed", range(20))
 def test_epochs_match_the_records_after_a_power_loss_at_any_moment(seed: int) -> None:
     replica = Replica(seed)

@@ -178,6 +178,8 @@ def prepare_append(log: LogState, leader_epoch: int, first_offset: int, wait: bo
     epochs, durability = log.leader_epoch_cache, log.durability
     log._unsynced = True
     if leader_epoch >= 0:
+        # An attempt that had to wait for the disk may have recorded the epochs of later batches.
+        epochs.truncate_from_end(first_offset + 1)
         epochs.assign(leader_epoch, first_offset)
     if epochs.has_stale_entries(log.log_end_offset):
         durability.has_stale_epochs = True
