@@ -85,7 +85,7 @@ def _load_once(options: LoadOptions) -> LoadedLog:
     state = ProducerState(
         options.topic_partition, directory, expiration_ms=options.producer_id_expiration_ms, names=names
     )
-    epochs = _load_leader_epochs(directory, segments, is_durable=options.is_durable)
+    epochs = _load_leader_epochs(options, segments)
     recovery = Recovery(options, segments, state, epochs)
 
     log_start_offset = log_end_offset = options.log_start_offset
@@ -291,12 +291,15 @@ def _load_segments(
     return segments, damaged
 
 
-def _load_leader_epochs(directory: Directory, segments: Segments, *, is_durable: bool) -> LeaderEpochCache:
+def _load_leader_epochs(options: LoadOptions, segments: Segments) -> LeaderEpochCache:
     """The leader epochs from their checkpoint, or from the batch headers if the checkpoint is damaged."""
+    directory = options.directory
+    # A log that was never flushed may have no checkpoint yet. Recovery reads all its batches and adds their epochs.
+    was_flushed = options.clean_shutdown or options.recovery_point > 0
     epochs = LeaderEpochCache(directory)
     try:
-        epochs.load(is_durable=is_durable)
-        if not epochs.entries and _first_epoch(segments) >= 0:
+        epochs.load(is_durable=options.is_durable)
+        if was_flushed and not epochs.entries and _first_epoch(segments) >= 0:
             # Treat the empty checkpoint as damaged, because a power loss may keep its rename and lose its content.
             raise CorruptCheckpointError(f"{LEADER_EPOCH_CHECKPOINT} is empty but the log is not")
     except CorruptCheckpointError as error:

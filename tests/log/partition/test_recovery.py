@@ -485,11 +485,12 @@ def test_old_coordinators_marker_in_the_log_is_taken(tmp_path: Path) -> None:
 # --- leader epochs and log start ---
 
 
-def test_leader_epochs_are_rebuilt_from_the_batches(tmp_path: Path) -> None:
+def test_leader_epochs_are_rebuilt_from_the_batches(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     directory = tmp_path / "topic-0"
     crash(write(directory, 25))
     (directory / "leader-epoch-checkpoint").unlink(missing_ok=True)
     log = recover(directory, small())
+    assert "rebuilding leader epochs" not in caplog.text  # A log that was never flushed is not damaged.
     assert [tuple(entry) for entry in log.leader_epoch_cache.entries] == [(0, 0), (1, 10), (2, 20)]
 
 
