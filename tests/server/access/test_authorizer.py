@@ -66,7 +66,7 @@ def test_every_version_of_every_api_denies_a_client_without_rights(admin, alice)
 def test_only_the_allowed_topic_of_a_produce_is_written(admin, alice):
     fill(admin)
     create_acls(admin, [acl("alice", "Write Topic orders")])
-    for _ in range(3):  # later appends could take the short path
+    for _ in range(3):
         assert error_codes(alice.ask(produce_request({(name, 0): batch(b"v") for name in TOPICS}), 9)) == {0, 29}
     assert (admin.values("orders"), admin.values("secret")) == ([b"v"] * 3, [])
     delete_acls(admin)
