@@ -1,51 +1,72 @@
-"""A thread pool that starts at its first use, because most brokers never need it.
+"""A thread pool that starts a thread when all others are busy, because most brokers need few or none.
 
 If the system refuses another thread (`pids.max`, `ulimit -u`), the work waits for the threads that exist. If there are
-none, it runs in the calling thread.
+none, it runs in the calling thread. ThreadPoolExecutor cannot do that, and its futures cost more CPU than an fsync.
 """
 
 import logging
+import threading
+import weakref
 from collections.abc import Callable
 from concurrent.futures import Executor, Future
 from functools import partial
+from queue import SimpleQueue
 from typing import Any
 
 logger = logging.getLogger(__name__)
 
+# None ends the threads.
+WorkQueue = SimpleQueue[Callable[[], object] | None]
+
 
 class LazyThreads(Executor):
+    """One thread passes in all the work."""
+
     def __init__(self, name: str, count: int) -> None:
         self._name = name
         self._count = count
-        self._threads: Executor | None = None
-        self._is_closed = False
+        self._started = 0
+        self._queue: WorkQueue = SimpleQueue()
+        # Has an item for each thread that waits for work. A list needs no lock.
+        self._idle: list[None] = []
+        self._end_threads = weakref.finalize(self, self._queue.put, None)
         self._has_warned = False
 
-    def submit(self, do: Callable[..., Any], /, *arguments: Any, **options: Any) -> Future[Any]:
-        # Use a future of our own, because the pool keeps the work but returns no future if a thread does not start.
-        future: Future[Any] = Future()
-        if self._is_closed:
-            future.cancel()
-            return future
-        work = partial(self._run, future, partial(do, *arguments, **options))
-        threads = self._threads
-        if threads is None:
-            from concurrent.futures import ThreadPoolExecutor
+    def start(self, work: Callable[[], object]) -> None:
+        """Runs `work` without a future. It must not raise."""
+        if self._idle:
+            self._idle.pop()
+        elif self._started < self._count:
+            self._add_thread()
+        if self._started:
+            self._queue.put(work)
+        else:
+            work()
 
-            threads = ThreadPoolExecutor(self._count, thread_name_prefix=self._name)
+    def submit(self, do: Callable[..., Any], /, *arguments: Any, **options: Any) -> Future[Any]:
+        future: Future[Any] = Future()
+        if self._end_threads.alive:
+            self.start(partial(self._run, future, partial(do, *arguments, **options)))
+        else:
+            future.cancel()
+        return future
+
+    def close(self) -> None:
+        """Cancels queued work and all later work. Does not wait for running work, because its clients are gone."""
+        self._end_threads()
+
+    def _add_thread(self) -> None:
+        name = f"{self._name}_{self._started}"
         try:
-            threads.submit(work)
-            self._threads = threads
+            threading.Thread(target=_serve, args=(self._queue, self._idle), name=name, daemon=True).start()
+            self._started += 1
         except RuntimeError as error:
             if not self._has_warned:
                 self._has_warned = True
                 logger.warning("cannot start a %s thread, so requests may be slower: %s", self._name, error)
-            if self._threads is None:
-                work()
-        return future
 
     def _run(self, future: Future[Any], do: Callable[[], Any]) -> None:
-        if self._is_closed:
+        if not self._end_threads.alive:
             future.cancel()
         if future.set_running_or_notify_cancel():
             try:
@@ -55,8 +76,10 @@ class LazyThreads(Executor):
             else:
                 future.set_result(result)
 
-    def close(self) -> None:
-        """Cancels queued work and all later work. Does not wait for running work, because its clients are gone."""
-        self._is_closed = True
-        if self._threads is not None:
-            self._threads.shutdown(wait=False)
+
+def _serve(queue: WorkQueue, idle: list[None]) -> None:
+    while (work := queue.get()) is not None:
+        work()
+        del work  # Do not keep its files and buffers while waiting.
+        idle.append(None)
+    queue.put(None)

@@ -7,6 +7,7 @@ work cannot occupy. A network disk takes about as long for 16 simultaneous fsync
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import NamedTuple, TypeVar
 
@@ -44,8 +45,12 @@ class DiskThreads:
         self._running = 0
         self._running_in_background = 0
         self._idle: asyncio.Event | None = None
+        self._is_closed = False
 
     def submit(self, work: DiskWork, *, is_urgent: bool) -> None:
+        if self._is_closed:
+            self._loop.call_soon(work.on_done, asyncio.CancelledError())
+            return
         (self._urgent if is_urgent else self._background).append(work)
         self._start()
 
@@ -67,6 +72,7 @@ class DiskThreads:
         while self._running:
             self._idle = asyncio.Event()
             await self._idle.wait()
+        self._is_closed = True
         self._threads.close()
 
     def _start(self) -> None:
@@ -79,14 +85,24 @@ class DiskThreads:
                 return
             self._running += 1
             self._running_in_background += is_background
-            running = self._loop.run_in_executor(self._threads, work.run)
-            running.add_done_callback(partial(self._on_done, work, is_background))
+            self._threads.start(partial(self._run, work, is_background))
 
-    def _on_done(self, work: DiskWork, is_background: bool, ended: "asyncio.Future[object]") -> None:
+    def _run(self, work: DiskWork, is_background: bool) -> None:
+        """Runs in a thread."""
+        failure = None
+        try:
+            work.run()
+        except BaseException as error:
+            failure = error
+        # The loop is closed if the broker was stopped without waiting for its work.
+        with suppress(RuntimeError):
+            self._loop.call_soon_threadsafe(self._on_done, work, is_background, failure)
+
+    def _on_done(self, work: DiskWork, is_background: bool, failure: BaseException | None) -> None:
         self._running -= 1
         self._running_in_background -= is_background
         with isolated("completing work of a disk thread"):
-            work.on_done(asyncio.CancelledError() if ended.cancelled() else ended.exception())
+            work.on_done(failure)
         self._start()
         if self._idle is not None and not self._running:
             self._idle.set()
