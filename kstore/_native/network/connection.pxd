@@ -1,4 +1,6 @@
-"""The parts of a connection for other Cython modules: requests, and the shared memory budget."""
+"""The parts of a connection for other Cython modules."""
+
+from kstore._native.network.memory_budget cimport BufferOwner, MemoryBudget
 
 
 cdef class Request:
@@ -23,29 +25,6 @@ cdef class Request:
     cpdef void complete(self, object answer)
 
 
-cdef class Pool:
-    cdef readonly Py_ssize_t limit
-    cdef readonly Py_ssize_t used
-    cdef readonly Connection privileged
-    cdef object waiting
-
-    cdef bint take(self, Connection connection, Py_ssize_t size)
-    cdef void give(self, Py_ssize_t size)
-    cdef void leave(self, Connection connection)
-    cdef void admit(self)
-
-
-cdef class MemoryBudget:
-    cdef readonly Py_ssize_t limit
-    cdef readonly Pool small
-    cdef readonly Pool large
-
-    cdef Pool pool_of(self, Py_ssize_t capacity)
-    cdef bint change(self, Connection connection, Py_ssize_t before, Py_ssize_t after)
-    cdef bint is_strained_by(self, Connection connection)
-    cdef void leave(self, Connection connection)
-
-
 cdef class Turns:
     cdef object loop
     cdef object end_turn
@@ -64,13 +43,12 @@ cdef class Turns:
     cdef int finish(self) except -1
 
 
-cdef class Connection:
+cdef class Connection(BufferOwner):
     cdef readonly int fd
     cdef readonly object peer
     cdef readonly object client_id
     cdef readonly object listener_name
     cdef public object principal
-    cdef readonly bint closed
     # Bytes have moved since the last `release_idle`.
     cdef readonly bint progressed
     # Number of requests so far.
@@ -90,13 +68,11 @@ cdef class Connection:
     cdef long long taken_ns
 
     cdef bytearray inbuf
-    cdef Py_ssize_t capacity
     cdef Py_ssize_t start
     cdef Py_ssize_t end
     # The last receive filled the buffer, so there are probably more bytes.
     cdef bint filled
     cdef bint reading
-    cdef bint waits_for_memory
     # The turn has taken LONGEST_TURN_NS. The next one is scheduled.
     cdef bint turn_is_over
 

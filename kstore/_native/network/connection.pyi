@@ -7,6 +7,7 @@ from concurrent.futures import Executor
 from typing import Any
 
 from kstore._native.durations import Durations
+from kstore._native.network.memory_budget import BufferOwner, MemoryBudget
 from kstore._native.network.poller import Poller
 from kstore._native.network.tls_stream import TlsStream
 from kstore.errors import InvalidRequestError
@@ -49,42 +50,6 @@ class Request:
         The connection does not know the copy, so the caller has to call its `on_gone`.
         """
 
-class Pool:
-    """Memory for incomplete requests. Above `limit`, only one connection may take more."""
-
-    def __init__(self, limit: int) -> None: ...
-    @property
-    def limit(self) -> int: ...
-    @property
-    def used(self) -> int: ...
-    @property
-    def privileged(self) -> Connection | None:
-        """The connection that may take more although the limit is reached."""
-
-class MemoryBudget:
-    """Limit on the incomplete requests of all connections together, in bytes.
-
-    One half is for large frames, the other for small ones. The first buffer of a connection does not count.
-    """
-
-    def __init__(self, limit: int) -> None:
-        """Creates the budget. A limit of 0 or less means no limit."""
-
-    @property
-    def limit(self) -> int: ...
-    @property
-    def used(self) -> int: ...
-    @property
-    def small(self) -> Pool: ...
-    @property
-    def large(self) -> Pool: ...
-    @property
-    def is_contended(self) -> bool:
-        """True if a connection waits for memory."""
-
-    def is_privileged(self, connection: Connection) -> bool:
-        """True if the connection may take more although a limit is reached."""
-
 class Turns:
     """Sends the responses that became ready during a turn of another connection right after that turn.
 
@@ -93,7 +58,7 @@ class Turns:
 
     def __init__(self, *, loop: asyncio.AbstractEventLoop, end_turn: Callable[[], None]) -> None: ...
 
-class Connection:
+class Connection(BufferOwner):
     """Reads and writes a non-blocking socket in callbacks of the event loop."""
 
     def __init__(

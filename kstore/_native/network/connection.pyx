@@ -19,7 +19,6 @@ Always true:
 cimport cython
 from cpython.bytearray cimport PyByteArray_AS_STRING
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
-from cpython.pyport cimport PY_SSIZE_T_MAX
 from libc.errno cimport EAGAIN, EINTR, errno
 from libc.stdint cimport uint8_t
 from libc.string cimport memcpy, memmove
@@ -27,6 +26,7 @@ from libc.string cimport memcpy, memmove
 from kstore._native.durations cimport Durations
 from kstore._native.codec.produce_fetch cimport RequestHeader, read_request_header
 from kstore._native.libkstore cimport KS_ENOTCACHED, KS_ETRUNCATED, ks_file_read, ks_frame_claim, ks_frame_length
+from kstore._native.network.memory_budget cimport FIRST_CAPACITY, BufferOwner, MemoryBudget, Pool, counted
 from kstore._native.status cimport raise_status
 from kstore._native.system_clock cimport now_ns
 
@@ -44,11 +44,8 @@ cdef extern from "<sys/socket.h>" nogil:
 
 
 cdef enum:
-    FIRST_CAPACITY = 8 * 1024
     # About sixteen batches of 16 KB. A larger buffer would not stay in the processor's cache.
     READ_AHEAD = 256 * 1024
-    # Frames above this size share the memory budget for large frames.
-    LARGE = 1024 * 1024
     # If more than this is missing of a frame, the read ends with the frame. Otherwise the start of the next frame would
     # have to be moved.
     LONG_REMAINDER = 64 * 1024
@@ -112,98 +109,6 @@ cdef class Request:
         copy.limit = len(body)
         copy.on_response = on_response
         return copy
-
-
-@cython.final
-cdef class Pool:
-    """Memory for incomplete requests. Above `limit` only one connection, the privileged one, may take more, so that at
-    least one frame can always be completed."""
-
-    def __cinit__(self, Py_ssize_t limit):
-        self.limit = limit
-        self.used = 0
-        self.privileged = None
-        self.waiting = deque()
-
-    cdef bint take(self, Connection connection, Py_ssize_t size):
-        if size > self.limit - self.used and connection is not self.privileged:
-            if self.privileged is not None:
-                return False
-            self.privileged = connection
-        self.used += size
-        return True
-
-    cdef void give(self, Py_ssize_t size):
-        self.used -= size
-        if self.waiting:
-            self.admit()
-
-    cdef void leave(self, Connection connection):
-        if self.privileged is connection:
-            self.privileged = None
-            if self.waiting:
-                self.admit()
-
-    cdef void admit(self):
-        cdef Connection connection
-        admitted = self.waiting
-        self.waiting = deque()
-        for connection in admitted:
-            connection.on_memory()
-
-
-@cython.final
-cdef class MemoryBudget:
-    """Limit on the incomplete requests of all connections together (`queued.max.request.bytes`); 0 or less is no limit.
-
-    One half is for large frames, the other for small ones, and the first buffer of a connection does not count. So
-    small requests are served even if other clients leave large ones incomplete.
-    """
-
-    def __cinit__(self, Py_ssize_t limit):
-        self.limit = limit if limit > 0 else PY_SSIZE_T_MAX
-        self.small = Pool(self.limit // 2)
-        self.large = Pool(self.limit // 2)
-
-    @property
-    def used(self):
-        return self.small.used + self.large.used
-
-    @property
-    def is_contended(self):
-        """True while a connection waits for memory."""
-        return bool(self.small.waiting or self.large.waiting)
-
-    def is_privileged(self, Connection connection):
-        return connection is self.small.privileged or connection is self.large.privileged
-
-    cdef Pool pool_of(self, Py_ssize_t capacity):
-        return self.large if capacity > LARGE else self.small
-
-    cdef bint change(self, Connection connection, Py_ssize_t before, Py_ssize_t after):
-        """Exchanges a buffer of `before` bytes for one of `after` bytes. Returns False if there is no memory."""
-        cdef Pool old = self.pool_of(before), new = self.pool_of(after)
-        cdef Py_ssize_t growth = counted(after) - (counted(before) if old is new else 0)
-        if growth > 0 and not new.take(connection, growth):
-            return False
-        if growth < 0:
-            new.give(-growth)
-        if old is not new:
-            old.leave(connection)
-            old.give(counted(before))
-        return True
-
-    cdef bint is_strained_by(self, Connection connection):
-        """True if an unused buffer must be freed at once."""
-        cdef Pool pool = self.pool_of(connection.capacity)
-        return pool.privileged is connection or pool.used > pool.limit // 2
-
-    cdef void leave(self, Connection connection):
-        cdef Pool pool
-        for pool in (self.small, self.large):
-            if connection.closed and connection.waits_for_memory and connection in pool.waiting:
-                pool.waiting.remove(connection)
-            pool.leave(connection)
 
 
 @cython.final
@@ -276,7 +181,7 @@ cdef class Turns:
 
 
 @cython.final
-cdef class Connection:
+cdef class Connection(BufferOwner):
     def __cinit__(
         self, *, sock, peer, listener_name, loop, dispatch, end_turn, on_close, MemoryBudget budget,
         Py_ssize_t max_frame, readers=None, list durations=None, tls=None,
@@ -911,8 +816,3 @@ cdef Py_ssize_t size_of(object answer) except -1:
         if type(part) is bytes:
             size += PyBytes_GET_SIZE(part)
     return size
-
-
-cdef inline Py_ssize_t counted(Py_ssize_t capacity) noexcept:
-    """Bytes of a buffer that count against the budget. The first buffer of a connection does not."""
-    return capacity - FIRST_CAPACITY if capacity > FIRST_CAPACITY else 0

@@ -17,7 +17,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple, Protocol
 
-from kstore._native.network.connection import Connection, MemoryBudget, Request
+from kstore._native.network.connection import Connection, Request
+from kstore._native.network.memory_budget import MemoryBudget
 from kstore._native.network.tls_stream import TlsStream
 from kstore.security.sasl import FindCredential
 from kstore.security.tls import describe_error

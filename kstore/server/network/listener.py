@@ -14,7 +14,8 @@ from concurrent.futures import Executor
 from typing import TYPE_CHECKING
 
 from kstore._native.durations import Durations
-from kstore._native.network.connection import Connection, MemoryBudget, Request, Turns
+from kstore._native.network.connection import Connection, Request, Turns
+from kstore._native.network.memory_budget import MemoryBudget
 from kstore._native.network.poller import Poller
 from kstore.errors import InvalidRequestError
 from kstore.protocol.api_keys import HIGHEST_API_KEY

@@ -9,7 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from kstore._native.network.connection import PENDING, Connection, MemoryBudget
+from kstore._native.network.connection import PENDING, Connection
+from kstore._native.network.memory_budget import MemoryBudget
 from kstore.protocol import api_keys  # noqa: F401 - tells the header decoder which requests are flexible
 
 

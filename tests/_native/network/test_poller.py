@@ -7,7 +7,8 @@ from collections import Counter
 
 import pytest
 
-from kstore._native.network.connection import Connection, MemoryBudget, Turns
+from kstore._native.network.connection import Connection, Turns
+from kstore._native.network.memory_budget import MemoryBudget
 from kstore._native.network.poller import Poller
 from kstore.protocol import api_keys  # noqa: F401 - tells the header decoder which requests are flexible
 from tests._native.network.test_connection import answer, frame

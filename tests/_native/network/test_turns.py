@@ -5,7 +5,8 @@ import socket
 
 import pytest
 
-from kstore._native.network.connection import PENDING, Connection, MemoryBudget, Turns
+from kstore._native.network.connection import PENDING, Connection, Turns
+from kstore._native.network.memory_budget import MemoryBudget
 from kstore.protocol import api_keys  # noqa: F401 - tells the header decoder which requests are flexible
 from tests._native.network.test_connection import answer, frame
 

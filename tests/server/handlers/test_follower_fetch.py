@@ -10,7 +10,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from kstore._native.network.connection import PENDING, Connection, MemoryBudget, Request
+from kstore._native.network.connection import PENDING, Connection, Request
+from kstore._native.network.memory_budget import MemoryBudget
 from kstore._native.requests.fetch import has_nothing_new
 from kstore._native.requests.fetch_session import FINAL_EPOCH, FULL_CHECK_MS, NO_SESSION, NOT_COMPARED
 from kstore.clock import ManualClock
