@@ -17,11 +17,11 @@ from benchmarks.side_by_side.partitions.loads import LOADS, UNLIMITED, Goal, Loa
 from benchmarks.side_by_side.workloads import SIDES
 from tests.judge.kafka import KafkaBroker
 
-# Kafka is warm when its JIT compilers take less than this part of its CPU time.
-WARM_COMPILER_PART = 0.03
+# Kafka is warm when its JIT compilers take less than this part of its CPU time, in so many runs in a row.
+WARM_COMPILER_PART = 0.05
+WARM_RUNS = 2
 # The report has a warning if they took more than this part in the measured runs.
 COLD_COMPILER_PART = 0.1
-WARM_UP_RUN_S = 5.0
 COUNTED_RUN_S = 3.0
 CEILING_RUN_S = 3.0
 SUFFIXES = ("", "-compiled", "-user", "-system", "-rate", "-requests", "-calls", "-memory")
@@ -69,17 +69,16 @@ class LoadContest:
         is_jvm = isinstance(side.brokers[0], KafkaBroker)
         self.say(f"{side.load.name}: warming up {side.brokers[0].name}")
         deadline = time.monotonic() + (self.scale.warm_up_seconds if is_jvm else 0)
-        is_warm = False
-        while not is_warm:
-            # Without a rate limit, a topic is replaced after a few runs because it would fill the disk.
+        warm_runs = 0
+        while warm_runs < WARM_RUNS:
+            # Each run has a new topic, like the measured ones, because new topics make the JVM compile code again.
             with side.loaded() as run:
-                for _ in range(3 if side.load.rate == UNLIMITED else 100):
-                    found = side.observe(run, WARM_UP_RUN_S)
-                    self.say(f"{summary(found)}, the JIT compilers {found.compiler_cpu / found.seconds:.2f}")
-                    is_warm = found.compiler_cpu < WARM_COMPILER_PART * found.broker_cpu or time.monotonic() > deadline
-                    if is_warm:
-                        break
-                if is_warm and can_count_system_calls():
+                found = side.observe(run, self.scale.seconds)
+                self.say(f"{summary(found)}, the JIT compilers {found.compiler_cpu / found.seconds:.2f}")
+                warm_runs = warm_runs + 1 if found.compiler_cpu < WARM_COMPILER_PART * found.broker_cpu else 0
+                if time.monotonic() > deadline:
+                    warm_runs = WARM_RUNS
+                if warm_runs == WARM_RUNS and can_count_system_calls():
                     return [system_calls_per_record(side.pids, lambda: run(COUNTED_RUN_S))]
         return []
 
