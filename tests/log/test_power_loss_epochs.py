@@ -1,5 +1,6 @@
 """Power losses between elections and truncations: the leader epochs match the records, for kstore and for Kafka."""
 
+import errno
 import random
 from collections.abc import Callable
 
@@ -9,6 +10,7 @@ from kstore.errors import DiskWaitError
 from kstore.log.config import LogConfig
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.leader_epoch import LeaderEpochCache
+from kstore.log.storage.directory import TRUNCATION_MARK
 from tests.log.build import NOW, TP, append, batch, batches_of, epoch_at
 from tests.log.memory_log import MemoryLog
 from tests.log.test_power_loss import SIZE, Moment, opened
@@ -132,3 +134,48 @@ def test_awaited_flush_syncs_only_the_records() -> None:
         log.complete_flush(job, now_ms=NOW)
     assert log.memory.syncs == [f"{0:020}.log"]
     assert log.crash(now_ms=NOW).producer_state.find_duplicate(7, 0, 1, 1) is not None
+
+
+SEGMENT = f"{0:020}.log"
+
+
+def log_with_two_batches() -> MemoryLog:
+    log = MemoryLog.create(TP, now_ms=NOW)
+    append(log, batch())
+    append(log, batch())
+    return log
+
+
+def synced_by_first_append_after_a_kill(log: MemoryLog) -> list[str]:
+    log = opened(log.memory, LogConfig(), 0, 0)
+    log.memory.syncs.clear()
+    append(log, batch())
+    assert TRUNCATION_MARK not in log.memory.names()
+    return log.memory.syncs
+
+
+def test_append_after_a_kill_does_not_wait_for_unflushed_records() -> None:
+    assert SEGMENT not in synced_by_first_append_after_a_kill(log_with_two_batches())
+
+
+def test_append_after_a_kill_waits_for_an_unsynced_truncation() -> None:
+    log = log_with_two_batches()
+    log.truncate_to(1, now_ms=NOW, wait=False)
+    assert SEGMENT in synced_by_first_append_after_a_kill(log)
+
+
+def test_append_waits_for_the_truncation_of_a_recovery_that_was_killed() -> None:
+    log = log_with_two_batches()
+    log.memory.open_records(SEGMENT).append(b"torn")
+    assert SEGMENT in synced_by_first_append_after_a_kill(opened(log.memory, LogConfig(), 0, 0))
+
+
+def test_truncation_is_synced_at_once_if_its_mark_cannot_be_written(monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object) -> None:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    log = log_with_two_batches()
+    monkeypatch.setattr(type(log.memory), "write_file", refuse)
+    log.memory.syncs.clear()
+    log.truncate_to(1, now_ms=NOW, wait=False)
+    assert SEGMENT in log.memory.syncs

@@ -12,10 +12,13 @@ recovery rebuilds only entries above the recovery point.
 `begin_sync` and `complete_sync` are the same steps for what an append or a truncation waits for (DiskWaitError).
 """
 
+from contextlib import suppress
+
 from kstore.errors import DiskWaitError
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.log_state import LogState
 from kstore.log.producers.producer_replay import needs_snapshot
+from kstore.log.storage.directory import TRUNCATION_MARK
 
 # A flush that a response waits for writes a producer snapshot only after this many records. Recovery reads the batch
 # headers behind the last snapshot.
@@ -36,6 +39,8 @@ def begin_flush(
         return None
     durability, state = log.durability, log.producer_state
     job = FlushJob(log, offset)
+    if closing:
+        job.cut_segment = durability.cut_segment  # It is the active segment, which this job syncs.
     try:
         _add_segments(log, job, closing=closing, is_awaited=is_awaited)
         is_due = not is_awaited or offset - state.snapshot_offset >= RECORDS_PER_SNAPSHOT
@@ -157,6 +162,8 @@ def complete_sync(log: LogState, job: FlushJob) -> None:
         log.leader_epoch_cache.complete_write(job.epochs)
     if job.cut_segment is not None and job.truncations == log._truncations:
         log.durability.cut_segment = None
+        with suppress(OSError):  # A mark that stays costs the next start one fsync.
+            log.directory.delete(TRUNCATION_MARK)
 
 
 def wait_for_disk(log: LogState, wait: bool) -> None:

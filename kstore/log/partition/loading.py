@@ -32,6 +32,7 @@ from kstore.log.storage.directory import (
     PARTITION_METADATA,
     SWAP_SUFFIX,
     TIME_INDEX_SUFFIX,
+    TRUNCATION_MARK,
     TXN_INDEX_SUFFIX,
     offset_of,
     parse_partition_metadata,
@@ -61,6 +62,7 @@ class LoadedLog(NamedTuple):
     recovered_from_crash: bool
     is_new: bool
     is_durable: bool
+    has_unsynced_truncation: bool
 
 
 def load(options: LoadOptions) -> LoadedLog:
@@ -138,6 +140,7 @@ def _load_once(options: LoadOptions) -> LoadedLog:
         not clean_shutdown and not is_new,
         is_new,
         options.is_durable and clean_shutdown and not is_new and not recovery.has_run and names is found,
+        TRUNCATION_MARK in (directory.names() if recovery.has_run else names),
     )
 
 

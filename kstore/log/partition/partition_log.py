@@ -125,10 +125,9 @@ class PartitionLog(LogState):
         if loaded.is_new or loaded.recovered_from_crash:
             # A process that was killed may not have synced the files that it created.
             log.durability.require_own_name(log_dir)
-        if loaded.recovered_from_crash:
-            # The same holds for its last truncation, and recovery may have made another one.
+        if loaded.has_unsynced_truncation:
             log.durability.cut_segment = log._active
-        if loaded.is_new:
+        if loaded.is_new or loaded.has_unsynced_truncation:
             log_dir.unsynced_partitions[topic_partition] = None
         if topic_id is not None:
             log.assign_topic_id(topic_id)

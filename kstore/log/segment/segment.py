@@ -20,6 +20,7 @@ from kstore.log.storage.directory import (
     LOG_SUFFIX,
     OFFSET_INDEX_SUFFIX,
     TIME_INDEX_SUFFIX,
+    TRUNCATION_MARK,
 )
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
@@ -152,8 +153,7 @@ class Segment(SegmentFiles):
         removed = 0
         if batch is not None:
             removed = self.size - batch.position
-            self.records.truncate_to(batch.position)
-            self.size = batch.position
+            self._cut(batch.position)
         if self.size == 0:
             self.created_ms = now_ms
             self._rolling_timestamp = NO_TIMESTAMP
@@ -213,9 +213,20 @@ class Segment(SegmentFiles):
 
     def truncate_at(self, position: int) -> None:
         """Truncates the records at `position`. The indexes must already end there."""
+        self._cut(position)
+        self._rolling_timestamp = NOT_LOADED
+
+    def _cut(self, position: int) -> None:
+        """Shortens the `.log` file. The log syncs it later, or the next process if this one is killed before."""
+        is_marked = True
+        try:
+            self._directory.write_file(TRUNCATION_MARK, b"")
+        except OSError:
+            is_marked = False  # A truncation has to work on a full disk.
         self.records.truncate_to(position)
         self.size = position
-        self._rolling_timestamp = NOT_LOADED
+        if not is_marked:
+            self.records.flush()
 
 
 def create_segment(directory: Directory, base_offset: int, config: LogConfig, now_ms: int) -> Segment:

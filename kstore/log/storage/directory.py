@@ -51,6 +51,9 @@ STRAY_DIR_SUFFIX = "-stray"
 DIR_SUFFIXES = (DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, STRAY_DIR_SUFFIX)
 
 PARTITION_METADATA = "partition.metadata"
+# An empty file that exists from the truncation of a segment until its fsync. It need not be durable itself: it only
+# tells the next process after a kill, and after a crash of the machine all that is visible is durable.
+TRUNCATION_MARK = ".kstore_truncated"
 MAX_NAME = 255
 
 
