@@ -15,4 +15,9 @@ def isolated(what: str, *arguments: object) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        failures.log(what, logging.ERROR, f"{what} failed", *arguments, exc_info=error)
+        log_failure(error, what, *arguments)
+
+
+def log_failure(error: Exception, what: str, *arguments: object) -> None:
+    """The log line of `isolated`, for code that runs too often for a context manager."""
+    failures.log(what, logging.ERROR, f"{what} failed", *arguments, exc_info=error)

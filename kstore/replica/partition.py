@@ -175,10 +175,6 @@ class Partition(PartitionCore):
         space, needed = self.log.log_dir.space, size + COORDINATOR_LOAN_BYTES
         return space.loan(needed if space.can_spare(needed) else 0)
 
-    def on_flush(self) -> tuple[Effect, ...]:
-        """Advances the high watermark after a flush, because it may have waited for the flush."""
-        return NO_EFFECTS if self.leader is None else self.leader.advance_high_watermark()
-
     def maybe_shrink_isr(self, monotonic_ms: int) -> tuple[Effect, ...]:
         if self.leader is None:
             return NO_EFFECTS

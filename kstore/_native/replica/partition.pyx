@@ -62,6 +62,10 @@ cdef class PartitionCore:
         # Report the new high watermark on a follower too, because consumers may wait here (KIP-392).
         return () if log.high_watermark == old_high_watermark else high_watermark_advanced(log)
 
+    def on_flush(self):
+        """Advances the high watermark after a flush, because it may have waited for the flush. Returns the effects."""
+        return () if self.leader is None else self.leader.advance_high_watermark()
+
     cpdef int check_epoch(self, int32_t current_leader_epoch) except -1:
         """Refuses a request with another leader epoch than ours; -1 is no epoch (rule epoch-fencing)."""
         if current_leader_epoch not in (-1, self.leader_epoch):

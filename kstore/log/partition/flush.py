@@ -1,69 +1,20 @@
-"""Flushing a log, in three steps so that the fsyncs can run in another thread (LocalLog.flush, UnifiedLog.flush).
+"""The rare steps before and after a flush (`_native/log/flush.pyx`), and the syncs that an append waits for.
 
-    job = log.begin_flush()       owner of the log: selects the files and writes buffered index entries
-    job.run()                     any thread: fsync
-    log.complete_flush(job)       owner of the log: raises the recovery point
-
-Recovery does not check records below the recovery point, so it is raised only after the fsync, and only when leader
-epochs and sealed segments are durable with their indexes and file names (rule epoch-before-recovery-point). Offset and
-time index of the active segment are not synced, because recovery checks them. Its transaction index is, because
-recovery rebuilds only entries above the recovery point.
-
-`begin_sync` and `complete_sync` are the same steps for what an append or a truncation waits for (DiskWaitError).
+`begin_sync`, `job.run` and `complete_sync` are the three steps for what an append or a truncation waits for
+(DiskWaitError).
 """
 
 from contextlib import suppress
 
+from kstore._native.log.flush import begin_flush, complete_flush
 from kstore.errors import DiskWaitError
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.log_state import LogState
 from kstore.log.producers.producer_replay import needs_snapshot
 from kstore.log.storage.directory import TRUNCATION_MARK
 
-# A flush that a response waits for writes a producer snapshot only after this many records. Recovery reads the batch
-# headers behind the last snapshot.
-RECORDS_PER_SNAPSHOT = 10_000
 
-
-def begin_flush(
-    log: LogState, *, up_to: int | None = None, closing: bool = False, is_awaited: bool = False
-) -> FlushJob | None:
-    """A job that makes all records below `up_to`, or below the log end, durable. None if they already are.
-
-    A flush that `is_awaited` is one of many small ones (`flush.messages`). Raises KafkaStorageError.
-    """
-    log.log_dir.check()
-    end_offset = log.log_end_offset
-    offset = end_offset if up_to is None else min(up_to, end_offset)
-    if offset <= log.recovery_point and not closing:
-        return None
-    durability, state = log.durability, log.producer_state
-    job = FlushJob(log, offset)
-    if closing:
-        job.cut_segment = durability.cut_segment  # It is the active segment, which this job syncs.
-    try:
-        _add_segments(log, job, closing=closing, is_awaited=is_awaited)
-        is_due = not is_awaited or offset - state.snapshot_offset >= RECORDS_PER_SNAPSHOT
-        if is_due and offset == end_offset == state.map_end_offset:
-            # Write a producer snapshot, so that recovery can start here instead of at the segment's base offset.
-            job.obsolete_snapshot = _snapshot_at_end(log)
-    except OSError as error:
-        raise log.log_dir.io_error(f"flushing {log.topic_partition}", error) from error
-    if state.snapshots.unsynced:
-        job.snapshots = state.snapshots.unsynced
-        job.names += state.snapshots.take_unsynced()
-        durability.on_names_changed()
-    if durability.sealed:
-        job.sealed, durability.sealed = durability.sealed, []
-    epochs = log.leader_epoch_cache
-    job.epochs = epochs.begin_last_write(end_offset) if closing else epochs.begin_write(end_offset)
-    # The names are synced if they have changed. A deleted segment must not reappear below the recovery point, because
-    # recovery would not check it.
-    job.changes = durability.changes
-    return job
-
-
-def _add_segments(log: LogState, job: FlushJob, *, closing: bool, is_awaited: bool) -> None:
+def add_segments(log: LogState, job: FlushJob, *, closing: bool, is_awaited: bool) -> None:
     """Adds the files of the segments that are not durable. Raises OSError."""
     active, durability = log._active, log.durability
     if log.recovery_point >= active.base_offset and not durability.sealed:
@@ -90,7 +41,7 @@ def _add_segments(log: LogState, job: FlushJob, *, closing: bool, is_awaited: bo
             durability.on_names_changed()
 
 
-def _snapshot_at_end(log: LogState) -> int:
+def snapshot_at_end(log: LogState) -> int:
     """Writes a snapshot at the log end.
 
     Returns the offset of the previous flush's snapshot, which may be deleted when the new one is durable. -1 if
@@ -101,24 +52,6 @@ def _snapshot_at_end(log: LogState) -> int:
     if not needs_snapshot(state, log.segments) or state.take_snapshot() is None:
         return -1
     return -1 if previous in log.segments else previous
-
-
-def complete_flush(log: LogState, job: FlushJob, *, now_ms: int) -> None:
-    """Raises the recovery point after a job has run. Raises KafkaStorageError if the job has failed."""
-    if job.error is not None:
-        log.durability.sealed[:0] = job.sealed
-        log.producer_state.snapshots.unsynced[:0] = job.snapshots
-    complete_sync(log, job)
-    log.last_flush_ms = now_ms
-    if job.truncations == log._truncations and job.offset > log.recovery_point:
-        log.recovery_point = min(job.offset, log.log_end_offset)
-        for segment in job.sealed:
-            segment.release_descriptors(is_durable=True)
-    if job.obsolete_snapshot >= 0:
-        try:
-            log.producer_state.snapshots.delete(job.obsolete_snapshot)
-        except OSError as error:
-            log.log_dir.io_error(f"deleting a producer snapshot of {log.topic_partition}", error)
 
 
 def flush(log: LogState, *, now_ms: int) -> None:

@@ -1,20 +1,13 @@
-"""The part of a flush that waits for the disk. It may run in any thread; `flush` has the steps before and after it."""
+"""The rare steps of a flush that wait for the disk. They may run in any thread (`_native/log/flush.pyx`)."""
 
-import errno
-from collections.abc import Sequence
-
-from kstore.log.partition.leader_epoch import EpochWrite
-from kstore.log.partition.log_state import LogState
-from kstore.log.segment.segment import Segment
+from kstore._native.log.flush import FlushJobCore
 from kstore.log.storage.checkpoint_file import LEADER_EPOCH_CHECKPOINT
 from kstore.log.storage.directory import PARTITION_METADATA
 from kstore.log.storage.disk_space import BLOCK_BYTES, SMALL_LOAN_BYTES
-from kstore.log.storage.files import RecordsFile
 from kstore.log.storage.log_dir import DISK_FAILURE_ERRNOS
-from kstore.log.storage.offset_checkpoint import Replacement
 
 
-class FlushJob:
+class FlushJob(FlushJobCore):
     """The fsyncs of one flush. `error` is set if the job has failed.
 
     A failed fsync is never repeated, because the kernel reports a lost page only once, and a second fsync would
@@ -25,74 +18,17 @@ class FlushJob:
     count of `Durability` up to which the job syncs the names of the files.
     """
 
-    __slots__ = (
-        "changes",
-        "checkpoints",
-        "cut_segment",
-        "directory",
-        "durability",
-        "epochs",
-        "error",
-        "is_writing",
-        "log_dir",
-        "names",
-        "obsolete_snapshot",
-        "offset",
-        "records",
-        "sealed",
-        "snapshots",
-        "truncations",
-    )
+    __slots__ = ()
 
-    def __init__(self, log: LogState, offset: int) -> None:
-        self.directory = log.directory
-        self.log_dir = log.log_dir
-        self.durability = log.durability
-        self.truncations = log._truncations
-        self.offset = offset
-        self.records: list[RecordsFile] = []
-        self.names: list[str] = []
-        self.changes = 0
-        self.epochs: EpochWrite | None = None
-        self.checkpoints: Sequence[Replacement] = ()
-        self.cut_segment: Segment | None = None
-        self.obsolete_snapshot = -1
-        self.sealed: Sequence[Segment] = ()
-        self.snapshots: Sequence[int] = ()
-        self.error: OSError | None = None
-        self.is_writing = False
-
-    def run(self) -> None:
-        with self.durability.lock:
-            if self.log_dir.failure is not None:
-                self.error = OSError(errno.EIO, self.log_dir.failure)
-                return
-            try:
-                self._sync_files()
-                self._replace_files()
-                if self.changes > self.durability.synced:
-                    self._sync_names()
-            except OSError as error:
-                self.error = error
-                # The owner of the log judges a failed write, because the partition may have been deleted since.
-                # A broken disk goes offline before the next job gets the lock.
-                if not self.is_writing or error.errno in DISK_FAILURE_ERRNOS:
-                    self.log_dir.sync_error(f"flushing {self.directory.path}", error)
-
-    def _sync_files(self) -> None:
-        for records in self.records:
-            try:
-                records.flush()
-            except FileNotFoundError:
-                # The segment was deleted or renamed since. Make that durable instead.
-                self.directory.sync()
-        for name in self.names:
-            self.directory.sync_file(name)
+    def _on_error(self, error: OSError) -> None:
+        self.error = error
+        # The owner of the log judges a failed write, because the partition may have been deleted since. A broken disk
+        # goes offline before the next job gets the lock.
+        if not self.is_writing or error.errno in DISK_FAILURE_ERRNOS:
+            self.log_dir.sync_error(f"flushing {self.directory.path}", error)
 
     def _replace_files(self) -> None:
         topic_id_file = self.durability.topic_id_file
-        if self.epochs is None and topic_id_file is None and not self.checkpoints:
-            return
         self.is_writing = True
         space = self.log_dir.space
         # Truncations and coordinators have to work on a full disk.

@@ -9,6 +9,7 @@ One thread owns a log, so it needs no locks. Slow work is a job for another thre
 import logging
 from itertools import pairwise
 
+from kstore._native.log.flush import begin_flush, complete_flush
 from kstore._native.log.log import HIGH_WATERMARK, LOG_END, TXN_COMMITTED, FetchData
 from kstore.errors import CorruptRecordError, InconsistentTopicIdError, NotCachedError
 from kstore.log.config import LogConfig
@@ -77,8 +78,11 @@ class PartitionLog(LogState):
     prepare_append = flush.prepare_append
     begin_sync = flush.begin_sync
     complete_sync = flush.complete_sync
-    begin_flush = flush.begin_flush
-    complete_flush = flush.complete_flush
+    begin_flush = begin_flush
+    complete_flush = complete_flush
+    _add_segments = flush.add_segments
+    _snapshot_at_end = flush.snapshot_at_end
+    _job_type = FlushJob
     flush = flush.flush
 
     @classmethod

@@ -7,12 +7,11 @@ work cannot occupy. A network disk takes about as long for 16 simultaneous fsync
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple, Protocol, TypeVar
 
 from kstore.clock import Clock
-from kstore.isolation import isolated
+from kstore.isolation import log_failure
 from kstore.log.dirs.background_work import Work
 from kstore.server.lazy_threads import LazyThreads
 
@@ -27,8 +26,17 @@ def resolve(future: "asyncio.Future[Result]", result: Result) -> None:
         future.set_result(result)
 
 
-class DiskWork(NamedTuple):
+class ThreadWork(Protocol):
     """`run` is called in a thread, and then `on_done` on the event loop, with the exception of `run` if any."""
+
+    @property
+    def run(self) -> Callable[[], object]: ...
+    @property
+    def on_done(self) -> Callable[[BaseException | None], object]: ...
+
+
+class DiskWork(NamedTuple):
+    """ThreadWork made of two functions."""
 
     run: Callable[[], object]
     on_done: Callable[[BaseException | None], object]
@@ -40,14 +48,14 @@ class DiskThreads:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self._threads = LazyThreads("disk", THREADS)
-        self._urgent: deque[DiskWork] = deque()
-        self._background: deque[DiskWork] = deque()
+        self._urgent: deque[ThreadWork] = deque()
+        self._background: deque[ThreadWork] = deque()
         self._running = 0
         self._running_in_background = 0
         self._idle: asyncio.Event | None = None
         self._is_closed = False
 
-    def submit(self, work: DiskWork, *, is_urgent: bool) -> None:
+    def submit(self, work: ThreadWork, *, is_urgent: bool) -> None:
         if self._is_closed:
             self._loop.call_soon(work.on_done, asyncio.CancelledError())
             return
@@ -87,22 +95,26 @@ class DiskThreads:
             self._running_in_background += is_background
             self._threads.start(partial(self._run, work, is_background))
 
-    def _run(self, work: DiskWork, is_background: bool) -> None:
+    def _run(self, work: ThreadWork, is_background: bool) -> None:
         """Runs in a thread."""
         failure = None
         try:
             work.run()
         except BaseException as error:
             failure = error
-        # The loop is closed if the broker was stopped without waiting for its work.
-        with suppress(RuntimeError):
+        try:
             self._loop.call_soon_threadsafe(self._on_done, work, is_background, failure)
+        except RuntimeError:
+            return  # The loop is closed, because the broker was stopped without waiting for its work.
 
-    def _on_done(self, work: DiskWork, is_background: bool, failure: BaseException | None) -> None:
+    def _on_done(self, work: ThreadWork, is_background: bool, failure: BaseException | None) -> None:
         self._running -= 1
         self._running_in_background -= is_background
-        with isolated("completing work of a disk thread"):
+        try:
             work.on_done(failure)
-        self._start()
+        except Exception as error:
+            log_failure(error, "completing work of a disk thread")
+        if self._urgent or self._background:
+            self._start()
         if self._idle is not None and not self._running:
             self._idle.set()

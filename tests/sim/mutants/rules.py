@@ -37,9 +37,9 @@ MUTANTS = (
     Mutant(
         "epoch-before-recovery-point",
         "a flush raises the recovery point without the new epochs",
-        "log.partition.flush:begin_flush",
-        "else epochs.begin_write(end_offset)",
-        "else None",
+        "_native.log.flush:begin_flush",
+        "elif epochs.dirty or epochs._writes:",
+        "elif False:",
         ("tests/log/test_power_loss_epochs.py",),
     ),
     Mutant(

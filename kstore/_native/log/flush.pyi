@@ -1,0 +1,38 @@
+"""flush.pyx has the documentation."""
+
+from collections.abc import Sequence
+
+from kstore.log.partition.durability import Durability
+from kstore.log.partition.flush_job import FlushJob
+from kstore.log.partition.leader_epoch import EpochWrite
+from kstore.log.partition.log_state import LogState
+from kstore.log.segment.segment import Segment
+from kstore.log.storage.files import Directory, RecordsFile
+from kstore.log.storage.log_dir import LogDir
+from kstore.log.storage.offset_checkpoint import Replacement
+
+class FlushJobCore:
+    directory: Directory
+    log_dir: LogDir
+    durability: Durability
+    truncations: int
+    offset: int
+    records: list[RecordsFile]
+    names: list[str]
+    changes: int
+    epochs: EpochWrite | None
+    checkpoints: Sequence[Replacement]
+    cut_segment: Segment | None
+    obsolete_snapshot: int
+    sealed: Sequence[Segment]
+    snapshots: Sequence[int]
+    error: OSError | None
+    is_writing: bool
+
+    def __init__(self, log: LogState, offset: int) -> None: ...
+    def run(self) -> None: ...
+
+def begin_flush(
+    log: LogState, *, up_to: int | None = None, closing: bool = False, is_awaited: bool = False
+) -> FlushJob | None: ...
+def complete_flush(log: LogState, job: FlushJob, now_ms: int) -> None: ...

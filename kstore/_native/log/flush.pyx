@@ -1,0 +1,127 @@
+"""Flushing a log, in three steps so that the fsyncs can run in another thread (LocalLog.flush, UnifiedLog.flush).
+
+    job = log.begin_flush()       owner of the log: selects the files and writes buffered index entries
+    job.run()                     any thread: fsync
+    log.complete_flush(job)       owner of the log: raises the recovery point
+
+Recovery does not check records below the recovery point, so it is raised only after the fsync, and only when leader
+epochs and sealed segments are durable with their indexes and file names (rule epoch-before-recovery-point). Offset and
+time index of the active segment are not synced, because recovery checks them. Its transaction index is, because
+recovery rebuilds only entries above the recovery point.
+
+With `flush.messages` most flushes sync only the records of the active segment. `log/partition/flush_job.py` and
+`flush.py` have the steps for all other files.
+"""
+
+from libc.stdint cimport int64_t
+
+from kstore._native.log.log cimport LogCore
+from kstore._native.log.segment cimport SegmentCore
+
+import errno
+
+cdef enum:
+    # A flush that a response waits for writes a producer snapshot only after this many records. Recovery reads the
+    # batch headers behind the last snapshot.
+    RECORDS_PER_SNAPSHOT = 10_000
+
+
+cdef class FlushJobCore:
+    def __init__(self, LogCore log not None, int64_t offset):
+        self.directory = log.directory
+        self.log_dir = log.log_dir
+        self.durability = log.durability
+        self.truncations = log._truncations
+        self.offset = offset
+        self.records = []
+        self.names = []
+        self.checkpoints = self.sealed = self.snapshots = ()
+        self.obsolete_snapshot = -1
+
+    def run(self):
+        durability = self.durability
+        with durability.lock:
+            if self.log_dir.failure is not None:
+                self.error = OSError(errno.EIO, self.log_dir.failure)
+                return
+            try:
+                self.sync_records()
+                for name in self.names:
+                    self.directory.sync_file(name)
+                if self.epochs is not None or self.checkpoints or durability.topic_id_file is not None:
+                    self._replace_files()
+                if self.changes > durability.synced:
+                    self._sync_names()
+            except OSError as error:
+                self._on_error(error)
+
+    cdef int sync_records(self) except -1:
+        for records in self.records:
+            try:
+                records.flush()
+            except FileNotFoundError:
+                # The segment was deleted or renamed since. Make that durable instead.
+                self.directory.sync()
+        return 0
+
+
+def begin_flush(LogCore log not None, *, up_to=None, bint closing=False, bint is_awaited=False):
+    """A job that makes all records below `up_to`, or below the log end, durable. None if they already are.
+
+    A flush that `is_awaited` is one of many small ones (`flush.messages`). Raises KafkaStorageError.
+    """
+    log.check_online()
+    cdef int64_t end_offset = log.log_end_offset
+    cdef int64_t offset = end_offset if up_to is None else min(<int64_t>up_to, end_offset)
+    if offset <= log.recovery_point and not closing:
+        return None
+    durability, state, epochs = log.durability, log.producer_state, log.leader_epoch_cache
+    cdef SegmentCore active = log._active
+    cdef FlushJobCore job = log._job_type(log, offset)
+    cdef bint is_due = not is_awaited or offset - <int64_t>state.snapshot_offset >= RECORDS_PER_SNAPSHOT
+    cdef bint has_sealed = bool(durability.sealed) or log.recovery_point < active.base_offset
+    try:
+        # An awaited flush leaves out the offset and time index, because recovery completes them.
+        if closing or not is_awaited or log._has_aborted or has_sealed:
+            log._add_segments(job, closing=closing, is_awaited=is_awaited)
+        else:
+            job.records.append(active.records if active._records is None else active._records)
+        if is_due and offset == end_offset == log.producer_state.map_end_offset:
+            # Write a producer snapshot, so that recovery can start here instead of at the segment's base offset.
+            job.obsolete_snapshot = log._snapshot_at_end()
+    except OSError as error:
+        raise log.log_dir.io_error(f"flushing {log.topic_partition}", error) from error
+    if state.snapshots.unsynced:
+        job.snapshots = state.snapshots.unsynced
+        job.names += state.snapshots.take_unsynced()
+        durability.on_names_changed()
+    if durability.sealed:
+        job.sealed, durability.sealed = durability.sealed, []
+    if closing:
+        job.cut_segment = durability.cut_segment  # It is the active segment, which this job syncs.
+        job.epochs = epochs.begin_last_write(end_offset)
+    elif epochs.dirty or epochs._writes:
+        job.epochs = epochs.begin_write(end_offset)
+    # The names are synced if they have changed. A deleted segment must not reappear below the recovery point, because
+    # recovery would not check it.
+    job.changes = durability.changes
+    return job
+
+
+def complete_flush(LogCore log not None, FlushJobCore job not None, now_ms):
+    """Raises the recovery point after a job has run. Raises KafkaStorageError if the job has failed."""
+    if job.error is not None:
+        log.durability.sealed[:0] = job.sealed
+        log.producer_state.snapshots.unsynced[:0] = job.snapshots
+    if job.error is not None or job.epochs is not None or job.cut_segment is not None:
+        log.complete_sync(job)
+    log.last_flush_ms = now_ms
+    if job.truncations == log._truncations and job.offset > log.recovery_point:
+        log.recovery_point = min(job.offset, log.log_end_offset)
+        for segment in job.sealed:
+            segment.release_descriptors(is_durable=True)
+    if job.obsolete_snapshot >= 0:
+        try:
+            log.producer_state.snapshots.delete(job.obsolete_snapshot)
+        except OSError as error:
+            log.log_dir.io_error(f"deleting a producer snapshot of {log.topic_partition}", error)

@@ -1,0 +1,150 @@
+"""The flushes that responses wait for. `server/requests/flusher.py` explains the fields, and has the rare steps."""
+
+cimport cython
+from libc.stdint cimport int64_t
+
+from kstore._native.durations cimport Durations
+from kstore._native.log.flush cimport FlushJobCore
+from kstore._native.log.log cimport LogCore
+from kstore._native.replica.partition cimport PartitionCore
+from kstore._native.requests.turn_changes cimport TurnChanges
+from kstore._native.system_clock cimport now_ns
+
+from kstore._native.storage.writeback import start_writeback
+from kstore.errors import NotLeaderOrFollowerError
+from kstore.isolation import log_failure
+
+cdef enum:
+    # One thread runs as many flushes as take about this long, because passing one to a thread costs as much CPU as a
+    # flush.
+    GROUP_NS = 5_000_000
+
+
+@cython.final
+cdef class FlushRequest:
+    """The partitions that one caller waits for."""
+
+    cdef object end_offsets
+    cdef object on_done
+    cdef bint is_leader
+    cdef Py_ssize_t remaining
+    cdef dict errors
+
+
+@cython.final
+cdef class FlushGroup:
+    """The pairs (log, job) that one thread runs, as work for DiskThreads."""
+
+    cdef FlusherCore flusher
+    cdef list jobs
+
+    def run(self):
+        cdef long long started = now_ns(), before, after = started
+        if len(self.jobs) > 1:
+            start_writeback([records for _, job in self.jobs for records in (<FlushJobCore>job).records])
+        for _, job in self.jobs:
+            before = now_ns()
+            job.run()
+            after = now_ns()
+            self.flusher.durations.observe(after - before)
+        self.flusher._flush_ns = (3 * self.flusher._flush_ns + (after - started) // len(self.jobs)) // 4
+
+    def on_done(self, failure):
+        self.flusher.on_flushed(self.jobs, failure)
+
+
+cdef class FlusherCore:
+    cdef public object _loop, _clock, _threads
+    cdef public TurnChanges _deliver
+    cdef public Durations durations
+    cdef public dict _running, _held, _idle
+    # Moving average of the time that a thread needs for one flush.
+    cdef public long long _flush_ns
+
+    def __cinit__(self):
+        self._flush_ns = GROUP_NS
+
+    def flush_all(self, end_offsets, on_done, *, bint is_leader=True):
+        cdef FlushRequest request = FlushRequest.__new__(FlushRequest)
+        request.end_offsets = end_offsets
+        request.on_done = on_done
+        request.is_leader = is_leader
+        request.remaining = len(end_offsets)
+        request.errors = {}
+        cdef list jobs = []
+        for partition in end_offsets:
+            self.advance(request, partition, jobs)
+        self.submit(jobs)
+        if not request.remaining:
+            self._loop.call_soon(self._continue, [], [request])
+
+    cdef int advance(self, FlushRequest request, PartitionCore partition, list jobs) except -1:
+        """Ends the wait for one partition, or lets it wait for a flush. A new flush is added to `jobs`."""
+        # Look up the log in each round, because the partition may move to another log meanwhile.
+        cdef LogCore log = partition.log
+        cdef int64_t end_offset = request.end_offsets[partition]
+        try:
+            if log.recovery_point >= (end_offset if request.is_leader else min(end_offset, log.log_end_offset)):
+                self._deliver.deliver(partition.on_flush())
+                request.remaining -= 1
+                return 0
+            if request.is_leader and (partition.leader is None or log.log_end_offset < end_offset):
+                raise NotLeaderOrFollowerError(f"{partition.topic_partition} was lost before it was flushed")
+            waiters = self._held.get(log, self._running.get(log))
+            if waiters is None:
+                jobs.append((log, <FlushJobCore?>log.begin_flush(is_awaited=True)))
+                waiters = self._running[log] = []
+            waiters.append((request, partition))
+        except Exception as error:
+            request.errors[partition] = self._kafka_error(log, error)
+            request.remaining -= 1
+        return 0
+
+    cdef int submit(self, list jobs) except -1:
+        cdef FlushGroup group
+        cdef Py_ssize_t first = 0, size = max(1, GROUP_NS // max(self._flush_ns, 1))
+        while first < len(jobs):
+            group = FlushGroup.__new__(FlushGroup)
+            group.flusher = self
+            group.jobs = jobs[first : first + size]
+            self._threads.submit(group, is_urgent=True)
+            first += size
+        return 0
+
+    cdef int on_flushed(self, list jobs, object failure) except -1:
+        cdef FlushRequest request
+        cdef list waiters = [], ended = []
+        now_ms = self._clock.now_ms()
+        for log, job in jobs:
+            try:
+                if failure is not None:
+                    raise self._exception_of(failure)
+                log.complete_flush(job, now_ms)
+            except Exception as error:
+                for request, partition in self._running.pop(log):
+                    request.errors[partition] = self._kafka_error(log, error)
+                    request.remaining -= 1
+                    if not request.remaining:
+                        ended.append(request)
+            else:
+                waiters += self._running.pop(log)
+            if log in self._idle:
+                self._idle.pop(log).set()
+        return self._continue(waiters, ended)
+
+    cpdef int _continue(self, list waiters, list ended) except -1:
+        """Starts the next flushes for `waiters`, and then calls the callbacks of all requests that have ended."""
+        cdef FlushRequest request
+        cdef list jobs = []
+        for request, partition in waiters:
+            self.advance(request, partition, jobs)
+            if not request.remaining:
+                ended.append(request)
+        self.submit(jobs)
+        for request in ended:
+            try:
+                request.on_done(request.errors)
+            except Exception as error:
+                log_failure(error, "responding after a flush")
+        self._deliver.end_turn()
+        return 0
