@@ -37,6 +37,10 @@ $(VENV)/.test: $(VENV)/.built
 	$(call install_extra,test)
 	touch $@
 
+$(VENV)/.bench: $(VENV)/.test
+	$(call install_extra,bench)
+	touch $@
+
 $(VENV)/.lint: $(VENV)/.built
 	$(call install_extra,lint)
 	touch $@
@@ -176,8 +180,8 @@ crowd: $(VENV)/.test ## thousands of idle and slow clients
 
 # Results are kept in .benchmarks, so that `make bench COMPARE=0001` compares with an earlier run; TABLE=file keeps the
 # closing table.
-bench: $(VENV)/.test ## measures the parts of kstore
-	$(BIN)/pytest benchmarks -o python_files='bench_*.py' -p no:cacheprovider --benchmark-only --benchmark-autosave \
+bench: $(VENV)/.bench ## measures the parts of kstore: ONLY=peers
+	$(BIN)/pytest benchmarks -o python_files='bench_$(or $(ONLY),*).py' -p no:cacheprovider --benchmark-only --benchmark-autosave \
 	    --benchmark-group-by=group --benchmark-sort=name --benchmark-columns=min,median,iqr,rounds \
 	    $(if $(COMPARE),--benchmark-compare=$(COMPARE)) $(if $(TABLE),--table $(TABLE))
 

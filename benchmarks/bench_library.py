@@ -1,14 +1,20 @@
-"""How fast is the library: appends by one thread and by four, in batches, with an fsync each, reads, a broker's start.
+"""How fast is the library: appends by one thread and by four, in batches, reads, scans, a broker's start.
 
-Everything is as a user calls it; "bare" rows are what the same bytes cost without kstore.
+Everything is as a user calls it. `bench_peers.py` has the operations that other databases have too.
 """
 
 import os
+import random
+import statistics
+import subprocess
+import sys
 import threading
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+import pyarrow as pa
 import pytest
 
 import kstore
@@ -28,16 +34,6 @@ def log(tmp_path: Path) -> Iterator[kstore.Log]:
 
 
 # Append
-
-
-@pytest.mark.benchmark(group="library: append, records of 100 B")
-def test_append(measure: Callable[..., Any], log: kstore.Log) -> None:
-    def run() -> None:
-        log.truncate_to(1)
-        for _ in range(APPENDS):
-            log.append(VALUE)
-
-    measure(run, "records", APPENDS)
 
 
 @pytest.mark.benchmark(group="library: append, records of 100 B")
@@ -107,36 +103,6 @@ def test_batch_by_four_threads(measure: Callable[..., Any], log: kstore.Log) -> 
     measure(run, "records", 4 * APPENDS, rounds=5)
 
 
-@pytest.mark.benchmark(group="library: append, records of 100 B")
-def test_bare_write(measure: Callable[..., Any], tmp_path: Path) -> None:
-    """The baseline: plain write calls with the same number of bytes."""
-    descriptor = os.open(tmp_path / "bare", os.O_RDWR | os.O_CREAT)
-    data = bytes(170)
-
-    def run() -> None:
-        os.ftruncate(descriptor, 0)
-        os.lseek(descriptor, 0, os.SEEK_SET)
-        for _ in range(APPENDS):
-            os.write(descriptor, data)
-
-    measure(run, "writes", APPENDS)
-    os.close(descriptor)
-
-
-# Flush
-
-
-@pytest.mark.benchmark(group="library: append and flush")
-@pytest.mark.parametrize("threads", [1, 8])
-def test_durable_append(measure: Callable[..., Any], log: kstore.Log, threads: int) -> None:
-    def work() -> None:
-        for _ in range(50):
-            log.append(VALUE)
-            log.flush()
-
-    measure(lambda: in_threads(work, threads), "durable records", 50 * threads, rounds=5)
-
-
 # Read
 
 
@@ -192,6 +158,69 @@ def test_read_one_anywhere(measure: Callable[..., Any], written: dict[str, kstor
             assert next(log.read(offset)).offset == offset
 
     measure(run, "look-ups", len(offsets), rounds=5)
+
+
+@pytest.fixture(scope="module", params=[1, 1000], ids="{} in a batch".format)
+def filled(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[kstore.Log]:
+    with kstore.Log.open(tmp_path_factory.mktemp("filled"), background=False) as log:
+        for _ in range(READ // request.param):
+            log.extend([VALUE] * request.param)
+        yield log
+
+
+@pytest.fixture(params=["Log", "ReadonlyLog"])
+def readable(request: pytest.FixtureRequest, filled: kstore.Log) -> kstore.Log | kstore.ReadonlyLog:
+    return filled if request.param == "Log" else kstore.Log.open(filled.path, readonly=True)
+
+
+@pytest.mark.benchmark(group="library: one record of 100 B by its offset")
+def test_get(measure: Callable[..., Any], readable: kstore.Log) -> None:
+    offsets = random.Random(1).choices(range(READ), k=2000)
+    measure(lambda: [readable[offset] for offset in offsets], "look-ups", len(offsets), rounds=5)
+
+
+@pytest.mark.benchmark(group="library: records of 100 B for a data frame")
+def test_scan(measure: Callable[..., Any], readable: kstore.Log) -> None:
+    assert measure(lambda: pa.table(readable.scan()).num_rows, "records", READ, rounds=7) == READ
+
+
+@pytest.mark.benchmark(group="library: records of 100 B for a data frame")
+def test_tuples_of_read(measure: Callable[..., Any], readable: kstore.Log) -> None:
+    def run() -> int:
+        return len([(each.offset, each.timestamp, each.key, each.value, each.headers) for each in readable.read()])
+
+    assert measure(run, "records", READ, rounds=7) == READ
+
+
+# Follow
+
+FOLLOWER = """
+import sys, time, kstore
+records = kstore.Log.open(sys.argv[1], readonly=True).follow()
+print(flush=True)
+for record in records:
+    print(time.monotonic() - float(record.value), flush=True)
+"""
+
+
+@pytest.mark.benchmark(group="library: a reader in another process")
+def test_delay_of_a_follower(benchmark: Any, log: kstore.Log) -> None:
+    """Each record comes after a pause, in which the reader has gone to sleep."""
+    delays_s: list[float] = []
+    with subprocess.Popen([sys.executable, "-c", FOLLOWER, log.path], stdout=subprocess.PIPE) as follower:
+        lines = follower.stdout
+        assert lines is not None
+        lines.readline()
+
+        def run() -> None:
+            log.append(str(time.monotonic()))
+            delays_s.append(float(lines.readline()))
+
+        benchmark.pedantic(run, setup=lambda: time.sleep(random.uniform(0.05, 0.25)), rounds=100)
+        follower.kill()
+    percentiles = statistics.quantiles(delays_s, n=100)
+    unit = f"(median {1000 * percentiles[49]:.2f} ms, 95th percentile {1000 * percentiles[94]:.2f} ms)"
+    benchmark.extra_info.update(unit=unit, per_second=f"{1 / percentiles[49]:,.0f}")
 
 
 # Broker

@@ -19,8 +19,9 @@ def measure(benchmark: Any) -> Callable[..., Any]:
         units: float,
         rounds: int = 20,
         setup: Callable[[], None] | None = None,
+        warm_up_rounds: int = 2,
     ) -> Any:
-        result = benchmark.pedantic(function, rounds=rounds, warmup_rounds=2, setup=setup)
+        result = benchmark.pedantic(function, rounds=rounds, warmup_rounds=warm_up_rounds, setup=setup)
         rate = units / benchmark.stats.stats.min
         benchmark.extra_info.update(unit=unit, per_second=f"{rate:,.0f}")
         return result

@@ -8,7 +8,7 @@
 
 The layers, lowest first. A layer imports only lower layers (`tests/test_layering.py` checks this):
 
-0. errors, error_names, model, clock, config_def, text_file, rate_limited_logger, isolation, _version   shared by all
+0. errors, error_names, model, times, clock, config_def, text_file, rate_limited_logger, isolation, _version   shared
 1. `src/`                             C, without Python
 2. _native                            Cython; its packages `network` and `requests` belong to layer 6
 3. log, protocol, security            one partition on disk; messages and framing; certificates and logins
@@ -27,17 +27,23 @@ if TYPE_CHECKING:
     from kstore._native.batches.batch import RecordBatch
     from kstore._native.batches.record import Record
     from kstore.clock import ManualClock
-    from kstore.embedded.aio import AsyncBatch, AsyncLog, AsyncReadonlyLog
+    from kstore.embedded.aio.cursor import AsyncCursor
+    from kstore.embedded.aio.log import AsyncBatch, AsyncLog, AsyncReadonlyLog
+    from kstore.embedded.aio.store import AsyncLogStore, AsyncReadonlyStore
     from kstore.embedded.batch import Batch, Pending
     from kstore.embedded.broker import Broker
     from kstore.embedded.log import Log
     from kstore.embedded.message import Message
-    from kstore.embedded.readonly import ReadonlyLog, ReadonlyStore
+    from kstore.embedded.reading.cursor import Cursor
+    from kstore.embedded.reading.scan import Scan
+    from kstore.embedded.readonly.log import ReadonlyLog
+    from kstore.embedded.readonly.store import ReadonlyStore
     from kstore.embedded.store import LogStore
     from kstore.errors import (
         ClosedError,
         ConfigError,
         CorruptRecordError,
+        CursorError,
         DirectoryInUseError,
         ForkedError,
         InvalidConfigError,
@@ -46,6 +52,7 @@ if TYPE_CHECKING:
         KstoreError,
         LogTruncatedError,
         MessageTooLargeError,
+        NoSuchRecordError,
         OffsetConflictError,
         OffsetOutOfRangeError,
         TopicAlreadyExistsError,
@@ -56,13 +63,18 @@ if TYPE_CHECKING:
 
 __all__ = [
     "AsyncBatch",
+    "AsyncCursor",
     "AsyncLog",
+    "AsyncLogStore",
     "AsyncReadonlyLog",
+    "AsyncReadonlyStore",
     "Batch",
     "Broker",
     "ClosedError",
     "ConfigError",
     "CorruptRecordError",
+    "Cursor",
+    "CursorError",
     "DirectoryInUseError",
     "ForkedError",
     "InvalidConfigError",
@@ -75,6 +87,7 @@ __all__ = [
     "ManualClock",
     "Message",
     "MessageTooLargeError",
+    "NoSuchRecordError",
     "OffsetConflictError",
     "OffsetOutOfRangeError",
     "Pending",
@@ -82,26 +95,32 @@ __all__ = [
     "ReadonlyStore",
     "Record",
     "RecordBatch",
+    "Scan",
     "TopicAlreadyExistsError",
     "UnknownTopicOrPartitionError",
 ]
 
 # Public name -> the module that defines it. All others are in kstore.errors.
 _MODULES = {
-    "AsyncBatch": "kstore.embedded.aio",
-    "AsyncLog": "kstore.embedded.aio",
-    "AsyncReadonlyLog": "kstore.embedded.aio",
+    "AsyncBatch": "kstore.embedded.aio.log",
+    "AsyncCursor": "kstore.embedded.aio.cursor",
+    "AsyncLog": "kstore.embedded.aio.log",
+    "AsyncLogStore": "kstore.embedded.aio.store",
+    "AsyncReadonlyLog": "kstore.embedded.aio.log",
+    "AsyncReadonlyStore": "kstore.embedded.aio.store",
     "Batch": "kstore.embedded.batch",
     "Broker": "kstore.embedded.broker",
+    "Cursor": "kstore.embedded.reading.cursor",
     "Log": "kstore.embedded.log",
     "LogStore": "kstore.embedded.store",
     "ManualClock": "kstore.clock",
     "Message": "kstore.embedded.message",
     "Pending": "kstore.embedded.batch",
-    "ReadonlyLog": "kstore.embedded.readonly",
-    "ReadonlyStore": "kstore.embedded.readonly",
+    "ReadonlyLog": "kstore.embedded.readonly.log",
+    "ReadonlyStore": "kstore.embedded.readonly.store",
     "Record": "kstore._native.batches.record",
     "RecordBatch": "kstore._native.batches.batch",
+    "Scan": "kstore.embedded.reading.scan",
 }
 
 

@@ -7,7 +7,10 @@ and waits are measured with the monotonic clock. A log's own delays begin at a w
 The clock of the operating system is in `kstore._native.system_clock`.
 """
 
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:
+    from datetime import datetime, timedelta
 
 
 class Clock(Protocol):
@@ -21,8 +24,10 @@ class Clock(Protocol):
 class ManualClock:
     """A clock that only moves when `advance` is called."""
 
-    def __init__(self, now_ms: int = 1_700_000_000_000) -> None:
-        self._now_ms = now_ms
+    def __init__(self, now_ms: "int | datetime" = 1_700_000_000_000) -> None:
+        from kstore.times import timestamp_ms_of  # A broker has no need for it.
+
+        self._now_ms = int(now_ms) if isinstance(now_ms, float) else timestamp_ms_of("now_ms", now_ms)
         self._monotonic_ms = 0
 
     def now_ms(self) -> int:
@@ -31,11 +36,19 @@ class ManualClock:
     def monotonic_ms(self) -> int:
         return self._monotonic_ms
 
-    def advance(self, milliseconds: int = 0, *, seconds: int = 0, hours: int = 0, days: int = 0) -> None:
-        milliseconds += 1000 * (seconds + 3600 * (hours + 24 * days))
+    def advance(self, milliseconds: "int | timedelta" = 0, *, seconds: int = 0, hours: int = 0, days: int = 0) -> None:
+        milliseconds = _whole(milliseconds) + 1000 * (seconds + 3600 * (hours + 24 * days))
         self._now_ms += milliseconds
         self._monotonic_ms += milliseconds
 
-    def step_wall(self, milliseconds: int) -> None:
+    def step_wall(self, milliseconds: "int | timedelta") -> None:
         """Changes only the wall clock, as when it is set or the machine was suspended. Waits are not affected."""
-        self._now_ms += milliseconds
+        self._now_ms += _whole(milliseconds)
+
+
+def _whole(milliseconds: "int | timedelta") -> int:
+    if isinstance(milliseconds, int):
+        return milliseconds
+    from kstore.times import milliseconds_of
+
+    return round(milliseconds_of("milliseconds", milliseconds))

@@ -108,6 +108,14 @@ class LogTruncatedError(OffsetOutOfRangeError):
         return partial(type(self), offset=self.offset), self.args
 
 
+class NoSuchRecordError(OffsetOutOfRangeError, IndexError):
+    """`log[offset]` has no record: it was deleted or compacted away, is a transaction marker, or is not written yet."""
+
+
+class CursorError(KstoreError):
+    """A cursor cannot go on without skipping records, or its file is damaged. The message says how to reset it."""
+
+
 class CorruptRecordError(RetriableError):
     """Data does not match its checksum or its lengths. Such data is never stored and never served."""
 

@@ -1,3 +1,2 @@
-"""The library. Its modules in dependency order: options, message, partitioner, guard, closing,
-memory_directory, host, batch, reader, sending, isolation, truncation_watch, readable, transaction_scan, readonly,
-single, log, aio, metadata_creation, store, green_threads, broker."""
+"""The library. Its modules in dependency order: options, message, partitioner, guard, closing, directories,
+memory_directory, host, batch, reading, readonly, single, log, metadata_creation, store, aio, green_threads, broker."""

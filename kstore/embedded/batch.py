@@ -10,39 +10,30 @@ then waits for the writer.
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Sequence
 from contextlib import suppress
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
-from kstore._native.batches.batch import HEADER_SIZE
 from kstore._native.batches.builder import BatchBuilder
+from kstore._native.library.batching import BatchCore, FillingCore, PendingCore
+from kstore._native.library.encoder import Encoder
 from kstore.embedded.guard import Guard
-from kstore.embedded.message import pairs
 from kstore.errors import KstoreError, MessageTooLargeError
-
-if TYPE_CHECKING:
-    from typing_extensions import Buffer
-
-    from kstore.embedded.message import Headers, Pairs
+from kstore.times import Duration, seconds_of
 
 # A larger batch compresses little better, and a reader of one record must read the whole batch.
 BATCH_BYTES = 128 * 1024
 BUFFER_BYTES = 32 * 1024 * 1024
 
-# Maximum size of a record without key, value and headers, and of a header without name and value: lengths, timestamp
-# and offset (DefaultRecord.java).
-RECORD_OVERHEAD = 36
-HEADER_OVERHEAD = 10
 
-
-class Filling:
+class Filling(FillingCore):
     """A batch that is not written yet. When it is `done`, it has a `first_offset` or an `error`."""
 
-    __slots__ = ("builder", "callbacks", "done", "due", "error", "first_offset")
+    __slots__ = ("callbacks", "done", "due", "error", "first_offset")
 
     def __init__(self, builder: BatchBuilder, due: float) -> None:
-        self.builder: BatchBuilder = builder
+        self.builder = builder
         self.due = due
         self.done = False
         self.first_offset = -1
@@ -51,23 +42,21 @@ class Filling:
         self.callbacks: dict[Callable[[], object], None] = {}
 
 
-class Pending:
+class Pending(PendingCore):
     """The future offset of a record. Can be awaited."""
 
-    __slots__ = ("_batch", "_filling", "_index")
+    __slots__ = ()
 
-    def __init__(self, batch: "Batch", filling: Filling, index: int) -> None:
-        self._batch = batch
-        self._filling = filling
-        self._index = index
+    _batch: "Batch"
+    _filling: Filling
 
     def done(self) -> bool:
         return self._filling.done
 
-    def result(self, timeout_s: float | None = None) -> int:
+    def result(self, timeout_s: Duration | None = None) -> int:
         """Waits until the record is in the log, and returns its offset. Raises the error of its batch, TimeoutError."""
         if not self._filling.done:
-            self._batch._wait_for(self._filling, timeout_s)
+            self._batch._wait_for(self._filling, seconds_of("timeout_s", timeout_s))
         if self._filling.error is not None:
             raise self._filling.error
         return self._filling.first_offset + self._index
@@ -95,14 +84,13 @@ class Pending:
         return self.result()
 
 
-class Batch:
-    """Collects small appends into large batches. Created by `Log.batch`."""
+class Batch(BatchCore):
+    """Collects small appends into large batches. Created by `Log.batch`. `BatchCore` has `append`."""
 
     def __init__(
         self,
-        new_builder: Callable[[], BatchBuilder],
+        encoder: Encoder,
         write: Callable[[BatchBuilder], int],
-        now_ms: Callable[[], int],
         name: str,
         *,
         linger_ms: float,
@@ -115,75 +103,58 @@ class Batch:
         `largest_batch` is the maximum size of a batch in the log, after compression.
         """
         self._guard = Guard(f"the batch of {name}")
-        self._new_builder = new_builder
+        self._encoder = encoder
+        self._pending_type = Pending
         self._write = write
-        self._now_ms = now_ms
         self._linger_s = linger_ms / 1000
         self._largest_batch = largest_batch
         self._surely_fits = _before_compression(largest_batch)
         self._limit = min(batch_bytes, self._surely_fits)
         self._max_waiting = max(1, buffer_bytes // self._limit)
+        # `BatchCore` adds records to it without the lock, as long as they fit.
         self._filling: Filling | None = None
         self._waiting: deque[Filling] = deque()
         self._writing: Filling | None = None
         self._work = threading.Condition(self._guard.lock)
         self._done = threading.Condition(self._guard.lock)
         self._urgent = False
-        self._error: BaseException | None = None
+        self._error = None
         self._writer: threading.Thread | None = None
 
-    def append(
+    def _begin_filling(
         self,
-        value: "Buffer | None",
-        *,
-        key: "Buffer | None" = None,
-        headers: "Headers" = (),
-        timestamp_ms: int | None = None,
-    ) -> Pending:
-        """Adds a record to the batch, which is written soon.
-
-        Raises KstoreError if an earlier batch could not be written, MessageTooLargeError, RuntimeError if the writer
-        thread cannot be started.
-        """
-        timestamp = self._now_ms() if timestamp_ms is None else timestamp_ms
-        taken = pairs(headers) if headers else ()
-        size = RECORD_OVERHEAD + _size(key) + _size(value)
-        for name, content in taken:
-            size += HEADER_OVERHEAD + _size(name) + _size(content)
-        if HEADER_SIZE + size > self._surely_fits:
-            self._check_alone(timestamp, key, value, taken)
+        full: Filling | None,
+        timestamp: int,
+        key: bytes | None,
+        value: bytes | None,
+        headers: Sequence[tuple[bytes, bytes | None]],
+    ) -> Filling | None:
+        """Starts the batch after `full` with this record. None if another thread has started one meanwhile."""
+        builder = self._encoder.new_builder()
+        builder.append(timestamp, key, value, headers)
+        if builder.estimated_size > self._surely_fits:
+            alone = self._encoder.new_builder()
+            alone.append(timestamp, key, value, headers)
+            if (size := len(alone.build())) > self._largest_batch:
+                raise MessageTooLargeError(
+                    f"a record makes a batch of {size} bytes, where {self._largest_batch} are possible"
+                )
         with self._guard.lock:
             self._check()
             while len(self._waiting) >= self._max_waiting:
                 self._done.wait()
                 self._check()
-            filling = self._filling
-            if filling is not None and filling.builder.count and filling.builder.estimated_size + size > self._limit:
-                self._full(filling)
-                filling = None
-            if filling is None:
-                filling = Filling(self._new_builder(), time.monotonic() + self._linger_s)
-                self._wake_writer()  # first, because it raises if no thread can be started
-                self._filling = filling
-            builder = filling.builder
-            builder.append(timestamp, key, value, taken)
-            pending = Pending(self, filling, builder.count - 1)
+            if self._filling not in (None, full):
+                return None
+            self._wake_writer()  # first, because it raises if no thread can be started
+            if self._filling is not None:
+                self._full(self._filling)
+            filling = Filling(builder, time.monotonic() + self._linger_s)
             if builder.estimated_size >= self._limit:
                 self._full(filling)
-            return pending
-
-    def _check_alone(self, timestamp: int, key: "Buffer | None", value: "Buffer | None", headers: "Pairs") -> None:
-        """Raises MessageTooLargeError if the record alone makes a batch that is too large.
-
-        In a batch with others, they would be refused with it.
-        """
-        builder = self._new_builder()
-        builder.append(timestamp, key, value, headers)
-        size = len(builder.build())
-        if size > self._largest_batch:
-            raise MessageTooLargeError(
-                f"a record makes a batch of {size} bytes, where {self._largest_batch} are possible"
-            )
+            else:
+                self._filling = filling
+            return filling
 
     def _full(self, filling: Filling) -> None:
         self._waiting.append(filling)
@@ -271,8 +242,7 @@ class Batch:
             try:
                 if earlier is not None:
                     raise earlier  # do not write records after a lost batch, to keep the order
-                if filling.builder.count:
-                    filling.first_offset = self._write(filling.builder)
+                filling.first_offset = self._write(filling.builder)
             except BaseException as error:
                 filling.error = error
             with lock:
@@ -329,14 +299,6 @@ def _call(callback: Callable[[], object]) -> None:
         import logging
 
         logging.getLogger(__name__).exception("callback of a written batch failed")
-
-
-def _size(part: "Buffer | str | None") -> int:
-    if isinstance(part, bytes):
-        return len(part)
-    if isinstance(part, str):
-        return len(part.encode())
-    return 0 if part is None else memoryview(part).nbytes
 
 
 def _before_compression(size: int) -> int:

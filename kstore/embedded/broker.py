@@ -11,24 +11,27 @@ import threading
 import time
 from asyncio.tasks import sleep
 from collections import defaultdict
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Iterable, Mapping
 from concurrent.futures import Future
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, cast
 
 import uvloop
 
+from kstore._native.batches.record import Record
+from kstore._native.library.host import check_next_offset
 from kstore.clock import Clock
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize, delete_topics
 from kstore.embedded.closing import close_all
 from kstore.embedded.green_threads import refuse_green_threads
 from kstore.embedded.guard import Guard
-from kstore.embedded.host import append_to
 from kstore.embedded.log import Log
 from kstore.embedded.memory_directory import discard, memory_directory, remove_with
 from kstore.embedded.options import OptionValue, codec, topic_configs
 from kstore.embedded.partitioner import partition_of
+from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
+from kstore.embedded.reading.scan import Offsets, Scan, topic_ranges
 from kstore.embedded.store import config_of, find_topic
 from kstore.errors import ClosedError, UnknownTopicOrPartitionError
 from kstore.log.partition.append import LogAppendInfo
@@ -38,6 +41,7 @@ from kstore.protocol.schema import Message
 from kstore.replica.partition import Partition
 from kstore.server.app import App
 from kstore.server.requests.purgatory import FetchPurgatory
+from kstore.times import Time
 
 if TYPE_CHECKING:
     from typing import Unpack
@@ -87,6 +91,7 @@ class BrokerHost(Guard):
         super().__init__(name)
         self.clock = app.clock
         self.truncations: defaultdict[TopicPartition, list[int]] = defaultdict(list)
+        self.warnings_given: set[str] = set()
         self.app: App
         self._loop = uvloop.new_event_loop()
         self._waiting: set[RecordWait] = set()
@@ -183,7 +188,8 @@ class BrokerHost(Guard):
         def do() -> tuple[LogAppendInfo, bool]:
             if partition.leader is None:
                 raise _gone(partition)
-            info, effects = append_to(partition, data, now_ms, expected_offset)
+            check_next_offset(partition.log, expected_offset)
+            info, effects = partition.append_as_leader(data, 0, len(data), required_acks=1, now_ms=now_ms)
             deliver = self.app.context.deliver
             deliver(effects)
             deliver.end_turn()
@@ -201,6 +207,10 @@ class BrokerHost(Guard):
             return partition.log.read(offset, max_bytes=max_bytes, upper_bound=HIGH_WATERMARK, wait=wait)
 
         return self.do(do)
+
+    def find_record(self, partition: Partition, offset: int) -> Record | None:
+        """Finds nothing, because the way to the broker's thread takes longer than an ordinary read."""
+        return None
 
     def flush(self, partition: Partition) -> None:
         self.run(self.app.context.flusher.flush(partition, partition.log.log_end_offset))
@@ -424,7 +434,27 @@ class Broker:
         self._logs.append(log)
         return log
 
-    def partition_for(self, topic: str, key: bytes) -> int:
+    def scan(
+        self,
+        topic: str,
+        *,
+        partitions: Iterable[int] | None = None,
+        offset: Offsets = None,
+        until: Offsets = None,
+        since: Time | None = None,
+        before: Time | None = None,
+        isolation: Isolation = READ_COMMITTED,
+    ) -> Scan:
+        """The records of a topic for a data frame, like `LogStore.scan`."""
+        context = self._host.app.context
+        known = range(len(self._host.do(lambda: find_topic(context.topics.image, topic)).partitions))
+
+        def log_of(number: int) -> Log:
+            return Log(self._host, self._host.do(lambda: context.replicas.get(topic, number)), compression=0)
+
+        return Scan(topic_ranges(log_of, known, partitions, offset, until), since, before, isolation)
+
+    def partition_for(self, topic: str, key: bytes | str) -> int:
         """The partition to which Kafka's producers send a record with this key."""
         image = self._host.do(lambda: self._host.app.context.topics.image)
         return partition_of(key, len(find_topic(image, topic).partitions))

@@ -10,13 +10,14 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import Protocol, TypeVar
 
+from kstore._native.batches.record import Record
+from kstore._native.library.host import HostCore
 from kstore.clock import Clock
 from kstore.embedded.guard import Guard
 from kstore.errors import (
     KafkaStorageError,
     KstoreError,
     NotCachedError,
-    OffsetConflictError,
     UnknownTopicOrPartitionError,
 )
 from kstore.log.cleaner.cleaner import CleaningWork
@@ -26,7 +27,6 @@ from kstore.log.partition.append import LogAppendInfo
 from kstore.log.partition.partition_log import HIGH_WATERMARK, FetchData, PartitionLog
 from kstore.log.segment.page_cache_warmup import warm_page_cache
 from kstore.model import LONG_MAX, TopicPartition
-from kstore.replica.effects import Effect
 from kstore.replica.partition import Partition
 
 Result = TypeVar("Result")
@@ -41,6 +41,7 @@ class Host(Protocol):
     clock: Clock
     # The end offsets after each `truncate_to`, for readers that follow a log.
     truncations: defaultdict[TopicPartition, list[int]]
+    warnings_given: set[str]
 
     def check(self) -> None: ...
     def append(
@@ -48,6 +49,9 @@ class Host(Protocol):
     ) -> LogAppendInfo: ...
     def read(self, partition: Partition, offset: int, max_bytes: int, *, wait: bool) -> FetchData:
         """Reads from a partition. Without `wait`, raises NotCachedError if the records are not in the page cache."""
+
+    def find_record(self, partition: Partition, offset: int) -> Record | None:
+        """The record with `offset`, if it can be found quickly. None says nothing about the reason."""
 
     def do(self, function: Callable[[], Result]) -> Result:
         """Calls `function` while no other thread uses the partitions, and returns its result."""
@@ -90,20 +94,6 @@ def read_with_warmup(do: Callable[[bool], Result]) -> Result:
     return do(True)
 
 
-def append_to(
-    partition: Partition, data: bytearray, now_ms: int, expected_offset: int | None
-) -> tuple[LogAppendInfo, tuple[Effect, ...]]:
-    """Partition.append_as_leader with a check of the next offset. Raises OffsetConflictError."""
-    log = partition.log
-    if expected_offset is not None and log.log_end_offset != expected_offset:
-        raise OffsetConflictError(
-            f"{log.topic_partition} goes on at offset {log.log_end_offset}, not at {expected_offset}",
-            expected=expected_offset,
-            actual=log.log_end_offset,
-        )
-    return partition.append_as_leader(data, 0, len(data), required_acks=1, now_ms=now_ms)
-
-
 def _has_time_limit(log: PartitionLog) -> bool:
     config = log.config
     is_limited = (config.delete and config.retention_ms >= 0) or (
@@ -112,13 +102,14 @@ def _has_time_limit(log: PartitionLog) -> bool:
     return is_limited and log.log_start_offset < log.log_end_offset
 
 
-class LocalHost(Guard):
-    """The partitions of one directory, with one lock for all."""
+class LocalHost(HostCore, Guard):
+    """The partitions of one directory, with one lock for all. `HostCore` appends and finds single records."""
 
     def __init__(self, name: str, logs: LogManager, clock: Clock, *, background: bool) -> None:
-        super().__init__(name)
+        Guard.__init__(self, name)
         self.clock = clock
         self.truncations: defaultdict[TopicPartition, list[int]] = defaultdict(list)
+        self.warnings_given: set[str] = set()
         self.logs = logs
         self.partitions: dict[tuple[str, int], Partition] = {}
         self._arrived = threading.Condition(self.lock)
@@ -126,41 +117,39 @@ class LocalHost(Guard):
         self._flushing: set[Partition] = set()
         self._tending = threading.Lock()
         self._closing = threading.Event()
+        # Threads in `wait`, and callbacks of `watch`.
         self._waiting = 0
-        self._watchers: dict[tuple[str, int], list[tuple[Callable[[], bool], Callable[[], object]]]] = {}
+        self._watchers = {}
+        # Blocks of offset indexes that `find_record` has read.
+        self._index_blocks = {}
         self._background = background
         self._maintenance: MaintenanceThread | None = None
         self._has_warned = False
         self._has_appended = False
+        # True after an append, once the background thread runs or is not wanted.
+        self._is_tended = False
         # Called at the end of `close`.
         self.on_closed: Callable[[], object] = lambda: None
 
     # --- use ---
 
-    def append(self, partition: Partition, data: bytearray, now_ms: int, expected_offset: int | None) -> LogAppendInfo:
-        with self.lock:
-            if self.refusal is not None:
-                self.refuse()
-            if partition.leader is None:
-                raise self._gone(partition)
-            info = append_to(partition, data, now_ms, expected_offset)[0]
-            must_flush = partition.log.must_flush
-            if self._waiting:
-                self._arrived.notify_all()
-            if self._watchers:
-                self._call_watchers(partition)
-            self._has_appended = True
-            if self._background and self._maintenance is None:
-                self._start_maintenance()
-        if must_flush:
-            self.flush(partition)
-        return info
+    def check_partition(self, partition: Partition) -> None:
+        """Raises ClosedError, or UnknownTopicOrPartitionError if the partition was deleted."""
+        self.check()
+        if partition.leader is None:
+            raise UnknownTopicOrPartitionError(f"{partition.topic_partition} was deleted")
+
+    def _after_append(self, partition: Partition) -> None:
+        """The lock is held."""
+        self.wake(partition)
+        self._has_appended = True
+        if self._background and self._maintenance is None:
+            self._start_maintenance()
+        self._is_tended = not self._background or self._maintenance is not None
 
     def read(self, partition: Partition, offset: int, max_bytes: int, *, wait: bool) -> FetchData:
         with self.lock:
-            self.check()
-            if partition.leader is None:
-                raise self._gone(partition)
+            self.check_partition(partition)
             return partition.log.read(offset, max_bytes=max_bytes, upper_bound=HIGH_WATERMARK, wait=wait)
 
     def do(self, function: Callable[[], Result]) -> Result:
@@ -176,7 +165,7 @@ class LocalHost(Guard):
             end_offset = log.log_end_offset
             while log.recovery_point < end_offset:
                 if partition.leader is None:
-                    raise self._gone(partition)
+                    self.check_partition(partition)
                 if partition in self._flushing:
                     self._flushed.wait()
                     continue
@@ -215,9 +204,7 @@ class LocalHost(Guard):
                 )
             finally:
                 self._waiting -= 1
-            self.check()
-            if partition.leader is None:
-                raise self._gone(partition)
+            self.check_partition(partition)
             return is_visible()
 
     def watch(
@@ -255,9 +242,6 @@ class LocalHost(Guard):
             self._arrived.notify_all()
             for _, arrived in self._watchers.pop(partition.topic_partition, []):
                 arrived()
-
-    def _gone(self, partition: Partition) -> UnknownTopicOrPartitionError:
-        return UnknownTopicOrPartitionError(f"{partition.topic_partition} was deleted")
 
     def wake(self, partition: Partition) -> None:
         """Wakes waiting threads after a change of the partition. The lock is held."""
@@ -369,6 +353,7 @@ class LocalHost(Guard):
             if self.refusal is not None:
                 return
             self.closed()
+            self._index_blocks.clear()
             self._closing.set()
             self.logs.cleaner.stop()
             self._arrived.notify_all()

@@ -13,38 +13,41 @@ from collections.abc import Callable, Iterable
 from types import TracebackType
 from typing import TYPE_CHECKING, Literal, NoReturn, Self, cast, overload
 
-from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
+from kstore._native.library.encoder import Encoder
+from kstore._native.library.log_calls import LogCalls
 from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
-from kstore.embedded import reader
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
 from kstore.embedded.closing import close_all
 from kstore.embedded.host import Host, LocalHost, read_with_warmup
-from kstore.embedded.isolation import FindCommitted, VisibleRange
-from kstore.embedded.message import Message, pairs, parts
+from kstore.embedded.message import Data, Message
 from kstore.embedded.options import OptionValue, codec
-from kstore.embedded.readable import ReadableLog
-from kstore.embedded.readonly import ReadonlyLog, open_readonly
+from kstore.embedded.reading import reader
+from kstore.embedded.reading.arguments import offset_of
+from kstore.embedded.reading.isolation import FindCommitted, VisibleRange
+from kstore.embedded.reading.readable import ReadableLog
+from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
+from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
 from kstore.embedded.single import open_single
-from kstore.embedded.truncation_watch import OwnTruncations, TruncationWatch
-from kstore.errors import ClosedError
+from kstore.errors import ClosedError, MessageTooLargeError, NotCachedError, RecordListTooLargeError
 from kstore.log.config import PRODUCER_COMPRESSION
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import LONG_MAX
 from kstore.replica.partition import Partition
+from kstore.times import Duration, milliseconds_of
 
 if TYPE_CHECKING:
     from typing import Unpack
 
-    from typing_extensions import Buffer
-
-    from kstore.embedded.message import Headers
     from kstore.embedded.options import LogOptions
 
 
-class Log(ReadableLog):
-    """A log that any thread can append to and read. Created by `Log.open`, `LogStore.log` and `Broker.log`."""
+class Log(LogCalls, ReadableLog):
+    """A log that any thread can append to and read. Created by `Log.open`, `LogStore.log` and `Broker.log`.
+
+    `LogCalls` has `append` and `log[offset]`.
+    """
 
     def __init__(
         self,
@@ -55,15 +58,14 @@ class Log(ReadableLog):
         level: int | None = None,
         close: Callable[[], object] | None = None,
     ) -> None:
-        super().__init__(partition.topic_partition)
+        ReadableLog.__init__(self, partition.topic_partition)
         self._host = host
         self._partition = partition
         config = partition.log.config
         if config.target_compression != PRODUCER_COMPRESSION:
             # Use the compression of the topic, so that the append does not recompress the batches.
             compression, level = config.target_compression, config.compression_level
-        self._compression = compression
-        self._level = level
+        self._encoder = Encoder(compression, level, Message, host.warnings_given, host.clock)
         self._close = close
         self._batches: list[Batch] = []
 
@@ -139,45 +141,30 @@ class Log(ReadableLog):
 
     # --- writing ---
 
-    def append(
-        self,
-        value: "Buffer | None",
-        *,
-        key: "Buffer | None" = None,
-        headers: "Headers" = (),
-        timestamp_ms: int | None = None,
-        expected_offset: int | None = None,
-    ) -> int:
-        """Appends a record and returns its offset.
-
-        `headers` are (name, value) pairs, or a mapping. `timestamp_ms` is the current time by default. If the next
-        offset is not `expected_offset`, nothing is appended and OffsetConflictError is raised. Also raises
-        MessageTooLargeError, InvalidRecordError, KafkaStorageError. The log is then unchanged.
-        """
-        now_ms = self._host.clock.now_ms()
-        builder = BatchBuilder(compression=self._compression, level=self._level)
-        builder.append(now_ms if timestamp_ms is None else timestamp_ms, key, value, pairs(headers) if headers else ())
-        return self._host.append(self._partition, builder.build(), now_ms, expected_offset).first_offset
-
-    def extend(self, messages: "Iterable[Buffer | Message | Record]", *, expected_offset: int | None = None) -> range:
+    def extend(self, messages: Iterable[Data | Message | Record], *, expected_offset: int | None = None) -> range:
         """Appends several records as one batch, all or none of them, and returns their offsets.
 
         A message is a value, a Message, or the Record of another log. Raises as `append`; a batch may have
         `max_message_bytes`.
         """
         now_ms = self._host.clock.now_ms()
-        builder = BatchBuilder(compression=self._compression, level=self._level)
-        builder.extend(parts(message, now_ms) for message in messages)
+        builder = self._encoder.encode_all(messages, now_ms)
         if not builder.count:
             end_offset = self.end_offset
             return range(end_offset, end_offset)
-        info = self._host.append(self._partition, builder.build(), now_ms, expected_offset)
+        try:
+            info = self._host.append(self._partition, builder.build(), now_ms, expected_offset)
+        except (MessageTooLargeError, RecordListTooLargeError) as error:
+            if builder.count == 1:
+                raise
+            hint = f"extend() writes its {builder.count} records as one batch; log.batch() splits them into several"
+            raise type(error)(f"{error}. {hint}") from None
         return range(info.first_offset, info.last_offset + 1)
 
     def batch(
         self,
         *,
-        linger_ms: float = 5,
+        linger_ms: Duration = 5,
         batch_bytes: int = BATCH_BYTES,
         buffer_bytes: int = BUFFER_BYTES,
     ) -> Batch:
@@ -192,13 +179,12 @@ class Log(ReadableLog):
         self._batches = [batch for batch in self._batches if not batch.is_closed]
         config = partition.log.config
         batch = Batch(
-            lambda: BatchBuilder(compression=self._compression, level=self._level),
+            self._encoder,
             lambda builder: host.append(partition, builder.build(), host.clock.now_ms(), None).first_offset,
-            host.clock.now_ms,
             f"the log {partition.topic_partition}",
-            linger_ms=linger_ms,
-            batch_bytes=batch_bytes,
-            buffer_bytes=buffer_bytes,
+            linger_ms=milliseconds_of("linger_ms", linger_ms),
+            batch_bytes=_size_of("batch_bytes", batch_bytes),
+            buffer_bytes=_size_of("buffer_bytes", buffer_bytes),
             largest_batch=min(config.max_message_bytes, config.segment_bytes),
         )
         self._batches.append(batch)
@@ -214,6 +200,12 @@ class Log(ReadableLog):
 
     # --- reading ---
 
+    def _check(self) -> None:
+        self._host.check()
+
+    def _stable_end(self) -> int:
+        return self._host.do(lambda: self._partition.log.last_stable_offset)
+
     def _bounds(self) -> tuple[int, int]:
         log = self._partition.log
         return self._host.do(lambda: (log.log_start_offset, log.high_watermark))
@@ -221,10 +213,19 @@ class Log(ReadableLog):
     def _fetch(self, offset: int, max_bytes: int) -> FileSlice | bytes:
         return read_with_warmup(lambda wait: self._host.read(self._partition, offset, max_bytes, wait=wait)).records
 
-    def _committed_finder(self) -> FindCommitted:
+    def _fetch_cached(self, offset: int, max_bytes: int) -> FileSlice | bytes:
+        records: FileSlice | bytes = self._host.read(self._partition, offset, max_bytes, wait=False).records
+        if not isinstance(records, bytes) and not records.is_cached():
+            raise NotCachedError(f"{records} is not in the page cache")
+        return records
+
+    def _find_record(self, offset: int) -> Record | None:
+        return self._host.find_record(self._partition, offset)
+
+    def _committed_finder(self, end_offset: int = LONG_MAX) -> FindCommitted:
         def find_committed(offset: int, until: int) -> VisibleRange:
             log = self._partition.log
-            until = min(until, log.last_stable_offset)
+            until = min(until, end_offset, log.last_stable_offset)
             return VisibleRange(until, log.collect_aborted_transactions(offset, until))
 
         return lambda offset, until: self._host.do(lambda: find_committed(offset, until))
@@ -270,6 +271,8 @@ class Log(ReadableLog):
         Raises OffsetOutOfRangeError for an offset after the end.
         """
 
+        offset = offset_of("offset", offset)
+
         def delete() -> int:
             self._partition.log.maybe_increment_log_start_offset(offset)
             return self._partition.log.log_start_offset
@@ -282,6 +285,8 @@ class Log(ReadableLog):
         The batch with `offset` is removed completely, so the new end may be lower than `offset`. Raises
         OffsetOutOfRangeError if the log does not contain `offset`.
         """
+
+        offset = offset_of("offset", offset)
 
         def truncate() -> int:
             log, now_ms = self._partition.log, self._host.clock.now_ms()
@@ -341,6 +346,11 @@ class Log(ReadableLog):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self.close()
+
+
+def _size_of(name: str, size: float) -> int:
+    """A size of 0 counts as 1, which makes a batch of each record."""
+    return max(1, int(min(size, LONG_MAX)) if isinstance(size, float) else offset_of(name, size))
 
 
 def _batch_boundary(log: PartitionLog, offset: int) -> int:

@@ -6,17 +6,19 @@
 """
 
 from collections.abc import Mapping, Sequence
+from datetime import timedelta
 from typing import TypedDict
 
 from kstore._native.batches.batch import COMPRESSION_NAMES
 from kstore.errors import InvalidConfigError
 from kstore.log.config import LogConfig
 from kstore.log.topic_keys import TOPIC_KEYS, validate
+from kstore.times import MILLISECOND
 
 # Default retention.ms of a log without a broker: records are never deleted. Kafka's default is seven days.
 KEEP = "-1"
 
-OptionValue = str | int | float | bool | Sequence[str]
+OptionValue = str | int | float | bool | timedelta | Sequence[str]
 
 
 class LogOptions(TypedDict, total=False):
@@ -24,22 +26,22 @@ class LogOptions(TypedDict, total=False):
 
     cleanup_policy: str | Sequence[str]
     compression_type: str
-    delete_retention_ms: int
-    file_delete_delay_ms: int
+    delete_retention_ms: int | timedelta
+    file_delete_delay_ms: int | timedelta
     flush_messages: int
-    flush_ms: int
+    flush_ms: int | timedelta
     index_interval_bytes: int
-    max_compaction_lag_ms: int
+    max_compaction_lag_ms: int | timedelta
     max_message_bytes: int
     message_timestamp_type: str
     min_cleanable_dirty_ratio: float
-    min_compaction_lag_ms: int
+    min_compaction_lag_ms: int | timedelta
     preallocate: bool
     retention_bytes: int
-    retention_ms: int
+    retention_ms: int | timedelta
     segment_bytes: int
     segment_index_bytes: int
-    segment_ms: int
+    segment_ms: int | timedelta
 
 
 def topic_configs(options: Mapping[str, OptionValue], *, keep: bool = True) -> dict[str, str]:
@@ -52,14 +54,27 @@ def topic_configs(options: Mapping[str, OptionValue], *, keep: bool = True) -> d
         key = name.replace("_", ".")
         if key not in TOPIC_KEYS:
             raise InvalidConfigError(f"{name}: no log has an option of this name{_suggestion(name)}")
-        if isinstance(value, bool):
-            configs[key] = "true" if value else "false"
-        elif isinstance(value, str | int | float):
-            configs[key] = str(value)
-        else:
-            configs[key] = ",".join(value)
+        configs[key] = _text_of(name, value)
     validate(configs)
     return configs
+
+
+def _text_of(name: str, value: OptionValue) -> str:
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    if isinstance(value, str | int | float):
+        return str(value)
+    if not isinstance(value, timedelta):
+        try:
+            return ",".join(value)
+        except TypeError:
+            accepted = "an int or a timedelta" if name.endswith("ms") else "a number, a bool, a str or a list of str"
+            raise TypeError(f"{name} must be {accepted}, not {value!r:.80}") from None
+    if not name.endswith(("_ms", ".ms")):
+        raise InvalidConfigError(f"{name}: this option is no time, so it does not take {value!r}")
+    if value < timedelta(0):
+        raise InvalidConfigError(f"{name}: {value!r} is negative")
+    return str(-(-value // MILLISECOND))
 
 
 def log_config(configs: Mapping[str, str]) -> LogConfig:

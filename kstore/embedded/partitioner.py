@@ -3,13 +3,18 @@
 So records with the same key are in the same partition, whether this library or a Java producer writes them.
 """
 
+from kstore._native.library.encoder import bytes_of
+
 SEED = 0x9747B28C
 MULTIPLIER = 0x5BD1E995
 MASK = 0xFFFFFFFF
 
 
-def partition_of(key: bytes, partitions: int) -> int:
-    return (murmur2(key) & 0x7FFFFFFF) % partitions
+def partition_of(key: bytes | str, partitions: int) -> int:
+    data = bytes_of("key", key)
+    if data is None:
+        raise TypeError("key must be bytes or str, not None: a record without a key may go to any partition")
+    return (murmur2(data) & 0x7FFFFFFF) % partitions
 
 
 def murmur2(data: bytes) -> int:

@@ -21,10 +21,8 @@ from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.log.dirs.meta_properties import META_PROPERTIES
 from kstore.log.storage.directory import (
-    DELETE_DIR_SUFFIX,
-    FUTURE_DIR_SUFFIX,
+    DIR_SUFFIXES,
     LOG_SUFFIX,
-    STRAY_DIR_SUFFIX,
     parse_partition_dir_name,
 )
 from kstore.model import TopicPartition
@@ -32,7 +30,6 @@ from kstore.replica.partition import Partition
 
 ONLY = TopicPartition("log", 0)
 NODE = 0
-SET_ASIDE = (DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, STRAY_DIR_SUFFIX)
 
 
 def open_single(
@@ -82,7 +79,7 @@ def check_is_single(directory: str) -> None:
             f"{directory} is a partition of the log directory {os.path.dirname(os.path.abspath(directory))}:"
             " LogStore.open opens that"
         )
-    partitions = [name for name in names if parse_partition_dir_name(name) and not name.endswith(SET_ASIDE)]
+    partitions = [name for name in names if parse_partition_dir_name(name) and not name.endswith(DIR_SUFFIXES)]
     if len(partitions) > 1:
         raise ConfigError(f"{directory} holds {len(partitions)} logs: LogStore.open opens it")
 

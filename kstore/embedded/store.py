@@ -5,7 +5,7 @@ one at a time.
 """
 
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, Self, cast, overload
@@ -16,12 +16,15 @@ from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage, TopicImage
 from kstore.cluster.metadata_log import MetadataLog, SnapshotWrite
 from kstore.cluster.topic_changes import TopicSize, config_records, delete_topics, grow_topic
 from kstore.embedded.closing import close_all
+from kstore.embedded.directories import refuse_partition
 from kstore.embedded.host import LocalHost
 from kstore.embedded.log import Log
 from kstore.embedded.memory_directory import discard, memory_directory, remove_with
 from kstore.embedded.metadata_creation import create_metadata, partitions_without_metadata
 from kstore.embedded.options import OptionValue, codec, topic_configs
 from kstore.embedded.partitioner import partition_of
+from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
+from kstore.embedded.reading.scan import Offsets, Scan, topic_ranges
 from kstore.errors import ConfigError, KstoreError, UnknownTopicOrPartitionError
 from kstore.log.dirs.background_work import Work
 from kstore.log.dirs.manager import LogManager
@@ -33,12 +36,13 @@ from kstore.server.requests.effect_dispatcher import EffectDispatcher
 from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
 from kstore.server.topics.catalog import Decision, Topics, log_config
 from kstore.server.topics.metadata_dir import open_metadata, stray_check
+from kstore.times import Time
 
 if TYPE_CHECKING:
     from typing import Unpack
 
     from kstore.embedded.options import LogOptions
-    from kstore.embedded.readonly import ReadonlyStore
+    from kstore.embedded.readonly.store import ReadonlyStore
 
 # By default, records are never deleted.
 DEFAULTS = ("log.retention.ms=-1",)
@@ -182,7 +186,7 @@ class LogStore:
         more nodes, CorruptRecordError for damaged metadata, OSError.
         """
         if readonly:
-            from kstore.embedded.readonly import ReadonlyStore
+            from kstore.embedded.readonly.store import ReadonlyStore
 
             if path is None:
                 raise ValueError("there is nothing to read in a new store in memory")
@@ -271,7 +275,29 @@ class LogStore:
         self._logs.append(log)
         return log
 
-    def partition_for(self, topic: str, key: bytes) -> int:
+    def scan(
+        self,
+        topic: str,
+        *,
+        partitions: Iterable[int] | None = None,
+        offset: Offsets = None,
+        until: Offsets = None,
+        since: Time | None = None,
+        before: Time | None = None,
+        isolation: Isolation = READ_COMMITTED,
+    ) -> Scan:
+        """The records of a topic for a data frame, one partition after the other. See `Log.scan`.
+
+        `offset` and `until` are one offset for all partitions, or a mapping from some partitions to their offsets.
+        """
+        known = range(len(find_topic(self._host.do(lambda: self._host.metadata.image), topic).partitions))
+
+        def log_of(number: int) -> Log:
+            return Log(self._host, self._host.do(lambda: self._host.replicas.get(topic, number)), compression=0)
+
+        return Scan(topic_ranges(log_of, known, partitions, offset, until), since, before, isolation)
+
+    def partition_for(self, topic: str, key: bytes | str) -> int:
         """The partition to which Kafka's producers send a record with this key."""
         image = self._host.do(lambda: self._host.metadata.image)
         return partition_of(key, len(find_topic(image, topic).partitions))
@@ -311,6 +337,7 @@ class LogStore:
 
 def config_of(directory: str, overrides: Sequence[str], *, host: str = "127.0.0.1", port: int = 0) -> ServerConfig:
     """The configuration of a standalone broker with this directory. Raises ConfigError."""
+    refuse_partition(directory)
     config = ServerConfig.from_arguments(directory, port, overrides, host=host)
     if config.log_dirs != (directory,):
         raise ConfigError(f"{directory!r} has commas or spaces that Kafka's log.dirs has a meaning for")

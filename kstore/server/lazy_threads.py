@@ -27,18 +27,17 @@ class LazyThreads(Executor):
         self._count = count
         self._started = 0
         self._queue: WorkQueue = SimpleQueue()
-        # Has an item for each thread that waits for work. A list needs no lock.
-        self._idle: list[None] = []
+        # Has an item for each piece of work that is queued or running. A list needs no lock.
+        self._unfinished: list[None] = []
         self._end_threads = weakref.finalize(self, self._queue.put, None)
         self._has_warned = False
 
     def start(self, work: Callable[[], object]) -> None:
         """Runs `work` without a future. It must not raise."""
-        if self._idle:
-            self._idle.pop()
-        elif self._started < self._count:
+        if self._started <= len(self._unfinished) and self._started < self._count:
             self._add_thread()
         if self._started:
+            self._unfinished.append(None)
             self._queue.put(work)
         else:
             work()
@@ -58,7 +57,7 @@ class LazyThreads(Executor):
     def _add_thread(self) -> None:
         name = f"{self._name}_{self._started}"
         try:
-            threading.Thread(target=_serve, args=(self._queue, self._idle), name=name, daemon=True).start()
+            threading.Thread(target=_serve, args=(self._queue, self._unfinished), name=name, daemon=True).start()
             self._started += 1
         except RuntimeError as error:
             if not self._has_warned:
@@ -77,9 +76,9 @@ class LazyThreads(Executor):
                 future.set_result(result)
 
 
-def _serve(queue: WorkQueue, idle: list[None]) -> None:
+def _serve(queue: WorkQueue, unfinished: list[None]) -> None:
     while (work := queue.get()) is not None:
         work()
         del work  # Do not keep its files and buffers while waiting.
-        idle.append(None)
+        unfinished.pop()
     queue.put(None)

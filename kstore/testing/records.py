@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 
 from kstore._native.batches.record import Record
 from kstore.embedded.message import Message
+from kstore.times import timestamp_ms_of
 
 
 class TopicRecord(NamedTuple):
@@ -35,7 +36,8 @@ def as_records(items: Iterable[object]) -> list[TopicRecord]:
 
 def _as_record(item: object) -> TopicRecord:
     if isinstance(item, Message | Record):
-        return TopicRecord(item.value, item.key, item.headers or None, item.timestamp_ms)
+        time = None if item.timestamp_ms is None else timestamp_ms_of("timestamp_ms", item.timestamp_ms)
+        return TopicRecord(item.value, item.key, item.headers or None, time)
     return item if isinstance(item, TopicRecord) else TopicRecord(item)
 
 

@@ -8,11 +8,11 @@ from kstore._native.batches.batch import NONE
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize
 from kstore.cluster.topic_names import INTERNAL_TOPICS
-from kstore.embedded.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.log import Log
 from kstore.embedded.message import Message, pairs
 from kstore.embedded.options import OptionValue, topic_configs
 from kstore.embedded.partitioner import partition_of
+from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.errors import NotEnoughReplicasError, TopicAlreadyExistsError
 from kstore.model import TopicPartition
 from kstore.protocol import schema
@@ -74,7 +74,7 @@ class TopicHelpers:
         for number, (record, message) in enumerate(zip(wanted, messages, strict=True)):
             index = record.partition if partition is None else partition
             if index is None:
-                index = number % count if message.key is None else partition_of(bytes(message.key), count)
+                index = number % count if message.key is None else partition_of(to_bytes(record.key) or b"", count)
             by_partition.setdefault(index, []).append(message)
         for index in by_partition:
             self._check_writable(TopicPartition(topic, index))
@@ -193,7 +193,7 @@ def _batches(messages: list[Message], max_bytes: int) -> Iterator[list[Message]]
     filled = BATCH_OVERHEAD
     for message in messages:
         fields = [(message.key, message.value), *((name.encode(), value) for name, value in pairs(message.headers))]
-        size = sum(FIELD_OVERHEAD + len(bytes(key or b"")) + len(bytes(value or b"")) for key, value in fields)
+        size = sum(FIELD_OVERHEAD + len(to_bytes(key) or b"") + len(to_bytes(value) or b"") for key, value in fields)
         if batch and filled + size > max_bytes:
             yield batch
             batch, filled = [], BATCH_OVERHEAD

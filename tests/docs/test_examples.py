@@ -152,3 +152,21 @@ def test_the_pytest_example_passes() -> None:
         check=False,
     )
     assert "2 passed" in done.stdout, done.stdout
+
+
+# --- the work queue and DuckDB ---
+
+
+def test_work_queue_does_each_job_once(tmp_path: Path) -> None:
+    run("work_queue", "add", tmp_path / "jobs", "ann", "bob")
+    assert run("work_queue", "work", tmp_path / "jobs").stdout == "job 0: mail to ann\njob 1: mail to bob\n"
+    run("work_queue", "add", tmp_path / "jobs", "eve")
+    assert run("work_queue", "work", tmp_path / "jobs").stdout == "job 2: mail to eve\n"
+
+
+def test_duckdb_sums_a_topic(tmp_path: Path) -> None:
+    assert run("topic_in_duckdb", tmp_path / "data").stdout.splitlines() == [
+        "ann: 2 orders, 7 euros",
+        "bob: 2 orders, 6 euros",
+        "eve: 1 orders, 2 euros",
+    ]

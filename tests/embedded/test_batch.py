@@ -2,8 +2,10 @@
 
 import asyncio
 import os
+import sys
 import threading
 from collections.abc import Coroutine, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -116,7 +118,7 @@ def test_batch_size_limit_applies_after_compression(tmp_path: Path) -> None:
 def test_a_refused_record_leaves_the_others_alone(log: kstore.Log) -> None:
     with log.batch() as batch:
         with pytest.raises(TypeError):
-            batch.append("text")  # type: ignore[arg-type]
+            batch.append(5)  # type: ignore[arg-type]
         batch.flush()
         assert batch.append(b"good").result(30) == 0
 
@@ -236,3 +238,23 @@ def test_an_unused_batch_starts_no_thread(log: kstore.Log) -> None:
     before = threading.active_count()
     with log.batch():
         assert threading.active_count() == before
+
+
+def test_threads_with_headers_get_the_offsets_of_their_records(log: kstore.Log) -> None:
+    """Appends take no lock, so the writer and frequent thread switches must not come between their steps."""
+
+    def work(name: str) -> list[tuple[kstore.Pending, bytes]]:
+        return [(batch.append(value := f"{name} {n}".encode(), headers={"h": name}), value) for n in range(3000)]
+
+    interval_s = sys.getswitchinterval()
+    sys.setswitchinterval(1e-6)
+    try:
+        with log.batch(linger_ms=0, batch_bytes=2000, buffer_bytes=4000) as batch, ThreadPoolExecutor(4) as threads:
+            results = list(threads.map(work, "abcd"))
+    finally:
+        sys.setswitchinterval(interval_s)
+    values = [record.value for record in log]
+    assert len(values) == 12_000
+    for appended in results:
+        assert [values[pending.result()] for pending, _ in appended] == [value for _, value in appended]
+        assert appended == sorted(appended, key=lambda each: each[0].result())

@@ -3,9 +3,11 @@
 import time
 from pathlib import Path
 
+import pyarrow
 import pytest
 
 import kstore
+from kstore.log.storage.directory import TRUNCATION_MARK
 from tests.fix_broker import Client, batch, records_in
 from tests.fix_kafka import StartKafka
 from tests.judge.tools import KafkaTools
@@ -43,15 +45,19 @@ def test_kafka_and_a_store_continue_each_others_logs(version: str, tmp_path: Pat
         log.extend(kstore.Message(b"value %d" % i, key=b"k", headers={"h": b"v"}) for i in range(100))
         log.append(b"alone")
         expected = appended(log)
+        log.cursor("mailer").commit(log[-1])
+    (data / "orders-1" / TRUNCATION_MARK).touch()
     kafka = start_kafka(version, data)
     with Client(kafka.port) as client:
         assert served(client, "orders", 1) == expected
         produce(client, "orders", b"from kafka", partition=1)
+    with kstore.LogStore.open(data, readonly=True) as store:
+        assert pyarrow.table(store.scan("orders"))["value"].to_pylist()[99:] == [b"value 99", b"alone", b"from kafka"]
     kafka.stop()
     with kstore.LogStore.open(data) as store:
         assert store.topics["orders"] == 2
         log = store.log("orders", 1)
-        assert [record.value for record in log.read(101)] == [b"from kafka"]
+        assert [record.value for record in log.cursor("mailer")] == [b"from kafka"]
         assert log.append(b"and on") == 102
         assert store._host.replicas.get("orders", 0).log.config.max_message_bytes == 123_456
 

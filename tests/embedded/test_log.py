@@ -65,12 +65,6 @@ def test_null_keys_and_values_are_not_empty_ones(log: kstore.Log) -> None:
     assert [(record.key, record.value) for record in log.read()] == [(b"", None), (None, b"")]
 
 
-def test_append_refuses_str(log: kstore.Log) -> None:
-    with pytest.raises(TypeError, match="bytes, not str"):
-        log.append("text")  # type: ignore[arg-type]
-    assert log.end_offset == 0
-
-
 def test_any_buffer_is_a_value(log: kstore.Log) -> None:
     log.append(memoryview(b"-view-")[1:-1], key=bytearray(b"key"))
     (record,) = log.read()
@@ -146,7 +140,7 @@ def test_extend_with_no_records_changes_nothing(log: kstore.Log) -> None:
 
 def test_extend_with_an_invalid_record_appends_nothing(log: kstore.Log) -> None:
     with pytest.raises(TypeError):
-        log.extend([b"good", "bad"])  # type: ignore[list-item]
+        log.extend([b"good", 5])  # type: ignore[list-item]
     assert log.end_offset == 0
 
 

@@ -1,5 +1,6 @@
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
 
+from kstore._native.batches.record cimport RecordIterator
 from kstore._native.libkstore cimport ks_records_walk
 
 cdef uint32_t crc32c_of(const uint8_t *data, Py_ssize_t size, uint32_t before=*) except? 0
@@ -25,6 +26,7 @@ cdef class RecordBatch:
     cdef uint32_t compute_crc(self) except? 0
     cdef object packed(self)
     cdef int walk_records(self, ks_records_walk *walk, object max_bytes) except -1
+    cdef int start_records(self, RecordIterator iterator, object max_bytes) except -1
     cpdef bint is_crc_valid(self) except -1
     cpdef int ensure_valid(self) except -1
     cpdef int stamp(self, int64_t base_offset, int32_t leader_epoch) except -1

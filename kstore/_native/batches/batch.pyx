@@ -322,14 +322,22 @@ cdef class RecordBatch:
 
     def records(self, max_bytes=None):
         cdef RecordIterator iterator = RecordIterator.__new__(RecordIterator)
+        self.start_records(iterator, max_bytes)
+        return iterator
+
+    cdef int start_records(self, RecordIterator iterator, object max_bytes) except -1:
+        """Sets a new or a used iterator to the first record."""
         iterator._owner = self
+        iterator._index = 0
+        iterator._pieces = None
+        iterator._p = iterator._limit = NULL
         iterator._count = ks_load32(self.data + KS_BATCH_COUNT)
         if iterator._count < 0:
             raise InvalidRecordError(f"batch at offset {self.base_offset} claims {iterator._count} records")
         iterator._base_offset = ks_load64(self.data + KS_BATCH_BASE_OFFSET)
         iterator._base_timestamp = ks_load64(self.data + KS_BATCH_BASE_TIMESTAMP)
         iterator._log_append_time = ks_load64(self.data + KS_BATCH_MAX_TIMESTAMP)
-        iterator._has_log_append_time = self.timestamp_type == 1
+        iterator._has_log_append_time = ks_load16(self.data + KS_BATCH_ATTRIBUTES) & KS_LOG_APPEND_TIME != 0
         if ks_load16(self.data + KS_BATCH_ATTRIBUTES) & KS_CODEC_MASK == 0:
             iterator._p = self.data + KS_BATCH_HEADER_SIZE
             iterator._limit = self.data + self.size_in_bytes
@@ -337,7 +345,7 @@ cdef class RecordBatch:
             from kstore._native.compression import decompress_pieces
 
             iterator._pieces = decompress_pieces(self.compression, self.packed(), max_bytes)
-        return iterator
+        return 0
 
     def control_record(self):
         if not self.is_control:

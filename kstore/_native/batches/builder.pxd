@@ -1,5 +1,7 @@
 from libc.stdint cimport int16_t, int32_t, int64_t, uint8_t
 
+cdef BatchBuilder plain_builder(int compression, object level)
+
 cdef class BatchBuilder:
     cdef bytearray _bytes  # header and records; None when built
     cdef uint8_t *_data
@@ -19,10 +21,13 @@ cdef class BatchBuilder:
     cdef bint _has_base_timestamp
     cdef object _level
 
+    cdef int clear(self) except -1
     cdef int reserve(self, Py_ssize_t more) except -1
     cdef int add(
         self, int64_t offset_delta, int64_t timestamp, object key, object value, object headers
     ) except -1
+    cdef int add_next(self, int64_t timestamp, bytes key, bytes value, list headers) except -1
+    cdef int write(self, int64_t offset_delta, int64_t timestamp, bytes key, bytes value, list headers) except -1
     cpdef append(self, int64_t timestamp, object key, object value, object headers=*)
     cpdef append_with_offset(
         self, int64_t offset, int64_t timestamp, object key, object value, object headers=*

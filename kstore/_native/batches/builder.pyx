@@ -1,7 +1,7 @@
 """Builds record batches from records. builder.pyi documents the API."""
 
 cimport cython
-from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
+from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_FromStringAndSize, PyByteArray_Resize
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_GET_SIZE
 from libc.stdint cimport INT32_MAX, int16_t, int32_t, int64_t, uint8_t
 
@@ -32,9 +32,6 @@ from kstore._native.libkstore cimport (
     ks_write_sized,
 )
 from kstore._native.batches.record cimport Record
-
-cdef enum:
-    FIRST_CAPACITY = 512
 
 
 cdef struct span:
@@ -88,17 +85,20 @@ cdef class BatchBuilder:
         self._base_sequence = base_sequence
         self._leader_epoch = partition_leader_epoch
         self._level = level
-        self._base_timestamp = self._max_timestamp = -1
-        self._has_base_timestamp = False
+        self.clear()
         if delete_horizon_ms is not None:
             self._base_timestamp = delete_horizon_ms
             self._has_base_timestamp = True
+
+    cdef int clear(self) except -1:
+        self._base_timestamp = self._max_timestamp = -1
+        self._has_base_timestamp = False
         self._last_offset_delta = -1
         self._count = 0
-        self._bytes = bytearray()
+        self._bytes = PyByteArray_FromStringAndSize(NULL, 0)
         self._size = KS_BATCH_HEADER_SIZE
         self._capacity = 0
-        self.reserve(FIRST_CAPACITY - KS_BATCH_HEADER_SIZE)
+        return 0
 
     cdef int reserve(self, Py_ssize_t more) except -1:
         cdef Py_ssize_t wanted = self._size + more
@@ -137,17 +137,23 @@ cdef class BatchBuilder:
     cdef int add(
         self, int64_t offset_delta, int64_t timestamp, object key, object value, object headers
     ) except -1:
-        cdef int64_t timestamp_delta, body_size, headers_size = 0
-        cdef int32_t header_count = 0
-        cdef span key_span, value_span
-        cdef uint8_t *p
         # Conversions come first, because they may run the caller's code. Nothing can fail after the first write.
         if not PyBytes_CheckExact(key) and key is not None:
             key = bytes_of(key)
         if not PyBytes_CheckExact(value) and value is not None:
             value = bytes_of(value)
-        if headers:
-            headers = normalized(headers)
+        return self.write(offset_delta, timestamp, key, value, normalized(headers) if headers else None)
+
+    cdef int add_next(self, int64_t timestamp, bytes key, bytes value, list headers) except -1:
+        """Appends a record that needs no conversion. No Python code runs meanwhile."""
+        return self.write(<int64_t> self._last_offset_delta + 1, timestamp, key, value, headers)
+
+    cdef int write(self, int64_t offset_delta, int64_t timestamp, bytes key, bytes value, list headers) except -1:
+        cdef int64_t timestamp_delta, body_size, headers_size = 0
+        cdef int32_t header_count = 0
+        cdef span key_span, value_span
+        cdef uint8_t *p
+        if headers is not None:
             header_count = <int32_t> len(headers)
             headers_size = size_of_headers(headers)
         if self._bytes is None:
@@ -254,6 +260,18 @@ cdef class BatchBuilder:
         return batch
 
 
+cdef BatchBuilder plain_builder(int compression, object level):
+    """`BatchBuilder(compression=compression, level=level)` without the cost of keyword arguments."""
+    cdef BatchBuilder builder = BatchBuilder.__new__(BatchBuilder)
+    builder._attributes = attributes_of(compression, 0, False, False, False)
+    builder._level = level
+    builder._log_append_time = builder._producer_id = -1
+    builder._base_sequence = builder._leader_epoch = -1
+    builder._producer_epoch = -1
+    builder.clear()
+    return builder
+
+
 cdef bytes bytes_of(object data):
     if isinstance(data, str):
         raise TypeError("keys and values are bytes, not str")
@@ -273,17 +291,17 @@ cdef list normalized(object headers):
         key = key.encode() if isinstance(key, str) else bytes_of(key)
         if value is not None and not PyBytes_CheckExact(value):
             value = bytes_of(value)
-        if len(key) > INT32_MAX or len(value or b"") > INT32_MAX:
-            raise MessageTooLargeError(f"a record header of {len(key)} + {len(value or b'')} bytes")
         result.append((key, value))
-    if len(result) > INT32_MAX:
-        raise MessageTooLargeError(f"a record with {len(result)} headers")
     return result
 
 
 cdef int64_t size_of_headers(list headers) except -1:
     cdef int64_t size = 0
+    if len(headers) > INT32_MAX:
+        raise MessageTooLargeError(f"a record with {len(headers)} headers")
     for key, value in headers:
+        if PyBytes_GET_SIZE(key) > INT32_MAX or span_of(value).size > INT32_MAX:
+            raise MessageTooLargeError(f"a record header of {len(key)} + {len(value or b'')} bytes")
         size += ks_size_sized(<int32_t> PyBytes_GET_SIZE(key))
         size += ks_size_sized(<int32_t> span_of(value).size)
     return size

@@ -1,6 +1,6 @@
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
-from kstore._native.libkstore cimport ks_record
+from kstore._native.libkstore cimport ks_add64, ks_record
 
 cdef object placed(error, position, offset=*)
 cdef object bad_record(object batch, int32_t index, str why)
@@ -25,6 +25,16 @@ cdef class RecordIterator:
     cdef int64_t _log_append_time
     cdef bint _has_log_append_time
 
+    cdef inline int64_t offset_of(self, const ks_record *raw) noexcept:
+        return ks_add64(self._base_offset, raw.offset_delta)
+
+    cdef inline int64_t timestamp_of(self, const ks_record *raw) noexcept:
+        if self._has_log_append_time:
+            return self._log_append_time
+        return ks_add64(self._base_timestamp, raw.timestamp_delta)
+
+    cdef bint step(self, ks_record *raw) except -1
+    cdef Record record_of(self, const ks_record *raw)
     cdef object fail(self, str why)
     cdef int next_piece(self) except -1
     cdef int go_on_with(self, bytes piece) except -1

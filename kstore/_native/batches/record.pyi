@@ -4,8 +4,9 @@ RecordBatch.records() returns the iterator. It reads the batch itself, or its de
 where a record is split.
 """
 
+import datetime as dt
 from collections.abc import Sequence
-from typing import Final, final
+from typing import Any, Final, final
 
 ABORT_MARKER: Final = 0
 COMMIT_MARKER: Final = 1
@@ -29,6 +30,13 @@ class Record:
     @property
     def timestamp_ms(self) -> int:
         """Alias of `timestamp`, with the name that the append methods use."""
+
+    @property
+    def datetime(self) -> dt.datetime | None:
+        """The timestamp in UTC. None if the record has none."""
+
+    def json(self, **options: Any) -> Any:
+        """The value, decoded by `json.loads` with these options. None for a null value. Raises JSONDecodeError."""
 
     @property
     def key(self) -> bytes | None: ...

@@ -10,7 +10,6 @@ from kstore.errors import CorruptRecordError, InvalidRecordError
 from kstore._native.libkstore cimport (
     KS_SMALLEST_RECORD,
     KS_VARINT32_MAX,
-    ks_add64,
     ks_header,
     ks_read_varint32,
     ks_record,
@@ -35,6 +34,26 @@ cdef class Record:
     @property
     def timestamp_ms(self):
         return self.timestamp
+
+    @property
+    def datetime(self):
+        from kstore.times import EPOCH, MILLISECOND
+
+        return None if self.timestamp == -1 else EPOCH + self.timestamp * MILLISECOND
+
+    def json(self, **options):
+        import json
+
+        if self.value is None:
+            return None
+        try:
+            return json.loads(self.value, **options)
+        except json.JSONDecodeError as error:
+            why = f"the value at offset {self.offset} is no JSON: {error.msg}"
+            raise json.JSONDecodeError(why, error.doc, error.pos) from None
+        except UnicodeDecodeError as error:
+            why = f"the value at offset {self.offset} is no JSON: {error.reason}"
+            raise json.JSONDecodeError(why, self.value.decode("latin-1"), error.start) from None
 
     def _values(self):
         return (self.offset, self.timestamp, self.key, self.value, tuple(self.headers))
@@ -81,28 +100,33 @@ cdef class RecordIterator:
 
     def __next__(self):
         cdef ks_record raw
-        cdef Record record
+        if not self.step(&raw):
+            raise StopIteration
+        return self.record_of(&raw)
+
+    cdef bint step(self, ks_record *raw) except -1:
+        """Reads the next record, whose bytes are valid until the next call. False at the end."""
         if self._index >= self._count:
             while self._p == self._limit:
                 if self._pieces is None:
-                    raise StopIteration
+                    return False
                 self.next_piece()
             raise self.fail("more bytes than records")
         if self._pieces is not None:
             self.complete_record()
-        self._p = ks_record_read(self._p, self._limit, &raw)
+        self._p = ks_record_read(self._p, self._limit, raw)
         if self._p == NULL:
             raise self.fail("malformed, or missing")
-        record = Record.__new__(Record)
-        record.offset = ks_add64(self._base_offset, raw.offset_delta)
-        if self._has_log_append_time:
-            record.timestamp = self._log_append_time
-        else:
-            record.timestamp = ks_add64(self._base_timestamp, raw.timestamp_delta)
+        self._index += 1
+        return True
+
+    cdef Record record_of(self, const ks_record *raw):
+        cdef Record record = Record.__new__(Record)
+        record.offset = self.offset_of(raw)
+        record.timestamp = self.timestamp_of(raw)
         record.key = bytes_or_none(raw.key, raw.key_size)
         record.value = bytes_or_none(raw.value, raw.value_size)
-        record.headers = () if raw.header_count == 0 else self.headers_of(&raw)
-        self._index += 1
+        record.headers = () if raw.header_count == 0 else self.headers_of(raw)
         return record
 
     cdef object fail(self, str why):
@@ -162,10 +186,12 @@ cdef class RecordIterator:
         for _ in range(record.header_count):
             p = ks_record_read_header(p, record.end, &header)
             if p == NULL:  # the buffer changed under us
+                self._index -= 1
                 raise self.fail("malformed")
             try:
                 key = PyUnicode_DecodeUTF8(<char *> header.key, header.key_size, NULL)
             except UnicodeDecodeError as error:
+                self._index -= 1
                 raise self.fail("a header key that is no text") from error
             headers.append((key, bytes_or_none(header.value, header.value_size)))
         return tuple(headers)

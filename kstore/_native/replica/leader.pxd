@@ -45,9 +45,13 @@ cdef class LeaderCore:
         self, object buffer, Py_ssize_t position, Py_ssize_t size, int required_acks, int64_t now_ms, bint wait,
         object checked, str origin,
     )
+    cdef LogAppendInfo write(
+        self, object buffer, Py_ssize_t position, Py_ssize_t size, int64_t now_ms, bint wait, object checked, str origin
+    )
     cpdef bint previous_leader_may_hold_batches(self) except -1
     cpdef tuple advance_high_watermark(self)
-    cdef tuple raise_high_watermark(self, int64_t end)
+    cdef int64_t own_end(self) noexcept
+    cdef bint raise_high_watermark(self, int64_t end) except -1
     cdef bint is_about_to_join(self, object replica, int64_t end_offset) except -1
     cpdef Py_ssize_t min_isr(self) except -1
     cpdef bint has_min_isr(self) except -1

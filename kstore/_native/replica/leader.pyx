@@ -101,13 +101,18 @@ cdef class LeaderCore:
                 f"{self.log.topic_partition} has {len(self.confirmed_isr)} in-sync replicas, fewer than"
                 " min.insync.replicas"
             )
-        cdef LogAppendInfo info = self.log.append_as_leader(
-            buffer, position, size, self.epoch, now_ms, origin, self.previous_leader_may_hold_batches(), wait, checked
-        )
+        cdef LogAppendInfo info = self.write(buffer, position, size, now_ms, wait, checked, origin)
         cdef tuple effects = self.advance_high_watermark()
         if self.remote_end_offsets:
             effects = (new_tuple(RecordsAppended, (self.log.topic_partition,)),) + effects
         return info, effects
+
+    cdef LogAppendInfo write(
+        self, object buffer, Py_ssize_t position, Py_ssize_t size, int64_t now_ms, bint wait, object checked, str origin
+    ):
+        return self.log.append_as_leader(
+            buffer, position, size, self.epoch, now_ms, origin, self.previous_leader_may_hold_batches(), wait, checked
+        )
 
     cpdef bint previous_leader_may_hold_batches(self) except -1:
         """True if another broker led until recently, so that producers may still wait for its responses.
@@ -122,27 +127,29 @@ cdef class LeaderCore:
         return self.last_activity_ms - self.elected_monotonic_ms < <int64_t>PREVIOUS_LEADER_MS
 
     cpdef tuple advance_high_watermark(self):
-        """Raises the high watermark to the smallest log end of the in-sync replicas. If `flush.messages` is set,
-        records that are not flushed do not count (UnifiedLog.append flushes first)."""
-        return self.raise_high_watermark(self.log.recovery_point if self.log.needs_flush() else self.log.log_end_offset)
+        """Raises the high watermark to the smallest log end of the in-sync replicas. Returns the effects."""
+        return high_watermark_advanced(self.log) if self.raise_high_watermark(self.own_end()) else ()
 
     def start(self):
         """Raises the high watermark at the start of the epoch, flushed or not."""
-        return self.raise_high_watermark(self.log.log_end_offset)
+        return high_watermark_advanced(self.log) if self.raise_high_watermark(self.log.log_end_offset) else ()
 
-    cdef tuple raise_high_watermark(self, int64_t end):
+    cdef int64_t own_end(self) noexcept:
+        """If `flush.messages` is set, records that are not flushed do not count (UnifiedLog.append flushes first)."""
+        return self.log.recovery_point if self.log.needs_flush() else self.log.log_end_offset
+
+    cdef bint raise_high_watermark(self, int64_t end) except -1:
         cdef int64_t other
         for replica, other in self.remote_end_offsets.items():
             # A follower could never catch up with a high watermark that does not wait for it (rule maximal-isr).
             if other < end and (replica in self.maximal_isr or self.is_about_to_join(replica, other)):
                 end = other
         if end <= self.log.high_watermark:
-            return ()
+            return False
         # Nothing is committed below min.insync.replicas (rule min-isr-commit, KAFKA-15583).
         if self.remote_end_offsets and not self.is_standalone and not self.has_min_isr():
-            return ()
-        self.log.maybe_increment_high_watermark(end)
-        return high_watermark_advanced(self.log)
+            return False
+        return self.log.maybe_increment_high_watermark(end)
 
     cdef bint is_about_to_join(self, object replica, int64_t end_offset) except -1:
         if self.is_standalone or replica not in self.alive:

@@ -15,6 +15,7 @@ cdef class PartitionCore:
         self, object buffer, Py_ssize_t position, Py_ssize_t size, int required_acks, int64_t now_ms, bint wait=*,
         object checked=*, str origin=*,
     )
+    cdef LeaderCore leader_for_append(self, str origin)
     cpdef tuple append_as_follower(
         self, object records, int32_t leader_epoch, int64_t high_watermark, int64_t log_start_offset, int64_t now_ms,
         bint wait=*,

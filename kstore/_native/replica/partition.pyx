@@ -26,17 +26,22 @@ cdef class PartitionCore:
         object checked=None, str origin=CLIENT,
     ):
         """Appends one batch (see Leader.append). Raises NotLeaderOrFollowerError if this broker is not the leader."""
-        cdef LeaderCore leader = self.require_leader(-1)
+        cdef LeaderCore leader = self.leader_for_append(origin)
+        if origin == COORDINATOR and self.log.log_dir.space.is_short:
+            with self.coordinator_loan(size):
+                return leader.append(buffer, position, size, required_acks, now_ms, wait, checked, origin)
+        return leader.append(buffer, position, size, required_acks, now_ms, wait, checked, origin)
+
+    cdef LeaderCore leader_for_append(self, str origin):
+        """Raises NotLeaderOrFollowerError, and KafkaStorageError if the full disk allows no append."""
+        cdef LeaderCore leader = self.require_leader(-1) if self.leader is None else self.leader
         if self.awaits_epoch:
             raise KafkaStorageError(f"{self.topic_partition} needs a new leader epoch, which the full disk has refused")
         space = self.log.log_dir.space
-        if origin == COORDINATOR and space.is_short:
-            with self.coordinator_loan(size):
-                return leader.append(buffer, position, size, required_acks, now_ms, wait, checked, origin)
-        if space.loans and space.is_full:
+        if space.is_full and space.loans and origin != COORDINATOR:
             # A thread is using the reserve. Records would take its space, and the reserve could not be filled again.
             raise KafkaStorageError(f"{self.topic_partition}: no space left on the disk")
-        return leader.append(buffer, position, size, required_acks, now_ms, wait, checked, origin)
+        return leader
 
     cpdef tuple append_as_follower(
         self, object records, int32_t leader_epoch, int64_t high_watermark, int64_t log_start_offset, int64_t now_ms,

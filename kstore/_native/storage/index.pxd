@@ -8,6 +8,7 @@ cdef class OffsetIndex(Index):
     cpdef int append(self, int64_t offset, int64_t position) except -1
     cdef tuple pair(self, const uint8_t *entry)
     cpdef tuple lookup(self, int64_t target, bint wait=*)
+    cdef int64_t position_before(self, int64_t target, dict blocks, int64_t *expected_bytes) except? -1
 
 cdef class TimeIndex(Index):
     cdef int64_t _last_timestamp

@@ -73,6 +73,21 @@ cdef class OffsetIndex(Index):
             return self.base_offset, 0
         return self.pair(floor)
 
+    cdef int64_t position_before(self, int64_t target, dict blocks, int64_t *expected_bytes) except? -1:
+        """The position of `lookup(target, False)`, with a cache of blocks.
+
+        `expected_bytes` estimates the way from there to the end of `target`, by the average size of the records.
+        """
+        cdef uint8_t floor[12]
+        cdef uint8_t last[12]
+        self.load(False)
+        if self.upper_bound(KS_OFFSET_KEY, target - self.base_offset, floor, False, blocks) == 0:
+            return 0
+        self.copy_entry(self._tail_first + self._tail_count - 1, last, False)
+        cdef int64_t record_bytes = ks_load32(last + 4) // max(<int64_t>ks_load32(last), 1) + 1
+        expected_bytes[0] = (target - self.base_offset - ks_load32(floor) + 2) * record_bytes
+        return ks_load32(floor + 4)
+
     def entry(self, size_t n):
         cdef uint8_t entry[12]
         if n >= self.entries:

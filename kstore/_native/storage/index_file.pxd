@@ -21,6 +21,7 @@ cdef class Index:
     cdef int64_t *_fences  # the key of each block's first entry, for the blocks before the tail
     cdef size_t _fence_count
     cdef size_t _fence_capacity
+    cdef int64_t _version  # names the entries in a cache of blocks; 0 after they have changed
 
     cdef ks_index_field key_field(self)
     cdef ks_index_field offset_field(self)
@@ -40,7 +41,10 @@ cdef class Index:
     cdef uint8_t *next_entry(self) except NULL
     cdef int write_pending(self) except -1
     cdef int make_room(self) except -1
-    cdef size_t upper_bound(self, ks_index_field field, int64_t target, uint8_t *floor, bint wait) except? 0
+    cdef size_t upper_bound(
+        self, ks_index_field field, int64_t target, uint8_t *floor, bint wait, dict blocks=*
+    ) except? 0
+    cdef bytes cached_block(self, size_t number, dict blocks, bint wait)
     cdef int copy_entry(self, size_t n, uint8_t *into, bint wait) except -1
     cdef int truncate_to_entries(self, size_t entries) except -1
     cdef int64_t relative(self, int64_t offset) except -1

@@ -40,6 +40,9 @@ cdef enum:
     BLOCK_BYTES = 512 * 12
     TAIL_BLOCKS = 4  # blocks that stay in memory when the tail is cut
     WRITE_BEHIND = 4096  # maximum size of the entries that wait for a write
+    MAX_CACHED_BLOCKS = 4096  # 16 MiB, for 8 GiB of records
+
+cdef int64_t last_version = 0
 
 cdef int READ_FLAGS = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW
 cdef int WRITE_FLAGS = os.O_RDWR | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_CREAT
@@ -261,9 +264,11 @@ cdef class Index:
 
     # Searching
 
-    cdef size_t upper_bound(self, ks_index_field field, int64_t target, uint8_t *floor, bint wait) except? 0:
+    cdef size_t upper_bound(
+        self, ks_index_field field, int64_t target, uint8_t *floor, bint wait, dict blocks=None
+    ) except? 0:
         """How many entries have a value <= target; the last of them is copied to `floor` when there is
-        one."""
+        one. `blocks` is a cache of the blocks before the tail, which several indexes may share."""
         cdef uint8_t block[BLOCK_BYTES]
         cdef size_t low, high, middle, n
         if self._tail_first == 0 or ks_index_value(self._tail, 0, field) <= target:
@@ -290,11 +295,32 @@ cdef class Index:
                     high = middle
         if low == 0:
             return 0
-        self.read_entries((low - 1) * BLOCK, BLOCK, block, wait)
-        n = ks_index_upper_bound(block, BLOCK, field, target)
+        cdef bytes cached
+        cdef const uint8_t *entries = block
+        if blocks is None:
+            self.read_entries((low - 1) * BLOCK, BLOCK, block, wait)
+        else:
+            cached = self.cached_block(low - 1, blocks, wait)
+            entries = cached
+        n = ks_index_upper_bound(entries, BLOCK, field, target)
         if n > 0:
-            memcpy(floor, block + (n - 1) * self._entry_size, self._entry_size)
+            memcpy(floor, entries + (n - 1) * self._entry_size, self._entry_size)
         return (low - 1) * BLOCK + n
+
+    cdef bytes cached_block(self, size_t number, dict blocks, bint wait):
+        global last_version
+        cdef uint8_t block[BLOCK_BYTES]
+        if self._version == 0:
+            last_version += 1
+            self._version = last_version
+        key = self._version << 24 | <int64_t> number
+        cached = blocks.get(key)
+        if cached is None:
+            self.read_entries(number * BLOCK, BLOCK, block, wait)
+            if len(blocks) >= MAX_CACHED_BLOCKS:
+                blocks.clear()
+            cached = blocks[key] = block[: BLOCK * self._entry_size]
+        return cached
 
     cdef int copy_entry(self, size_t n, uint8_t *into, bint wait) except -1:
         if n >= self._tail_first:
@@ -314,6 +340,7 @@ cdef class Index:
             raise ValueError(f"{self.path} is read-only")
         if entries >= self._tail_first + self._tail_count:
             return 0
+        self._version = 0
         if entries < self._tail_first or (entries == self._tail_first and entries > 0):
             self.load_tail(entries, True)
             if self._fence_count * BLOCK > self._tail_first:
@@ -348,7 +375,7 @@ cdef class Index:
         if self._handle is None:
             self._handle = open_handle(self.path, WRITE_FLAGS)
         raise_status(ks_file_truncate(self._handle.fd, 0), self.path)
-        self._file_size = 0
+        self._file_size = self._version = 0
         self._written = self._tail_first = self._tail_count = self._fence_count = 0
         self._loaded = True
         self._closed = False
@@ -414,6 +441,7 @@ cdef class Index:
         self._fences = NULL
         self._tail_first = self._tail_count = self._tail_capacity = 0
         self._fence_count = self._fence_capacity = 0
+        self._version = 0
         self._loaded = False
         self._handle = None
 

@@ -24,6 +24,7 @@ from kstore.log.segment.segments import Segments
 from kstore.log.storage.checkpoint_file import LEADER_EPOCH_CHECKPOINT, CorruptCheckpointError
 from kstore.log.storage.directory import (
     CLEANED_SUFFIX,
+    CURSOR_SUFFIX,
     DAMAGED_SUFFIX,
     DELETED_SUFFIX,
     INDEX_SUFFIXES,
@@ -45,7 +46,7 @@ logger = logging.getLogger(__name__)
 # Suffix of deleted snapshots of KRaft's metadata log. Their owner removes them.
 KRAFT_SNAPSHOT_DELETED = ".checkpoint.deleted"
 
-PLAIN_SUFFIXES = (LOG_SUFFIX, *INDEX_SUFFIXES, ".snapshot", "checkpoint", PARTITION_METADATA)
+PLAIN_SUFFIXES = (LOG_SUFFIX, *INDEX_SUFFIXES, ".snapshot", "checkpoint", PARTITION_METADATA, CURSOR_SUFFIX)
 
 
 class LoadedLog(NamedTuple):

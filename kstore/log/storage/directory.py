@@ -54,6 +54,8 @@ PARTITION_METADATA = "partition.metadata"
 # An empty file that exists from the truncation of a segment until its fsync. It need not be durable itself: it only
 # tells the next process after a kill, and after a crash of the machine all that is visible is durable.
 TRUNCATION_MARK = ".kstore_truncated"
+# The place of a reader of the library. Kafka ignores the file.
+CURSOR_SUFFIX = ".cursor"
 MAX_NAME = 255
 
 

@@ -159,7 +159,7 @@ MUTANTS = (
         "if end <= self.log.high_watermark:",
         "if end < self.log.high_watermark and (self.is_standalone or self.has_min_isr()):\n"
         "        self.log.update_high_watermark(end)\n"
-        "        return high_watermark_advanced(self.log)\n"
+        "        return True\n"
         "    if end <= self.log.high_watermark:",
     ),
     Mutant(
@@ -174,8 +174,7 @@ MUTANTS = (
         "a new leader's high watermark is its log's end",
         "_native.replica.leader:LeaderCore.start",
         "return self.raise_high_watermark(self.log.log_end_offset)",
-        "self.log.maybe_increment_high_watermark(self.log.log_end_offset)\n"
-        "    return high_watermark_advanced(self.log)",
+        "self.log.maybe_increment_high_watermark(self.log.log_end_offset)\n    return True",
     ),
     Mutant(
         "new-leader-watermark/2",

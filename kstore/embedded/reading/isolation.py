@@ -30,7 +30,7 @@ class VisibleRange:
     def has(self, batch: RecordBatch) -> bool:
         """True if the batch is visible, False if its transaction was aborted.
 
-        Must be called in the order of the log.
+        Must be called in the order of the log. Batches without a transaction may be left out.
         """
         while self._aborted and self._aborted[-1].first_offset <= batch.last_offset:
             txn = self._aborted.pop()

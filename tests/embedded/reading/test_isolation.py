@@ -11,7 +11,7 @@ import pytest
 
 import kstore
 from kstore._native.batches.builder import empty_batch
-from kstore.embedded import transaction_scan
+from kstore.embedded.readonly import transaction_scan
 from kstore.log.partition.append import COORDINATOR
 from tests.fix_broker import Client
 from tests.golden.golden import GOLDEN, KRAFT, golden

@@ -9,8 +9,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
-from kstore._native.batches.batch import RecordBatch, iter_batches
-from kstore.embedded import reader
+from kstore._native.batches.batch import RecordBatch
+from kstore.embedded.reading import reader
 from kstore.errors import LogTruncatedError, OffsetOutOfRangeError
 from kstore.model import TopicPartition
 
@@ -18,8 +18,9 @@ REMEMBERED_BATCHES = 4096
 
 
 class TruncationWatch(Protocol):
-    def on_batch(self, batch: RecordBatch) -> None:
-        """Called for each batch that the follower has read."""
+    @property
+    def on_batch(self) -> Callable[[RecordBatch], None] | None:
+        """To be called for each batch that the follower has read. None if the watch does not need them."""
 
     def is_due(self, offset: int, end_offset: int) -> bool:
         """True if a follower that waits at `offset` should call `check`. Reads nothing."""
@@ -40,14 +41,13 @@ class OwnTruncations:
     """For a log of this process. `ends` has the end offset after each truncation, and `do` runs a function while the
     log does not change."""
 
+    on_batch = None
+
     def __init__(self, name: TopicPartition, ends: list[int], do: Callable[[Callable[[], list[int]]], list[int]]):
         self._name = name
         self._ends = ends
         self._do = do
         self._seen = len(ends)
-
-    def on_batch(self, batch: RecordBatch) -> None:
-        """Does nothing, because the truncations are known."""
 
     def is_due(self, offset: int, end_offset: int) -> bool:
         return self._seen < len(self._ends)
@@ -113,6 +113,6 @@ class ChangedBatches:
 
     def _batch_from(self, offset: int) -> RecordBatch | None:
         try:
-            return next(iter_batches(reader.content(self._fetch(offset, 1)), allow_partial_tail=True), None)
+            return reader.batch_from(self._fetch, offset)
         except OffsetOutOfRangeError:
             return None

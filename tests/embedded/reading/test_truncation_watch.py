@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import kstore
-from kstore.embedded import reader
+from kstore.embedded.reading import reader
 
 
 def append(log, word, numbers):

@@ -6,9 +6,9 @@ after the other.
 """
 
 from kstore._native.batches.batch import RecordBatch
-from kstore.embedded import reader
-from kstore.embedded.isolation import VisibleRange
-from kstore.embedded.readable import ReadableLog
+from kstore.embedded.reading.isolation import VisibleRange
+from kstore.embedded.reading.progress import Progress
+from kstore.embedded.reading.source import Source
 from kstore.errors import OffsetOutOfRangeError
 from kstore.log.producers.producer_replay import apply_batch
 from kstore.log.producers.producer_state import ProducerState
@@ -29,10 +29,15 @@ class ReadonlyDirectory(DiskDirectory):
 
 
 class TransactionScan:
-    """Finds open and aborted transactions for one reader, whose offsets only increase."""
+    """Finds open and aborted transactions for one reader, whose offsets only increase.
 
-    def __init__(self, log: ReadableLog) -> None:
+    A transaction whose marker is not below `end_offset` counts as open.
+    """
+
+    def __init__(self, log: Source, directory: str, end_offset: int) -> None:
         self._log = log
+        self._directory = directory
+        self._end_offset = end_offset
         self._state: ProducerState | None = None  # of the batches that were scanned
         self._aborted: list[AbortedTxn] = []
 
@@ -40,7 +45,7 @@ class TransactionScan:
         try:
             state = self._scan(offset, min(until, offset + RECORDS_PER_SCAN))
         except OffsetOutOfRangeError:
-            if offset < self._log.start_offset:
+            if offset < self._log._bounds()[0]:
                 raise
             return self.find_committed(offset, until)  # only older records were deleted meanwhile
         first_open = state.first_unstable_txn()
@@ -57,21 +62,30 @@ class TransactionScan:
             self._aborted = []
         self._aborted = [txn for txn in self._aborted if txn.last_offset >= offset]
         if not _is_decided(state, until):
-            for batch in reader.batches(self._log._fetch, state.map_end_offset, end_offset):
-                self._add(state, batch)
-                if _is_decided(state, until):
-                    break
+            self._read_on(state, until, min(end_offset, self._end_offset))
         return state
 
+    def _read_on(self, state: ProducerState, until: int, end_offset: int) -> None:
+        progress = Progress(self._log, state.map_end_offset, end_offset)
+        for piece in progress.pieces():
+            for batch in piece.batches(only_transactional=True):
+                self._add(state, batch)
+                if _is_decided(state, until):
+                    return
+            state.map_end_offset = piece.next_offset
+            if _is_decided(state, until):
+                return
+        state.map_end_offset = progress.offset
+
     def _load(self, offset: int, start_offset: int) -> ProducerState:
-        state = ProducerState(self._log._topic_partition, ReadonlyDirectory(self._log.path))
+        state = ProducerState(self._log._topic_partition, ReadonlyDirectory(self._directory))
         state.load_before(offset, start_offset, now_ms=0)  # so that no producer has expired
         return state
 
     def _add(self, state: ProducerState, batch: RecordBatch) -> None:
         # Ignore empty data batches, because compaction keeps the header of a producer's last batch, but not always the
         # marker after it.
-        if batch.is_transactional and (batch.is_control or batch.count):
+        if batch.is_control or batch.count:
             completed = apply_batch(state, batch, now_ms=0)  # no producer expires here
             if completed is not None:
                 if completed.is_aborted:

@@ -1,0 +1,67 @@
+"""Adds a record to the batch that is being filled. `embedded/batch.py` explains the fields, and starts each batch.
+
+No lock is taken. From the look at `_filling` to the added record no Python code runs and no container is allocated, so
+the thread keeps the GIL.
+"""
+
+from libc.stdint cimport int64_t
+
+from kstore._native.batches.builder cimport BatchBuilder
+from kstore._native.library.encoder cimport Encoder, bytes_of, header_pairs
+
+# Maximum size of a record without key, value and headers, and of a header without name and value: lengths, timestamp
+# and offset (DefaultRecord.java).
+cdef enum:
+    RECORD_OVERHEAD = 36
+    HEADER_OVERHEAD = 10
+
+
+cdef class FillingCore:
+    cdef public BatchBuilder builder
+
+
+cdef class PendingCore:
+    cdef readonly object _batch
+    cdef readonly FillingCore _filling
+    cdef readonly int64_t _index
+
+
+cdef inline Py_ssize_t size_of(bytes data) noexcept:
+    return 0 if data is None else len(data)
+
+
+cdef class BatchCore:
+    cdef public Encoder _encoder
+    cdef public object _guard
+    cdef public object _error
+    cdef public FillingCore _filling
+    cdef public Py_ssize_t _limit
+    cdef public type _pending_type
+
+    def append(self, value, *, key=None, headers=(), timestamp_ms=None):
+        """Adds a record to the batch, which is written soon, and returns its Pending.
+
+        Raises KstoreError if an earlier batch could not be written, MessageTooLargeError, RuntimeError if the writer
+        thread cannot be started.
+        """
+        cdef bint is_usable
+        cdef FillingCore filling
+        cdef int64_t timestamp = self._encoder.timestamp_of(timestamp_ms, self._encoder.now_ms())
+        cdef bytes key_bytes = bytes_of("key", key), value_bytes = bytes_of("value", value)
+        cdef list pairs = header_pairs(headers)
+        cdef Py_ssize_t size = RECORD_OVERHEAD + size_of(key_bytes) + size_of(value_bytes)
+        if pairs is not None:
+            for name, content in pairs:
+                size += HEADER_OVERHEAD + size_of(name) + size_of(content)
+        cdef PendingCore pending = PendingCore.__new__(self._pending_type)
+        pending._batch = self
+        while pending._filling is None:
+            is_usable = self._guard.refusal is None and self._error is None
+            filling = self._filling
+            if is_usable and filling is not None and filling.builder._size + size < self._limit:
+                pending._filling = filling
+                pending._index = filling.builder._count
+                filling.builder.add_next(timestamp, key_bytes, value_bytes, pairs)
+            else:
+                pending._filling = self._begin_filling(filling, timestamp, key_bytes, value_bytes, pairs or ())
+        return pending

@@ -1,0 +1,21 @@
+from libc.stdint cimport int64_t
+
+from kstore._native.batches.builder cimport BatchBuilder
+
+cpdef bytes bytes_of(str name, object data)
+cdef list header_pairs(object headers)
+
+
+cdef class Encoder:
+    cdef int compression
+    cdef object level
+    cdef type message_type
+    # None for the system's clock.
+    cdef object clock
+    cdef set warnings_given
+
+    cdef int64_t now_ms(self) except? -1
+    cdef bytearray encode(self, value, key, headers, timestamp_ms, int64_t now_ms)
+    cpdef BatchBuilder new_builder(self)
+    cdef int64_t timestamp_of(self, object time, int64_t now_ms) except? -1
+    cdef int add(self, BatchBuilder builder, value, key, headers, time, int64_t now_ms) except -1

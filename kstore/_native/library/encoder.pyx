@@ -1,0 +1,163 @@
+"""Turns the arguments of an append into records. encoder.pyi has the documentation for callers."""
+
+cimport cython
+from cpython.buffer cimport PyObject_CheckBuffer
+from libc.stdint cimport int64_t
+from posix.time cimport CLOCK_REALTIME
+
+from kstore._native.batches.builder cimport BatchBuilder, plain_builder
+from kstore._native.batches.record cimport Record
+from kstore._native.system_clock cimport milliseconds
+
+import sys
+import warnings
+from collections.abc import Iterable, Mapping
+
+from kstore._native.system_clock import SystemClock
+from kstore.times import timestamp_ms_of
+
+# As milliseconds these are the first months of 1970. As seconds they are the years 1973 to 2286.
+cdef int64_t FIRST_SECOND = 100_000_000
+cdef int64_t LAST_SECOND = 10_000_000_000
+
+
+cpdef bytes bytes_of(str name, object data):
+    if data is None or type(data) is bytes:
+        return data
+    if isinstance(data, str):
+        try:
+            return str.encode(data)
+        except UnicodeEncodeError as error:
+            raise ValueError(f"{name} is no valid Unicode at position {error.start}: {data!r:.80}") from None
+    if PyObject_CheckBuffer(data):
+        return bytes(memoryview(data))
+    hint = "; json.dumps makes a str of it" if isinstance(data, (dict, list, int, float)) else ""
+    raise TypeError(
+        f"{name} must be bytes, str, another object with a buffer, or None, not the {type(data).__name__}"
+        f" {data!r:.80}{hint}"
+    )
+
+
+cdef list header_pairs(object headers):
+    """Headers as [(name as bytes, bytes or None)]. None if there are no headers."""
+    if not headers:
+        return None
+    cdef list pairs = []
+    if type(headers) is dict or (type(headers) not in (list, tuple) and isinstance(headers, Mapping)):
+        items = headers.items()
+    elif type(headers) in (list, tuple) or isinstance(headers, Iterable):
+        items = headers
+    else:
+        raise headers_error(headers)
+    for item in items:
+        # A str of two characters would pass as a pair.
+        if isinstance(item, str):
+            raise headers_error(headers)
+        try:
+            name, value = item
+        except (TypeError, ValueError):
+            raise headers_error(headers) from None
+        pairs.append((header_name(name), bytes_of("a value in headers", value)))
+    return pairs
+
+
+cdef object headers_error(object headers):
+    return TypeError(f"headers must be a mapping or a list of (name, value) pairs, not {headers!r:.80}")
+
+
+cdef bytes header_name(object name):
+    if isinstance(name, str):
+        return bytes_of("a name in headers", name)
+    try:
+        return str(name, "utf-8").encode()
+    except (TypeError, UnicodeDecodeError):
+        raise TypeError(f"a name in headers must be a str, not {name!r:.80}") from None
+
+
+cdef object messages_error(object messages):
+    return TypeError(
+        f"messages must be an iterable of values, Messages or Records, not the {type(messages).__name__}"
+        f" {messages!r:.80}; append() takes a single record"
+    )
+
+
+cdef int warn_of_seconds(int64_t timestamp) except -1:
+    """The warning names the line of the first caller outside of kstore."""
+    cdef int level = 1
+    frame = sys._getframe()
+    while frame.f_back is not None and frame.f_globals.get("__name__", "").startswith("kstore."):
+        frame = frame.f_back
+        level += 1
+    warnings.warn(
+        f"timestamp_ms={timestamp} is a time in 1970, so retention by time deletes the record at once: pass"
+        " milliseconds instead of seconds, or a datetime",
+        stacklevel=level,
+    )
+    return 0
+
+
+@cython.final
+cdef class Encoder:
+    def __init__(self, int compression, level, type message_type, set warnings_given not None, clock):
+        self.clock = None if type(clock) is SystemClock else clock
+        self.compression = compression
+        self.level = level
+        self.message_type = message_type
+        self.warnings_given = warnings_given
+
+    cdef int64_t now_ms(self) except? -1:
+        return milliseconds(CLOCK_REALTIME) if self.clock is None else <int64_t>self.clock.now_ms()
+
+    cpdef BatchBuilder new_builder(self):
+        return plain_builder(self.compression, self.level)
+
+    cdef int64_t timestamp_of(self, object time, int64_t now_ms) except? -1:
+        if time is None:
+            return now_ms
+        cdef int64_t timestamp
+        try:
+            timestamp = time if type(time) is int else timestamp_ms_of("timestamp_ms", time)
+        except OverflowError:
+            timestamp = timestamp_ms_of("timestamp_ms", time)  # It raises an error that names the argument.
+        if FIRST_SECOND <= timestamp < LAST_SECOND <= now_ms // 10 and hasattr(time, "__index__"):
+            if "seconds" not in self.warnings_given:
+                self.warnings_given.add("seconds")
+                warn_of_seconds(timestamp)
+        return timestamp
+
+    cdef int add(self, BatchBuilder builder, value, key, headers, time, int64_t now_ms) except -1:
+        return builder.add_next(
+            self.timestamp_of(time, now_ms), bytes_of("key", key), bytes_of("value", value), header_pairs(headers)
+        )
+
+    cdef bytearray encode(self, value, key, headers, timestamp_ms, int64_t now_ms):
+        cdef BatchBuilder builder = self.new_builder()
+        self.add(builder, value, key, headers, timestamp_ms, now_ms)
+        return builder.build()
+
+    def encode_all(self, messages, int64_t now_ms):
+        cdef BatchBuilder builder = self.new_builder()
+        cdef Record record
+        cdef bint is_mapping = isinstance(messages, Mapping)
+        if isinstance(messages, (str, bytes, bytearray, self.message_type)) and messages:
+            raise messages_error(messages)
+        try:
+            iterator = iter(messages)
+        except TypeError:
+            raise messages_error(messages) from None
+        for message in iterator:
+            if type(message) is bytes:
+                builder.add_next(now_ms, None, message, None)
+            elif type(message) is Record:
+                record = <Record>message
+                builder.append(record.timestamp, record.key, record.value, record.headers)
+            elif isinstance(message, self.message_type):
+                value, key, headers, time = message
+                self.add(builder, value, key, headers, time, now_ms)
+            elif is_mapping and isinstance(message, str):
+                raise messages_error(messages)
+            elif isinstance(message, tuple):
+                raise TypeError(f"messages has the tuple {message!r:.80}: use kstore.Message(value, key=key)")
+            else:
+                builder.add_next(now_ms, None, bytes_of("a value in messages", message), None)
+        return builder

@@ -1,0 +1,23 @@
+"""The two methods of `Log` that a program calls for each record. `embedded/log.py` has the subclass."""
+
+from kstore._native.batches.record import Record
+from kstore._native.library.encoder import Encoder
+from kstore.embedded.message import Data, Headers
+from kstore.times import Time
+
+class LogCalls:
+    _encoder: Encoder
+
+    def append(
+        self,
+        value: Data,
+        *,
+        key: Data = None,
+        headers: Headers = (),
+        timestamp_ms: Time | None = None,
+        expected_offset: int | None = None,
+    ) -> int:
+        """Appends a record and returns its offset. A str is stored as UTF-8."""
+
+    def __getitem__(self, offset: int) -> Record:
+        """The record with this offset. A negative one counts back from the end of the records."""

@@ -1,0 +1,37 @@
+"""The two methods of `Log` that a program calls for each record. `embedded/log.py` has all others."""
+
+from libc.stdint cimport INT64_MAX, int64_t
+
+from kstore._native.library.encoder cimport Encoder
+from kstore._native.library.host cimport HostCore
+from kstore._native.replica.partition cimport PartitionCore
+
+cdef object MAX_OFFSET = INT64_MAX
+
+
+cdef class LogCalls:
+    cdef public object _host
+    cdef public PartitionCore _partition
+    cdef public Encoder _encoder
+
+    def append(self, value, *, key=None, headers=(), timestamp_ms=None, expected_offset=None):
+        """Appends a record and returns its offset.
+
+        A str is stored as UTF-8. `headers` are (name, value) pairs, or a mapping. `timestamp_ms` may be a datetime, and
+        is the current time by default. If the next offset is not `expected_offset`, OffsetConflictError is raised. Also
+        raises MessageTooLargeError, InvalidRecordError, KafkaStorageError. The log is then unchanged.
+        """
+        host = self._host
+        cdef int64_t now_ms = self._encoder.now_ms()
+        cdef bytearray data = self._encoder.encode(value, key, headers, timestamp_ms, now_ms)
+        if isinstance(host, HostCore):
+            return (<HostCore>host).append_batch(self._partition, data, now_ms, expected_offset).first_offset
+        return host.append(self._partition, data, now_ms, expected_offset).first_offset
+
+    def __getitem__(self, offset):
+        host = self._host
+        if type(offset) is int and offset < MAX_OFFSET and offset >= 0 and isinstance(host, HostCore):
+            record = (<HostCore>host).record_at(self._partition, offset)
+            if record is not None:
+                return record
+        return self._get(offset)

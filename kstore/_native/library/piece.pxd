@@ -1,0 +1,31 @@
+from libc.stdint cimport int64_t
+
+from kstore._native.batches.batch cimport RecordBatch
+from kstore._native.batches.record cimport RecordIterator
+from kstore._native.libkstore cimport ks_record
+
+cdef Piece new_piece(bytes buffer, int64_t offset, int64_t until)
+
+
+cdef class Piece:
+    cdef bytes buffer
+    # Position of the next batch in the buffer.
+    cdef Py_ssize_t position
+    cdef int64_t first_offset
+    cdef int64_t until
+    cdef readonly int64_t next_offset
+    cdef public int64_t since_ms
+    cdef public int64_t last_ms
+    cdef public object is_visible
+    cdef public object on_batch
+    # Both are used again for each batch, because a log of single appends has a batch for each record.
+    cdef RecordBatch batch
+    cdef RecordIterator records
+    cdef bint is_in_batch
+    # The error of an invalid record. It is raised again by each later step, so that no record is skipped.
+    cdef object failure
+
+    cdef bint next_batch(self) except -1
+    cdef bint check_gap(self, int64_t last_offset, Py_ssize_t end) except -1
+    cdef bint has_wanted_records(self) except -1
+    cdef bint step(self, ks_record *raw) except -1

@@ -1,0 +1,131 @@
+"""The batches and records of one buffer that was read from a log. piece.pyi has the documentation for callers."""
+
+cimport cython
+from cpython.bytes cimport PyBytes_AS_STRING
+from libc.stdint cimport INT64_MAX, INT64_MIN, int32_t, int64_t, uint8_t
+
+from kstore._native.batches.batch cimport RecordBatch
+from kstore._native.batches.record cimport RecordIterator, placed
+from kstore._native.libkstore cimport (
+    KS_BATCH_ATTRIBUTES,
+    KS_BATCH_BASE_OFFSET,
+    KS_BATCH_HEADER_SIZE,
+    KS_CONTROL,
+    KS_ETRUNCATED,
+    KS_TRANSACTIONAL,
+    ks_batch_last_offset,
+    ks_batch_size,
+    ks_load16,
+    ks_load64,
+    ks_record,
+)
+
+from kstore.errors import CorruptRecordError, KafkaError
+
+
+cdef Piece new_piece(bytes buffer, int64_t offset, int64_t until):
+    cdef Piece piece = Piece.__new__(Piece)
+    piece.buffer = buffer
+    piece.first_offset = piece.next_offset = offset
+    piece.until = until
+    piece.since_ms = INT64_MIN
+    piece.last_ms = INT64_MAX
+    piece.records = RecordIterator.__new__(RecordIterator)
+    return piece
+
+
+def piece_of(bytes buffer not None, int64_t offset, int64_t until):
+    return new_piece(buffer, offset, until)
+
+
+cdef object order_error(int64_t base_offset, int64_t last_offset, Py_ssize_t position):
+    why = f"batch at offset {base_offset} follows a batch that ends with offset {last_offset}"
+    return placed(CorruptRecordError(why), position, base_offset)
+
+
+@cython.final
+@cython.freelist(8)
+cdef class Piece:
+    cdef bint next_batch(self) except -1:
+        """Moves `batch` to the next batch and checks it. False at the end. An error is raised again by each call."""
+        if self.next_offset >= self.until:
+            return False
+        cdef uint8_t *data = <uint8_t *>PyBytes_AS_STRING(self.buffer) + self.position
+        cdef int64_t size = ks_batch_size(data, len(self.buffer) - self.position)
+        if size == KS_ETRUNCATED:
+            return False
+        if size < 0 or self.batch is None:
+            batch = RecordBatch.__new__(RecordBatch)
+            (<RecordBatch>batch).bind(self.buffer, self.position, -1)  # It raises if there is no batch.
+            self.batch = batch
+        self.batch.data = data
+        self.batch.position = self.position
+        self.batch.size_in_bytes = <int32_t>size
+        self.batch.ensure_valid()
+        # The CRC does not cover the base offset. A damaged one would hide this batch or the following ones.
+        cdef int64_t base_offset = ks_load64(data + KS_BATCH_BASE_OFFSET), last_offset = ks_batch_last_offset(data)
+        if base_offset < self.next_offset and self.position > 0:
+            raise order_error(base_offset, self.next_offset - 1, self.position)
+        if base_offset > self.next_offset and not self.check_gap(last_offset, self.position + size):
+            return False
+        self.next_offset = min(last_offset, self.until - 1) + 1
+        if base_offset >= self.until:
+            return False
+        self.position += size
+        if self.on_batch is not None:
+            self.on_batch(self.batch)
+        return True
+
+    cdef bint check_gap(self, int64_t last_offset, Py_ssize_t end) except -1:
+        """Checks the batch after a gap against the header at `end`. False if that is left to the next piece."""
+        if len(self.buffer) - end < KS_BATCH_HEADER_SIZE:
+            return self.position == 0
+        cdef int64_t following = ks_load64(<uint8_t *>PyBytes_AS_STRING(self.buffer) + end + KS_BATCH_BASE_OFFSET)
+        if following <= last_offset:
+            raise order_error(following, last_offset, end)
+        return True
+
+    cdef bint has_wanted_records(self) except -1:
+        cdef int attributes = ks_load16(self.batch.data + KS_BATCH_ATTRIBUTES)
+        if attributes & KS_CONTROL:
+            return False
+        return not attributes & KS_TRANSACTIONAL or self.is_visible is None or self.is_visible(self.batch)
+
+    cdef bint step(self, ks_record *raw) except -1:
+        """Reads the next wanted record, which belongs to `records`. False at the end."""
+        while True:
+            while self.is_in_batch and self.records.step(raw):
+                if (
+                    self.first_offset <= self.records.offset_of(raw) < self.until
+                    and self.since_ms <= self.records.timestamp_of(raw) <= self.last_ms
+                ):
+                    return True
+            self.is_in_batch = False
+            if not self.next_batch():
+                return False
+            if self.has_wanted_records():
+                self.batch.start_records(self.records, None)
+                self.is_in_batch = True
+
+    def __iter__(self):
+        return self
+
+    def __next__(self):
+        cdef ks_record raw
+        if self.failure is not None:
+            raise self.failure
+        try:
+            if self.step(&raw):
+                return self.records.record_of(&raw)
+        except KafkaError as error:
+            self.failure = error
+            raise
+        raise StopIteration
+
+    def batches(self, bint only_transactional=False):
+        cdef RecordBatch batch
+        while self.next_batch():
+            if not only_transactional or ks_load16(self.batch.data + KS_BATCH_ATTRIBUTES) & KS_TRANSACTIONAL:
+                batch = RecordBatch.__new__(RecordBatch)
+                batch.bind(self.buffer, self.batch.position, -1)
+                yield batch

@@ -1,0 +1,328 @@
+"""Logs for asyncio. Tasks that flush at the same time share one fsync."""
+
+import asyncio
+import os
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
+from contextlib import suppress
+from time import perf_counter
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, Self, TypeVar
+
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.batches.record import Record
+from kstore._native.library.piece import Piece
+from kstore._native.storage.file_records import FileSlice
+from kstore.clock import Clock
+from kstore.embedded.aio.cursor import AsyncCursor
+from kstore.embedded.aio.iterator import LogIterator
+from kstore.embedded.aio.threads import Opening, in_thread
+from kstore.embedded.aio.waiting import wait_in_files, wait_in_log
+from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
+from kstore.embedded.log import Log
+from kstore.embedded.message import Data, Headers, Message
+from kstore.embedded.reading.arguments import limit_of
+from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
+from kstore.embedded.reading.scan import Scan
+from kstore.embedded.reading.sending import Sent, Slice, is_plain
+from kstore.embedded.readonly.log import ReadonlyLog
+from kstore.errors import NotCachedError
+from kstore.times import Duration, Time, seconds_of
+
+if TYPE_CHECKING:
+    import socket
+    from typing import Unpack
+
+    from kstore.embedded.options import LogOptions
+
+Result = TypeVar("Result")
+
+# Appends let other tasks run if the last such pause was so long ago.
+LONGEST_TURN_S = 0.001
+
+
+class AsyncReadonlyLog:
+    """Reads any log: `AsyncReadonlyLog(log)`."""
+
+    def __init__(self, log: "Log | ReadonlyLog") -> None:
+        self._readable = log
+
+    @property
+    def path(self) -> str:
+        return self._readable.path
+
+    @property
+    def topic(self) -> str:
+        return self._readable.topic
+
+    @property
+    def partition(self) -> int:
+        return self._readable.partition
+
+    @property
+    def start_offset(self) -> int:
+        """The first offset that can be read."""
+        return self._readable.start_offset
+
+    @property
+    def end_offset(self) -> int:
+        """The end of the readable records: see `Log.end_offset`."""
+        return self._readable.end_offset
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} of {self._readable!r}>"
+
+    def __getitem__(self, offset: int) -> Coroutine[Any, Any, Record]:
+        """`await log[offset]` is the record with this offset."""
+        return in_thread(self._readable.__getitem__, offset)
+
+    # Without this line a plain `for` would call `__getitem__` for ever.
+    __iter__ = None
+
+    def __aiter__(self) -> AsyncIterator[Record]:
+        return self.read()
+
+    def read(
+        self,
+        offset: int | None = None,
+        until: int | None = None,
+        *,
+        limit: int | None = None,
+        isolation: Isolation = READ_UNCOMMITTED,
+    ) -> AsyncIterator[Record]:
+        """Reads records like `Log.read`, with `async for`."""
+        return LogIterator(self._readable._reading(offset, until, isolation), iter, limit=limit_of(limit))
+
+    def read_batches(self, offset: int | None = None, until: int | None = None) -> AsyncIterator[RecordBatch]:
+        """Reads batches like `Log.read_batches`, with `async for`."""
+        return LogIterator(self._readable._reading(offset, until), Piece.batches)
+
+    def follow(
+        self, offset: int | None = None, *, timeout_s: Duration | None = None, isolation: Isolation = READ_UNCOMMITTED
+    ) -> AsyncIterator[Record]:
+        """Reads records and waits for new ones like `Log.follow`, with `async for`.
+
+        After a cancelled step, such as a timeout of `asyncio.wait_for`, the iterator goes on with the next record.
+        """
+        wait_s = seconds_of("timeout_s", timeout_s)
+        return LogIterator(self._readable._following(offset, isolation), iter, follows=True, timeout_s=wait_s)
+
+    def cursor(self, name: str | None = None, *, path: str | os.PathLike[str] | None = None) -> AsyncCursor:
+        """A reader that goes on where it last committed, like `Log.cursor`."""
+        return AsyncCursor(self._readable.cursor(name, path=path))
+
+    async def scan(
+        self,
+        offset: int | None = None,
+        until: int | None = None,
+        *,
+        since: Time | None = None,
+        before: Time | None = None,
+        isolation: Isolation = READ_COMMITTED,
+    ) -> Scan:
+        """The records for a data frame, like `Log.scan`. Build the data frame in a thread."""
+        return await in_thread(self._readable.scan, offset, until, since=since, before=before, isolation=isolation)
+
+    async def wait(self, offset: int) -> None:
+        """Waits for a record at `offset`. Raises ClosedError if the log is closed meanwhile."""
+        log = self._readable
+        if isinstance(log, ReadonlyLog):
+            await wait_in_files(log, lambda: in_thread(log._has_news, offset, None, None), None)
+        else:
+            await wait_in_log(log, log._is_visible(offset, None, None), None)
+
+    async def offset_for_timestamp(self, timestamp_ms: Time) -> int | None:
+        """The offset of the first record with this or a later timestamp. None if there is none."""
+        return await in_thread(self._readable.offset_for_timestamp, timestamp_ms)
+
+    async def send_slice(self, sock: "socket.socket", offset: int, max_bytes: int) -> Sent:
+        """Sends batches like `Log.send_slice`, for a non-blocking socket.
+
+        Raises ValueError for a blocking one, or one with TLS.
+        """
+        if sock.gettimeout() != 0 or not is_plain(sock):
+            raise ValueError("the socket must not block, and have no TLS of its own")
+        piece = Slice(await self._fetch(offset, max_bytes), offset)
+        loop = asyncio.get_running_loop()
+        sent = 0
+        while sent < piece.size:
+            went = piece.send_some(sock.fileno(), sent)
+            sent += went
+            if not went:
+                await _writable(loop, sock)
+        return Sent(piece.size, piece.next_offset)
+
+    async def _fetch(self, offset: int, max_bytes: int) -> FileSlice | bytes:
+        """Reads from the page cache, or in a thread if the records are not there."""
+        with suppress(NotCachedError):
+            return self._readable._fetch_cached(offset, max_bytes)
+        return await in_thread(self._readable._fetch, offset, max_bytes)
+
+    async def close(self) -> None:
+        await in_thread(self._readable.close)
+
+    async def __aenter__(self) -> Self:
+        self._readable.__enter__()
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self.close()
+
+
+class AsyncLog(AsyncReadonlyLog):
+    """Reads and writes a log: `AsyncLog(log)`, or `AsyncLog.open(path)`."""
+
+    def __init__(self, log: Log) -> None:
+        super().__init__(log)
+        self._log = log
+        self._turn_began = perf_counter()
+        self._flushing: asyncio.Future[None] | None = None
+
+    @classmethod
+    def open(
+        cls,
+        path: str | os.PathLike[str] | None,
+        *,
+        compression: str = "none",
+        compression_level: int | None = None,
+        clock: Clock | None = None,
+        background: bool = True,
+        **options: "Unpack[LogOptions]",
+    ) -> Opening[Self]:
+        """Opens or creates a log like `Log.open`, for `await` or `async with`."""
+
+        def open_log() -> Log:
+            return Log.open(
+                path,
+                compression=compression,
+                compression_level=compression_level,
+                clock=clock,
+                background=background,
+                **options,
+            )
+
+        async def opening() -> Any:
+            return cls(await in_thread(open_log))
+
+        return Opening(opening())
+
+    @property
+    def flushed_offset(self) -> int:
+        """The offset below which records are durable and survive a crash of the machine."""
+        return self._log.flushed_offset
+
+    async def append(
+        self,
+        value: Data,
+        *,
+        key: Data = None,
+        headers: Headers = (),
+        timestamp_ms: Time | None = None,
+        expected_offset: int | None = None,
+    ) -> int:
+        """Appends a record and returns its offset, like `Log.append`."""
+
+        def append() -> int:
+            return self._log.append(
+                value, key=key, headers=headers, timestamp_ms=timestamp_ms, expected_offset=expected_offset
+            )
+
+        return await self._write(append)
+
+    async def extend(self, messages: Iterable[Data | Message | Record], *, expected_offset: int | None = None) -> range:
+        """Appends several records as one batch, like `Log.extend`."""
+
+        def extend() -> range:
+            return self._log.extend(messages, expected_offset=expected_offset)
+
+        return await self._write(extend)
+
+    async def _write(self, write: Callable[[], Result]) -> Result:
+        if self._log._may_wait:
+            return await in_thread(write)
+        result = write()
+        if perf_counter() - self._turn_began >= LONGEST_TURN_S:
+            # The pause comes after the write, so that the records of several tasks keep the order of their calls.
+            await asyncio.sleep(0)
+            self._turn_began = perf_counter()
+        return result
+
+    def batch(
+        self, *, linger_ms: Duration = 5, batch_bytes: int = BATCH_BYTES, buffer_bytes: int = BUFFER_BYTES
+    ) -> "AsyncBatch":
+        """Collects appends into batches like `Log.batch`, with `async with`.
+
+        The result of its `append` can be awaited.
+        """
+        return AsyncBatch(self._log.batch(linger_ms=linger_ms, batch_bytes=batch_bytes, buffer_bytes=buffer_bytes))
+
+    async def flush(self) -> None:
+        """Makes all earlier appends durable, like `Log.flush`."""
+        log, end_offset = self._log, self._log.end_offset
+        while log.flushed_offset < end_offset <= log.end_offset:
+            running = self._flushing
+            # Start a new flush also if the last one is done. `_flushed` removes that only in the next iteration of the
+            # loop, which an await of it does not reach.
+            if running is None or running.done():
+                running = self._flushing = asyncio.ensure_future(in_thread(log.flush))
+                running.add_done_callback(self._flushed)
+            # Shield the shared flush, so that the cancellation of one task does not cancel it for the others.
+            await asyncio.shield(running)
+
+    async def delete_before(self, offset: int) -> int:
+        """Deletes the records before `offset`, like `Log.delete_before`."""
+        return await in_thread(self._log.delete_before, offset)
+
+    async def truncate_to(self, offset: int) -> int:
+        """Removes the records from `offset` on, like `Log.truncate_to`."""
+        return await in_thread(self._log.truncate_to, offset)
+
+    async def tend(self) -> None:
+        """Does the background work that is due, like `Log.tend`."""
+        await in_thread(self._log.tend)
+
+    def _flushed(self, running: "asyncio.Future[None]") -> None:
+        if self._flushing is running:
+            self._flushing = None
+        if not running.cancelled():
+            running.exception()  # marks it as retrieved; waiting tasks get it, too
+
+
+class AsyncBatch:
+    """Collects small appends into large batches, for asyncio. Created by `AsyncLog.batch`."""
+
+    def __init__(self, batch: Batch) -> None:
+        self._batch = batch
+        self.append = batch.append
+
+    async def flush(self) -> None:
+        """Waits until all earlier appends are in the log, like `Batch.flush`."""
+        await in_thread(self._batch.flush)
+
+    async def close(self) -> None:
+        """Writes all records and ends the writer, like `Batch.close`."""
+        await in_thread(self._batch.close)
+
+    async def __aenter__(self) -> Self:
+        self._batch.__enter__()
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self.close()
+
+
+async def _writable(loop: asyncio.AbstractEventLoop, sock: "socket.socket") -> None:
+    ready = loop.create_future()
+
+    def tell() -> None:
+        if not ready.done():
+            ready.set_result(None)
+
+    loop.add_writer(sock, tell)
+    try:
+        await ready
+    finally:
+        loop.remove_writer(sock)

@@ -1,0 +1,157 @@
+"""Stores for asyncio."""
+
+import os
+from collections.abc import Iterable, Iterator
+from types import TracebackType
+from typing import TYPE_CHECKING, Literal, Self, overload
+
+from kstore.clock import Clock
+from kstore.embedded.aio.log import AsyncLog, AsyncReadonlyLog
+from kstore.embedded.aio.threads import Opening, in_thread
+from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
+from kstore.embedded.reading.scan import Offsets, Scan
+from kstore.embedded.readonly.store import ReadonlyStore
+from kstore.embedded.store import LogStore
+from kstore.times import Time
+
+if TYPE_CHECKING:
+    from typing import Unpack
+
+    from kstore.embedded.options import LogOptions
+
+
+class AsyncReadonlyStore:
+    """Reads any store: `AsyncReadonlyStore(store)`, or `AsyncLogStore.open(path, readonly=True)`."""
+
+    def __init__(self, store: LogStore | ReadonlyStore) -> None:
+        self._readable = store
+        self.path = store.path
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} of {self._readable!r}>"
+
+    @property
+    def topics(self) -> dict[str, int]:
+        """The number of partitions of each topic."""
+        return self._readable.topics
+
+    def __contains__(self, topic: object) -> bool:
+        return topic in self._readable
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._readable)
+
+    def log(self, topic: str, partition: int = 0) -> AsyncReadonlyLog:
+        """The log of one partition. Raises UnknownTopicOrPartitionError."""
+        return AsyncReadonlyLog(self._readable.log(topic, partition))
+
+    async def scan(
+        self,
+        topic: str,
+        *,
+        partitions: Iterable[int] | None = None,
+        offset: Offsets = None,
+        until: Offsets = None,
+        since: Time | None = None,
+        before: Time | None = None,
+        isolation: Isolation = READ_COMMITTED,
+    ) -> Scan:
+        """The records for a data frame, like `LogStore.scan`. Build the data frame in a thread."""
+        return await in_thread(
+            self._readable.scan,
+            topic,
+            partitions=partitions,
+            offset=offset,
+            until=until,
+            since=since,
+            before=before,
+            isolation=isolation,
+        )
+
+    async def close(self) -> None:
+        await in_thread(self._readable.close)
+
+    async def __aenter__(self) -> Self:
+        self._readable.__enter__()
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self.close()
+
+
+class AsyncLogStore(AsyncReadonlyStore):
+    """The methods of a `LogStore` with `await`: `AsyncLogStore(store)`, or `AsyncLogStore.open(path)`."""
+
+    def __init__(self, store: LogStore) -> None:
+        super().__init__(store)
+        self._store = store
+
+    @overload
+    @classmethod
+    def open(
+        cls,
+        path: str | os.PathLike[str] | None,
+        *,
+        readonly: Literal[False] = False,
+        clock: Clock | None = None,
+        background: bool = True,
+    ) -> Opening[Self]: ...
+    @overload
+    @classmethod
+    def open(cls, path: str | os.PathLike[str], *, readonly: Literal[True]) -> Opening[AsyncReadonlyStore]: ...
+
+    @classmethod
+    def open(
+        cls,
+        path: str | os.PathLike[str] | None,
+        *,
+        readonly: bool = False,
+        clock: Clock | None = None,
+        background: bool = True,
+    ) -> Opening[Self] | Opening[AsyncReadonlyStore]:
+        """Opens or creates a store like `LogStore.open`, for `await` or `async with`."""
+
+        def open_store() -> AsyncReadonlyStore:
+            if readonly:
+                return AsyncReadonlyStore(LogStore.open(path, readonly=True))  # type: ignore[call-overload]
+            return cls(LogStore.open(path, clock=clock, background=background))
+
+        return Opening(in_thread(open_store))
+
+    async def create(
+        self, topic: str, *, partitions: int = 1, exist_ok: bool = False, **options: "Unpack[LogOptions]"
+    ) -> None:
+        """Creates a topic, like `LogStore.create`."""
+        await in_thread(self._store.create, topic, partitions=partitions, exist_ok=exist_ok, **options)
+
+    async def configure(self, topic: str, **options: "Unpack[LogOptions]") -> None:
+        """Changes options of a topic, like `LogStore.configure`."""
+        await in_thread(self._store.configure, topic, **options)
+
+    async def grow(self, topic: str, partitions: int) -> None:
+        """Gives a topic more partitions."""
+        await in_thread(self._store.grow, topic, partitions)
+
+    async def delete(self, topic: str) -> None:
+        """Deletes a topic, like `LogStore.delete`."""
+        await in_thread(self._store.delete, topic)
+
+    def log(
+        self, topic: str, partition: int = 0, *, compression: str = "none", compression_level: int | None = None
+    ) -> AsyncLog:
+        """The log of one partition, like `LogStore.log`."""
+        return AsyncLog(self._store.log(topic, partition, compression=compression, compression_level=compression_level))
+
+    def partition_for(self, topic: str, key: bytes | str) -> int:
+        """The partition to which Kafka's producers send a record with this key."""
+        return self._store.partition_for(topic, key)
+
+    async def flush(self) -> None:
+        """Makes all earlier appends to all logs durable."""
+        await in_thread(self._store.flush)
+
+    async def tend(self) -> None:
+        """Does the background work that is due."""
+        await in_thread(self._store.tend)

@@ -1,0 +1,195 @@
+"""Readers that remember their place in a file, so that each record is delivered at least once."""
+
+import os
+import re
+from collections.abc import Iterator
+
+from kstore._native.batches.record import Record
+from kstore.embedded.reading.arguments import limit_of
+from kstore.embedded.reading.cursor_file import Place, checksum_of, place_after, read_place, write_place
+from kstore.embedded.reading.isolation import READ_UNCOMMITTED, Isolation
+from kstore.embedded.reading.progress import Progress
+from kstore.embedded.reading.reader import batch_from
+from kstore.embedded.reading.source import Source
+from kstore.errors import CursorError, LogTruncatedError, OffsetOutOfRangeError
+from kstore.log.storage.directory import CURSOR_SUFFIX
+from kstore.times import Duration, seconds_of
+
+NAME = re.compile(r"[A-Za-z0-9._-]{1,200}")
+
+
+def path_of_cursor(directory: str, name: str) -> str:
+    if not isinstance(name, str):
+        raise TypeError(f"the name of a cursor must be a str, not {name!r:.80}; pass a file as path=")
+    if not NAME.fullmatch(name):
+        raise ValueError(
+            f"the name of a cursor must have 1 to 200 of the characters A-Z a-z 0-9 . _ -, not {name!r:.250};"
+            " pass a file as path="
+        )
+    return os.path.join(directory, name + CURSOR_SUFFIX)
+
+
+class Cursor:
+    """Reads from the place of its last `commit`. Created by `Log.cursor`. It is for one thread, and keeps no file open.
+
+    for record in cursor.follow():
+        work(record)
+        cursor.commit()
+    """
+
+    def __init__(self, log: Source, path: str) -> None:
+        self._log = log
+        self.path = path
+        # The last record that was delivered or passed, and the offset to commit.
+        self._record: Record | None = None
+        self._next_offset: int | None = None
+        self._started_at = Place(0)
+
+    def __repr__(self) -> str:
+        return f"<Cursor of {self._log._topic_partition} in {self.path!r}>"
+
+    @property
+    def offset(self) -> int:
+        """The offset at which the next `read` or `follow` begins: that of the last commit, or the start of the log."""
+        return self._committed().offset
+
+    def read(self, *, limit: int | None = None, isolation: Isolation = READ_UNCOMMITTED) -> Iterator[Record]:
+        """The records from the last commit to the current end of the log, at most `limit`.
+
+        Raises CursorError if records would be skipped, also during the iteration.
+        """
+        limit = limit_of(limit)
+        place, progress = self._locate(isolation, follows=False)
+        self._on_start(place)
+        return self._deliver(progress.records(limit), progress if limit is None else None)
+
+    def __iter__(self) -> Iterator[Record]:
+        return self.read()
+
+    def follow(self, *, timeout_s: Duration | None = None, isolation: Isolation = READ_UNCOMMITTED) -> Iterator[Record]:
+        """As `read`, but waits for new records like `Log.follow`."""
+        wait_s = seconds_of("timeout_s", timeout_s)
+        place, progress = self._locate(isolation, follows=True)
+        self._on_start(place)
+        return self._deliver(progress.follow(wait_s), progress)
+
+    def commit(self, record: Record | None = None, *, flush: bool = False) -> None:
+        """Stores the place after `record`, or after the last record that this cursor has delivered.
+
+        It survives the end of the process, and with `flush` a crash of the machine. A lost commit repeats records.
+        """
+        place = self._place_to_commit(record)
+        if place is not None:
+            self._store(place, flush=flush)
+
+    def reset(self, offset: int | None = None) -> None:
+        """Makes the next read begin at `offset`, or at the start of the log, durably. Raises OffsetOutOfRangeError."""
+        offset, _ = self._log._range(offset, None)
+        self._store(place_after(self._stored_at(offset - 1), offset), flush=True)
+        self._record = self._next_offset = None
+
+    # --- the file ---
+
+    def _committed(self) -> Place:
+        start_offset, _ = self._log._bounds()
+        return read_place(self.path, self._log._topic_partition) or Place(start_offset)
+
+    def _store(self, place: Place, *, flush: bool) -> None:
+        # Pass the transaction markers that follow, so that their deletion does not count as a loss of records.
+        while (marker := self._marker_at(place.offset)) is not None and not self._is_replaced(place):
+            place = place_after(marker, marker.offset + 1)
+        write_place(self.path, self._log._topic_partition, place, flush=flush)
+
+    def _locate(self, isolation: Isolation, *, follows: bool) -> tuple[Place, Progress]:
+        """Raises CursorError if the log does not go on at the committed place."""
+        find_committed = self._log._isolate(isolation)
+        place = self._committed()
+        # The watch comes first, so that it notices a truncation right after the check.
+        watch = self._log._truncation_watch(min(place.offset, self._log._bounds()[1]))
+        try:
+            end_offset = self._check(place)
+        except OffsetOutOfRangeError as error:
+            raise self._lost_place(error) from None
+        return place, Progress(self._log, place.offset, None if follows else end_offset, find_committed, watch)
+
+    def _check(self, place: Place) -> int:
+        """Returns the end offset of the log. Raises OffsetOutOfRangeError if the log does not go on at `place`."""
+        start_offset, end_offset = self._log._bounds()
+        if place.offset < start_offset:
+            raise OffsetOutOfRangeError(f"the records from offset {place.offset} to {start_offset - 1} were deleted")
+        if place.offset > end_offset:
+            raise OffsetOutOfRangeError(
+                f"it is at offset {place.offset}, but after a truncation or a power cut the log ends at {end_offset}"
+            )
+        if self._is_replaced(place):
+            raise OffsetOutOfRangeError(
+                f"after a truncation or a power cut, offset {place.record_offset} has another record than it has read"
+            )
+        return end_offset
+
+    def _is_replaced(self, place: Place) -> bool:
+        """A record that is missing was deleted or compacted away, not replaced."""
+        record = self._stored_at(place.record_offset)
+        return record is not None and checksum_of(record) != place.record_checksum
+
+    def _stored_at(self, offset: int) -> Record | None:
+        """The record or the transaction marker with this offset."""
+        try:
+            return self._log._record_at(offset) or self._marker_at(offset)
+        except OffsetOutOfRangeError:
+            return None
+
+    def _marker_at(self, offset: int) -> Record | None:
+        if self._log._find_record(offset) is not None:
+            return None
+        try:
+            batch = batch_from(self._log._fetch, offset)
+        except OffsetOutOfRangeError:
+            return None
+        is_marker = batch is not None and batch.is_control and batch.base_offset == offset and batch.is_crc_valid()
+        return next(batch.records(), None) if batch is not None and is_marker else None
+
+    def _lost_place(self, error: OffsetOutOfRangeError) -> CursorError:
+        offset = error.offset if isinstance(error, LogTruncatedError) else "offset"
+        return CursorError(
+            f"the cursor {self.path} has lost its place in {self._log._topic_partition}: {error}. Call cursor.reset()"
+            f" to go on at the start of the log, or cursor.reset({offset})"
+        )
+
+    # --- delivered records ---
+
+    def _deliver(self, records: Iterator[Record], progress: Progress | None) -> Iterator[Record]:
+        try:
+            for record in records:
+                self._on_record(record)
+                yield record
+            if progress is not None:
+                self._on_end(progress)
+        except OffsetOutOfRangeError as error:
+            raise self._lost_place(error) from error
+
+    def _on_start(self, place: Place) -> None:
+        self._record, self._next_offset, self._started_at = None, None, place
+
+    def _on_record(self, record: Record) -> None:
+        self._record, self._next_offset = record, record.offset + 1
+
+    def _on_end(self, progress: Progress) -> None:
+        """Passes the markers and aborted records after the last delivered one."""
+        if progress.offset == (self._started_at.offset if self._next_offset is None else self._next_offset):
+            return
+        passed = self._stored_at(progress.offset - 1)
+        assert progress.watch is not None
+        progress.watch.check(progress.offset)
+        self._record, self._next_offset = passed or self._record, progress.offset
+
+    def _place_to_commit(self, record: Record | None) -> Place | None:
+        if record is not None:
+            if not isinstance(record, Record):
+                raise TypeError(f"record must be a Record or None, not {record!r:.80}; reset() takes an offset")
+            return place_after(record, record.offset + 1)
+        if self._next_offset is None:
+            return None
+        if self._record is None:
+            return self._started_at._replace(offset=self._next_offset)
+        return place_after(self._record, self._next_offset)

@@ -1,0 +1,147 @@
+"""The way of one reader through a log, piece by piece. All iterators and scans use it, also those for asyncio.
+
+A piece is one buffer. Native code checks its batches and decodes their records (`_native/library/piece.pyx`).
+"""
+
+from collections.abc import Iterator
+from itertools import chain, islice
+
+from kstore._native.batches.batch import HEADER_SIZE, iter_batches
+from kstore._native.batches.record import Record
+from kstore._native.library.piece import Piece, piece_of
+from kstore.embedded.reading import reader
+from kstore.embedded.reading.isolation import FindCommitted, VisibleRange, find_visible
+from kstore.embedded.reading.seams import check_seam
+from kstore.embedded.reading.source import Source
+from kstore.embedded.reading.truncation_watch import TruncationWatch
+from kstore.errors import KstoreError, NotCachedError
+
+# The first piece is small, for readers of a few records. The following ones grow, but stay in the processor's cache.
+FIRST_PIECE = 8 * 1024
+LARGE_PIECE = 256 * 1024
+# An incomplete batch at the end of a piece is read twice, so pieces of large batches are larger.
+BATCHES_PER_PIECE = 8
+LARGEST_PIECE = 1024 * 1024
+
+
+class Progress:
+    """Reads from `offset` to `until`, or without `until` to the end of the log as it grows.
+
+    A call of `next_piece` that raises changes nothing, so it may be repeated.
+    """
+
+    def __init__(
+        self,
+        log: Source,
+        offset: int,
+        until: int | None,
+        find_committed: FindCommitted | None = None,
+        watch: TruncationWatch | None = None,
+    ) -> None:
+        self.log = log
+        self.find_committed = find_committed
+        self.watch = watch
+        self._offset = offset
+        self._until = until
+        self._visible = VisibleRange(offset)
+        self._piece: Piece | None = None
+        self._piece_bytes = FIRST_PIECE
+        self._has_begun = False
+
+    @property
+    def offset(self) -> int:
+        """The offset at which the next piece begins."""
+        return self._offset if self._piece is None else self._piece.next_offset
+
+    def next_piece(self, wait: bool = True) -> Piece | None:
+        """The piece after the batches that were taken from the last one. None if no more records are visible now.
+
+        Raises the errors of the log and of the watch, and without `wait` NotCachedError.
+        """
+        self._offset, self._piece = self.offset, None
+        while self._offset < self._visible.end_offset or self._look_further(wait):
+            if buffer := self._read(wait):
+                piece = self._piece = piece_of(buffer, self._offset, self._visible.end_offset)
+                piece.is_visible = self._visible.has if self.find_committed else None
+                piece.on_batch = self.watch.on_batch if self.watch else None
+                self._has_begun = True
+                return piece
+            if not self._skip_gap(wait):
+                break
+        return None
+
+    def pieces(self) -> Iterator[Piece]:
+        while (piece := self.next_piece()) is not None:
+            yield piece
+
+    def records(self, limit: int | None = None) -> Iterator[Record]:
+        found = chain.from_iterable(self.pieces())
+        return found if limit is None else islice(found, limit)
+
+    def follow(self, timeout_s: float | None) -> Iterator[Record]:
+        """The existing and the later records. It ends after `timeout_s` without a new one."""
+        assert self.watch is not None
+        while self.log._wait(self.offset, timeout_s, self.find_committed, self.watch):
+            for piece in self.pieces():
+                yield from piece
+        self.watch.check(self.offset)
+
+    def _look_further(self, wait: bool) -> bool:
+        """Finds the next range of visible offsets. False if there is none."""
+        end_offset = self.log._bounds()[1] if self._until is None else self._until
+        if self._offset < end_offset:
+            if self.find_committed is not None and not wait:
+                raise NotCachedError("transactions may have to be read from the disk")
+            self._visible = find_visible(self.find_committed, self._offset, end_offset)
+        if self._offset < self._visible.end_offset:
+            return True
+        self._check_truncation()
+        return False
+
+    def _read(self, wait: bool) -> bytes:
+        while True:
+            try:
+                buffer = self._read_once(wait)
+            except NotCachedError:
+                raise
+            except KstoreError:
+                if not self._check_truncation():
+                    raise
+            else:
+                if not self._check_truncation():
+                    return buffer
+
+    def _read_once(self, wait: bool) -> bytes:
+        fetch = self.log._fetch if wait else self.log._fetch_cached
+        buffer = reader.content(fetch(self._offset, self._piece_bytes))
+        first = next(iter_batches(buffer, allow_partial_tail=True), None)
+        if first is None:
+            return buffer
+        grown = min(4 * self._piece_bytes, LARGE_PIECE)
+        self._piece_bytes = min(max(grown, BATCHES_PER_PIECE * first.size_in_bytes), LARGEST_PIECE)
+        if first.base_offset == self._offset:
+            return buffer
+        if first.base_offset > self._offset or self._has_begun:
+            check_seam(fetch, self._offset)
+        if first.base_offset > self._offset and len(buffer) < first.size_in_bytes + HEADER_SIZE:
+            # The piece compares the batch after a gap with the next header.
+            return reader.content(fetch(self._offset, first.size_in_bytes + HEADER_SIZE))
+        return buffer
+
+    def _check_truncation(self) -> bool:
+        """True if later records were removed. Raises LogTruncatedError for earlier ones."""
+        return self.watch is not None and self.watch.check(self._offset)
+
+    def _skip_gap(self, wait: bool) -> bool:
+        """Skips the rest of the visible range, which compaction has emptied.
+
+        False if the log was truncated instead, because new records will get these offsets.
+        """
+        end_offset = self._visible.end_offset
+        if self.log._bounds()[1] < end_offset:
+            self._visible = VisibleRange(self._offset)
+            return False
+        if not self._read(wait):
+            check_seam(self.log._fetch if wait else self.log._fetch_cached, self._offset)
+            self._offset = end_offset
+        return True

@@ -1,0 +1,188 @@
+"""Methods for reading, which all logs have."""
+
+import os
+from abc import abstractmethod
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.batches.record import Record
+from kstore.embedded.reading.arguments import limit_of, offset_of
+from kstore.embedded.reading.cursor import Cursor, path_of_cursor
+from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
+from kstore.embedded.reading.progress import Progress
+from kstore.embedded.reading.scan import Scan
+from kstore.embedded.reading.sending import Sent, Slice, send
+from kstore.embedded.reading.source import Source
+from kstore.errors import NoSuchRecordError, OffsetOutOfRangeError
+from kstore.model import LONG_MAX
+from kstore.times import Duration, Time, seconds_of, timestamp_ms_of
+
+if TYPE_CHECKING:
+    import socket
+
+
+class ReadableLog(Source):
+    """The records of one partition. `Log` can also write, `ReadonlyLog` reads the files of another process.
+
+    A log has no `len`, because compaction and transactions leave offsets without records.
+    """
+
+    @property
+    def topic(self) -> str:
+        return self._topic_partition.topic
+
+    @property
+    def partition(self) -> int:
+        return self._topic_partition.partition
+
+    @property
+    @abstractmethod
+    def path(self) -> str:
+        """The directory of its segments."""
+
+    @property
+    def start_offset(self) -> int:
+        """The first offset that can be read."""
+        return self._bounds()[0]
+
+    @property
+    def end_offset(self) -> int:
+        """The end of the readable records, exclusive. With `flush_messages`, the log may have more records, which
+        become readable after the next flush."""
+        return self._bounds()[1]
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self._topic_partition} in {self.path!r}>"
+
+    # --- single records ---
+
+    def __getitem__(self, offset: int) -> Record:
+        """The record with this offset. A negative one counts back from the end of the records.
+
+        Raises NoSuchRecordError, which is an IndexError, and CorruptRecordError.
+        """
+        if type(offset) is int and 0 <= offset < LONG_MAX and (record := self._find_record(offset)) is not None:
+            return record
+        return self._get(offset)
+
+    def _get(self, wanted: int) -> Record:
+        if isinstance(wanted, slice):
+            raise TypeError(f"a log takes no slice: use log.read({wanted.start!r}, {wanted.stop!r})")
+        offset = offset_of("the offset in log[offset]", wanted)
+        start_offset, end_offset = self._bounds()
+        if offset < 0:
+            offset += self._before_last_markers(start_offset, end_offset)
+        why = f"the log has the offsets [{start_offset}, {end_offset})"
+        try:
+            if start_offset <= offset < end_offset:
+                if (record := self._record_at(offset)) is not None:
+                    return record
+                why = "it is a transaction marker" if self._is_marker(offset) else "compaction has removed it"
+        except OffsetOutOfRangeError:
+            why = "it was just deleted"
+        raise NoSuchRecordError(f"{self._topic_partition} has no record at offset {wanted}: {why}")
+
+    def _before_last_markers(self, start_offset: int, end_offset: int) -> int:
+        while end_offset > start_offset and self._is_marker(end_offset - 1):
+            end_offset -= 1
+        return end_offset
+
+    def offset_for_timestamp(self, timestamp_ms: Time) -> int | None:
+        """The offset of the first record with this or a later timestamp. None if there is none."""
+        since_ms = timestamp_ms_of("timestamp_ms", timestamp_ms)
+        if since_ms < 0:
+            raise ValueError(f"the timestamp {timestamp_ms} is before 1970")
+        return self._find(since_ms)
+
+    # --- many records ---
+
+    def __iter__(self) -> Iterator[Record]:
+        return self.read()
+
+    def read(
+        self,
+        offset: int | None = None,
+        until: int | None = None,
+        *,
+        limit: int | None = None,
+        isolation: Isolation = READ_UNCOMMITTED,
+    ) -> Iterator[Record]:
+        """The records from `offset` (default: the start of the log) to `until` (default: its current end), exclusive,
+        but at most `limit`.
+
+        With the isolation "read_committed", it leaves out the records of aborted transactions, and ends before the
+        first open one. Raises OffsetOutOfRangeError if the log does not contain `offset`, CorruptRecordError for
+        damaged records.
+        """
+        return self._reading(offset, until, isolation).records(limit_of(limit))
+
+    def read_batches(self, offset: int | None = None, until: int | None = None) -> Iterator[RecordBatch]:
+        """The batches with these offsets. The first may begin before `offset`.
+
+        `memoryview(batch)` has its bytes as in the file, `batch.records()` its records.
+        """
+        return (batch for piece in self._reading(offset, until).pieces() for batch in piece.batches())
+
+    def follow(
+        self,
+        offset: int | None = None,
+        *,
+        timeout_s: Duration | None = None,
+        isolation: Isolation = READ_UNCOMMITTED,
+    ) -> Iterator[Record]:
+        """The records from `offset` (default: the current end of the log) on. At the end it waits for new records, and
+        with the isolation "read_committed" also for the end of open transactions.
+
+        It ends if there is no new record for `timeout_s`, and raises ClosedError if the log is closed. After a
+        truncation below its position it raises LogTruncatedError, which has the offset to continue from.
+        """
+        return self._following(offset, isolation).follow(seconds_of("timeout_s", timeout_s))
+
+    def cursor(self, name: str | None = None, *, path: str | os.PathLike[str] | None = None) -> Cursor:
+        """A reader that goes on where it last committed, also in another process. A new one begins at the log's start.
+
+        Its file has this `name` in the directory of the log, or is `path`. A read-only log needs `path`.
+        """
+        self._check()
+        if path is not None:
+            return Cursor(self, os.path.abspath(path))
+        if name is None:
+            raise TypeError('a cursor needs a name or a file: log.cursor("mailer") or log.cursor(path="mailer.cursor")')
+        return Cursor(self, path_of_cursor(self._cursor_directory(), name))
+
+    def scan(
+        self,
+        offset: int | None = None,
+        until: int | None = None,
+        *,
+        since: Time | None = None,
+        before: Time | None = None,
+        isolation: Isolation = READ_COMMITTED,
+    ) -> Scan:
+        """The records of `read` for a data frame: `polars.DataFrame(log.scan())`. It needs pyarrow.
+
+        Only records with a timestamp in [`since`, `before`) are taken.
+        """
+        return Scan([(self, offset, until)], since, before, isolation)
+
+    def send_slice(self, sock: "socket.socket", offset: int, max_bytes: int) -> Sent:
+        """Sends whole batches with sendfile, from the one with `offset` on: at most `max_bytes`, or one batch.
+
+        The result has the offset for the next call. Raises OSError of the socket, ValueError for a non-blocking one.
+        """
+        piece = Slice(self._fetch(offset_of("offset", offset), offset_of("max_bytes", max_bytes)), offset)
+        send(sock, piece)
+        return Sent(piece.size, piece.next_offset)
+
+    def _cursor_directory(self) -> str:
+        return os.path.abspath(self.path)
+
+    def _reading(self, offset: int | None, until: int | None, isolation: Isolation = READ_UNCOMMITTED) -> Progress:
+        find_committed = self._isolate(isolation)
+        return Progress(self, *self._range(offset, until), find_committed)
+
+    def _following(self, offset: int | None, isolation: Isolation) -> Progress:
+        find_committed = self._isolate(isolation)
+        offset = self.end_offset if offset is None else self._range(offset, None)[0]
+        return Progress(self, offset, None, find_committed, self._truncation_watch(offset))

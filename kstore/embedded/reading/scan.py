@@ -1,0 +1,102 @@
+"""A fixed range of records as a stream of Apache Arrow, for data frames and databases."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+
+from kstore._native.library.piece import Piece
+from kstore.embedded.reading.arguments import offset_of
+from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
+from kstore.embedded.reading.progress import Progress
+from kstore.embedded.reading.source import Source
+from kstore.embedded.reading.truncation_watch import TruncationWatch
+from kstore.model import LONG_MAX
+from kstore.times import Time, timestamp_ms_of
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+# One offset for all partitions, or an offset for some of them.
+Offsets: TypeAlias = int | Mapping[int, int] | None
+
+
+class Range(NamedTuple):
+    """The offsets of one log. Transactions count as they were when the log ended at `stable_end`."""
+
+    log: Source
+    offset: int
+    until: int
+    stable_end: int
+    watch: TruncationWatch
+
+
+class Scan:
+    """The records that a log or a topic had at the call of `scan`, for `polars.DataFrame`, `pyarrow.table` or DuckDB.
+
+    Each use reads them again, so the log must stay open.
+    """
+
+    def __init__(
+        self,
+        ranges: Iterable[tuple[Source, int | None, int | None]],
+        since: Time | None,
+        before: Time | None,
+        isolation: Isolation,
+    ) -> None:
+        self._since_ms = -LONG_MAX - 1 if since is None else timestamp_ms_of("since", since)
+        self._last_ms = LONG_MAX if before is None else timestamp_ms_of("before", before) - 1
+        self._isolation = isolation
+        self._ranges = [self._fix(*each) for each in ranges]
+
+    def _fix(self, log: Source, offset: int | None, until: int | None) -> Range:
+        log._isolate(self._isolation)  # It raises for an unknown one.
+        offset, until = log._range(offset, until)
+        watch = log._truncation_watch(until)
+        if self._since_ms > 0:
+            # No search finds the end for `before`, because timestamps need not increase.
+            first = log._find(self._since_ms)
+            # The search checks no CRC. The batch before its result is read too, in case its timestamp is damaged.
+            offset = max(offset, (until if first is None else min(first, until)) - 1)
+        return Range(log, offset, until, log._stable_end() if self._isolation == READ_COMMITTED else until, watch)
+
+    def __repr__(self) -> str:
+        ranges = ", ".join(f"{each.log._topic_partition} [{each.offset}, {each.until})" for each in self._ranges)
+        return f"<Scan of {ranges}>"
+
+    def to_reader(self) -> "pa.RecordBatchReader":
+        """A new stream of Arrow batches. It raises kstore's own errors, such as CorruptRecordError."""
+        from kstore.embedded.reading import arrow
+
+        return arrow.reader_of(self._pieces())
+
+    def __arrow_c_stream__(self, requested_schema: object = None) -> object:
+        return self.to_reader().__arrow_c_stream__(requested_schema)
+
+    def _pieces(self) -> Iterator[tuple[int, Piece]]:
+        """Each piece with the number of its partition. A piece must be used up before the next one is taken."""
+        for log, offset, until, stable_end, watch in self._ranges:
+            watch.check(until)
+            for piece in Progress(log, offset, until, log._isolate(self._isolation, stable_end)).pieces():
+                piece.since_ms, piece.last_ms = self._since_ms, self._last_ms
+                yield log._topic_partition.partition, piece
+            watch.check(until)
+
+
+def topic_ranges(
+    log_of: Callable[[int], Source],
+    known: Sequence[int],
+    partitions: Iterable[int] | None,
+    offset: Offsets,
+    until: Offsets,
+) -> Iterator[tuple[Source, int | None, int | None]]:
+    """The ranges of a Scan for the arguments of `LogStore.scan`. `log_of` raises for an unknown partition."""
+    if partitions is not None and not isinstance(partitions, Iterable):
+        raise TypeError(f"partitions must be a list of ints or None, not {partitions!r:.80}")
+    for offsets in (offset, until):
+        for number in offsets if isinstance(offsets, Mapping) else ():
+            log_of(offset_of("a partition", number))
+    for number in known if partitions is None else dict.fromkeys(partitions):
+        log = log_of(offset_of("each of partitions", number))
+        first, end = (each.get(number) if isinstance(each, Mapping) else each for each in (offset, until))
+        if first is not None and not isinstance(offset, Mapping):
+            first = min(offset_of("offset", first), log._bounds()[1])  # Some partitions may be shorter.
+        yield log, first, end

@@ -1,0 +1,87 @@
+"""The operations that a log gives to its readers, cursors and scans."""
+
+from abc import ABC, abstractmethod
+
+from kstore._native.batches.record import Record
+from kstore._native.library.piece import piece_of
+from kstore._native.storage.file_records import FileSlice
+from kstore.embedded.reading import reader
+from kstore.embedded.reading.arguments import offset_of
+from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, FindCommitted, Isolation
+from kstore.embedded.reading.truncation_watch import TruncationWatch
+from kstore.errors import NotCachedError
+from kstore.model import LONG_MAX, TopicPartition
+
+
+class Source(ABC):
+    """An underscore marks the methods that only the library uses."""
+
+    def __init__(self, topic_partition: TopicPartition) -> None:
+        self._topic_partition = topic_partition
+
+    @abstractmethod
+    def _check(self) -> None:
+        """Raises ClosedError."""
+
+    @abstractmethod
+    def _bounds(self) -> tuple[int, int]:
+        """(start offset, end offset) of the readable records."""
+
+    def _stable_end(self) -> int:
+        """An offset below which `_committed_finder` finds the same records at any later time."""
+        return self._bounds()[1]
+
+    @abstractmethod
+    def _fetch(self, offset: int, max_bytes: int) -> FileSlice | bytes:
+        """Batches from the one with `offset` on. The first is complete. b"" at the end of the log."""
+
+    def _fetch_cached(self, offset: int, max_bytes: int) -> FileSlice | bytes:
+        """As `_fetch`, but raises NotCachedError if it or the read of its result could wait for the disk."""
+        raise NotCachedError("the files of another process are read in a thread")
+
+    @abstractmethod
+    def _find_record(self, offset: int) -> Record | None:
+        """The record with `offset` if a single read finds it. None says nothing about the reason."""
+
+    @abstractmethod
+    def _committed_finder(self, end_offset: int = LONG_MAX) -> FindCommitted:
+        """Returns a function that finds committed records for one `read_committed` reader, whose offsets only
+        increase. It takes the log as if it ended at `end_offset`."""
+
+    @abstractmethod
+    def _truncation_watch(self, offset: int) -> TruncationWatch:
+        """The watch for one reader, which starts at `offset`."""
+
+    @abstractmethod
+    def _wait(
+        self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None, watch: TruncationWatch
+    ) -> bool:
+        """Waits until the record at `offset` is visible, or `watch` is due. False after `timeout_s`."""
+
+    @abstractmethod
+    def _find(self, timestamp_ms: int) -> int | None:
+        """The offset of the first record with this or a later timestamp."""
+
+    def _isolate(self, isolation: Isolation, end_offset: int = LONG_MAX) -> FindCommitted | None:
+        """The function that finds committed records for `read_committed`; None for `read_uncommitted`."""
+        if isolation == READ_UNCOMMITTED:
+            return None
+        if isolation == READ_COMMITTED:
+            return self._committed_finder(end_offset)
+        raise ValueError(f"the isolation is {READ_UNCOMMITTED!r} or {READ_COMMITTED!r}, not {isolation!r}")
+
+    def _range(self, offset: int | None, until: int | None) -> tuple[int, int]:
+        start, end = self._bounds()
+        offset = start if offset is None else offset_of("offset", offset)
+        reader.check_range(self._topic_partition, offset, start, end)
+        if until is None or until == float("inf"):
+            return offset, end
+        return offset, max(offset, min(offset_of("until", until), end))
+
+    def _record_at(self, offset: int) -> Record | None:
+        """None if the offset has no record. Raises OffsetOutOfRangeError below the start, CorruptRecordError."""
+        return next(piece_of(reader.content(self._fetch(offset, 1)), offset, offset + 1), None)
+
+    def _is_marker(self, offset: int) -> bool:
+        batch = reader.batch_from(self._fetch, offset)
+        return batch is not None and batch.is_control and batch.base_offset <= offset

@@ -1,0 +1,38 @@
+"""Keeps the content of a file or directory for as long as its status shows no change."""
+
+import os
+import time
+from collections.abc import Callable
+from typing import Generic, TypeVar
+
+Content = TypeVar("Content")
+
+# The times of files advance in steps. Content is kept only if its last change is older than a step, because a second
+# change in the same step would not show. File systems without fractions of a second have steps of up to two seconds.
+STEP_NS = 50_000_000
+COARSE_STEP_NS = 2_000_000_000
+
+
+class CachedFile(Generic[Content]):
+    """Threads may share it."""
+
+    def __init__(self, path: str, load: Callable[[], Content]) -> None:
+        self._path = path
+        self._load = load
+        # The version of the file, its content, and whether two loads have agreed on that.
+        self._cached: tuple[tuple[int, ...], Content, bool] | None = None
+
+    def get(self) -> Content:
+        try:
+            status = os.stat(self._path)
+        except FileNotFoundError:
+            return self._load()
+        version = (status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns)
+        cached = self._cached
+        if cached is not None and cached[2] and cached[0] == version:
+            return cached[1]
+        step_ns = STEP_NS if status.st_ctime_ns % 1_000_000_000 else COARSE_STEP_NS
+        is_settled = time.time_ns() - status.st_ctime_ns > step_ns
+        content = self._load()
+        self._cached = (version, content, cached == (version, content, False)) if is_settled else None
+        return content

@@ -1,0 +1,248 @@
+"""A log that another process may be writing.
+
+It locks and writes nothing. Each operation lists the files first, and is repeated if their names have changed at its
+end. So segments may be created, deleted and compacted during a read. A compacted segment whose old files are already
+renamed is read as `.swap`. Records above the high watermark are read, too, because the files do not show it.
+"""
+
+import os
+import threading
+import time
+from bisect import bisect_right
+from collections.abc import Callable, Iterator
+from functools import lru_cache, partial
+from types import TracebackType
+from typing import NamedTuple, Self, TypeVar
+
+from kstore._native.batches.record import Record
+from kstore._native.storage.file_records import FileSlice
+from kstore.cluster.metadata_log import METADATA_PARTITION
+from kstore.embedded.directories import has_segments
+from kstore.embedded.reading.isolation import FindCommitted, find_visible
+from kstore.embedded.reading.readable import ReadableLog
+from kstore.embedded.reading.truncation_watch import ChangedBatches, TruncationWatch
+from kstore.embedded.readonly.cached_file import CachedFile
+from kstore.embedded.readonly.changes import changes, pauses_s
+from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
+from kstore.embedded.readonly.transaction_scan import TransactionScan
+from kstore.errors import ClosedError, ConfigError, KstoreError, OffsetOutOfRangeError, UnknownTopicOrPartitionError
+from kstore.log.storage.checkpoint_file import LOG_START_OFFSET_CHECKPOINT, CorruptCheckpointError, read_offsets
+from kstore.log.storage.directory import (
+    DIR_SUFFIXES,
+    LOG_SUFFIX,
+    SWAP_SUFFIX,
+    offset_of,
+    parse_partition_dir_name,
+    partition_dir_name,
+)
+from kstore.model import LONG_MAX, TopicPartition
+
+# Number of times that an operation is tried if the names of the files change meanwhile.
+LOOKS = 10
+# Number of segments whose positions a log remembers.
+KNOWN_SEGMENTS = 64
+
+Result = TypeVar("Result")
+
+
+class Names(NamedTuple):
+    """The base offsets of the segments in ascending order, and those whose files end with `.swap`."""
+
+    bases: list[int]
+    swapped: set[int]
+
+
+class ReadonlyLog(ReadableLog):
+    """A log that another process may be writing. Created by `ReadonlyStore.log` and `Log.open(..., readonly=True)`."""
+
+    def __init__(self, root: str, topic_partition: TopicPartition) -> None:
+        super().__init__(topic_partition)
+        self._root = root
+        self._path = os.path.join(root, partition_dir_name(topic_partition))
+        self._is_closed = False
+        self._waiting: set[threading.Event] = set()
+        self._listing = CachedFile(self._path, partial(_list_segments, self._path))
+        checkpoint = os.path.join(root, LOG_START_OFFSET_CHECKPOINT)
+        self._checkpointed_start = CachedFile(checkpoint, partial(_read_start, checkpoint, topic_partition))
+        self._paths = lru_cache(KNOWN_SEGMENTS)(partial(SegmentPaths, self._path))
+
+    @property
+    def path(self) -> str:
+        return self._path
+
+    @property
+    def size_in_bytes(self) -> int:
+        return self._look(lambda names: sum(os.stat(self._paths_of(names, base).log).st_size for base in names.bases))
+
+    def close(self) -> None:
+        """Ends the iterators of `follow`. No file is open between two operations."""
+        self._is_closed = True
+        for woken in list(self._waiting):
+            woken.set()
+
+    def __enter__(self) -> Self:
+        self._check()
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.close()
+
+    def _check(self) -> None:
+        if self._is_closed:
+            raise ClosedError(f"the log {self._topic_partition} is closed")
+
+    def _cursor_directory(self) -> str:
+        raise ValueError(
+            f"a read-only log writes nothing into {self._path}: name the cursor's file, as in"
+            ' log.cursor(path="mailer.cursor")'
+        )
+
+    # --- names ---
+
+    def _paths_of(self, names: Names, base_offset: int) -> SegmentPaths:
+        return self._paths(base_offset, SWAP_SUFFIX if base_offset in names.swapped else "")
+
+    def _segments_from(self, names: Names, offset: int) -> Iterator[OpenSegment]:
+        """The segment with `offset`, and all later ones."""
+        bases = names.bases
+        for number in range(max(bisect_right(bases, offset) - 1, 0), len(bases)):
+            yield OpenSegment(self._paths_of(names, bases[number]), is_last=number == len(bases) - 1)
+
+    def _look(self, function: "Callable[[Names], Result]") -> Result:
+        """Calls `function` with the names of the segments, and again if the names have changed meanwhile.
+
+        A file that is renamed while the directory is listed may be missing from the list.
+        """
+        for _ in range(LOOKS - 1):
+            names = self._names()
+            try:
+                found = function(names)
+            except FileNotFoundError:
+                continue
+            except KstoreError:
+                if self._names() == names:
+                    raise
+                continue
+            if self._names() == names:
+                return found
+        return function(self._names())
+
+    def _names(self) -> Names:
+        self._check()
+        return self._listing.get()
+
+    def _start(self, names: Names) -> int:
+        return max(self._checkpointed_start.get(), names.bases[0] if names.bases else 0)
+
+    def _bounds(self) -> tuple[int, int]:
+        def look(names: Names) -> tuple[int, int]:
+            start = self._start(names)
+            last = next(self._segments_from(names, LONG_MAX), None)
+            return start, start if last is None else max(start, last.end_offset())
+
+        return self._look(look)
+
+    # --- content ---
+
+    def _fetch(self, offset: int, max_bytes: int) -> FileSlice | bytes:
+        def look(names: Names) -> FileSlice | bytes:
+            start = self._start(names)
+            if offset < start:
+                raise OffsetOutOfRangeError(f"{self._topic_partition} begins at offset {start} now, not at {offset}")
+            for segment in self._segments_from(names, offset):
+                piece = segment.piece(offset, max_bytes)
+                if piece is not None:
+                    return piece
+            return b""
+
+        return self._look(look)
+
+    def _find_record(self, offset: int) -> Record | None:
+        def look(names: Names) -> Record | None:
+            segment = next(self._segments_from(names, offset), None)
+            return None if segment is None or offset < self._start(names) else segment.find_record(offset)
+
+        return self._look(look)
+
+    def _find(self, timestamp_ms: int) -> int | None:
+        def look(names: Names) -> int | None:
+            start = self._start(names)
+            for segment in self._segments_from(names, start):
+                found = segment.offset_for_timestamp(timestamp_ms, start)
+                if found is not None:
+                    return found
+            return None
+
+        return self._look(look)
+
+    def _committed_finder(self, end_offset: int = LONG_MAX) -> FindCommitted:
+        return TransactionScan(self, self._path, end_offset).find_committed
+
+    def _truncation_watch(self, offset: int) -> TruncationWatch:
+        return ChangedBatches(self._topic_partition, self._fetch, self._bounds, offset)
+
+    def _has_news(self, offset: int, find_committed: FindCommitted | None, watch: TruncationWatch | None) -> bool:
+        end_offset = self.end_offset
+        is_due = watch is not None and watch.is_due(offset, end_offset)
+        return is_due or find_visible(find_committed, offset, end_offset).end_offset > offset
+
+    def _wait(
+        self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None, watch: TruncationWatch
+    ) -> bool:
+        deadline = float("inf") if timeout_s is None else time.monotonic() + timeout_s
+        woken, pauses = threading.Event(), pauses_s()
+        self._waiting.add(woken)
+        try:
+            while True:
+                woken.clear()
+                with changes.waking(self._path, woken.set):
+                    if self._has_news(offset, find_committed, watch):
+                        return True
+                    if (left_s := deadline - time.monotonic()) <= 0:
+                        return False
+                    woken.wait(min(left_s, next(pauses)))
+        finally:
+            self._waiting.discard(woken)
+
+
+def _list_segments(directory: str) -> Names:
+    try:
+        listed = [name for name in os.listdir(directory) if name.endswith((LOG_SUFFIX, LOG_SUFFIX + SWAP_SUFFIX))]
+    except FileNotFoundError:
+        raise UnknownTopicOrPartitionError(f"there is no {directory}") from None
+    bases = {offset_of(name) for name in listed} - {-1}
+    # Read a compacted `.swap` segment only if the old file with the same base offset is already renamed.
+    return Names(sorted(bases), bases - {offset_of(name) for name in listed if name.endswith(LOG_SUFFIX)})
+
+
+def _read_start(checkpoint: str, topic_partition: TopicPartition) -> int:
+    try:
+        return read_offsets(checkpoint).get(topic_partition, 0)
+    except CorruptCheckpointError:
+        return 0
+
+
+def open_readonly(path: str) -> ReadonlyLog:
+    """The log in `path`, which is the directory of a partition, or a log directory with a single partition.
+
+    Raises ConfigError if there is not exactly one.
+    """
+    path = os.path.abspath(path)
+    root, name = os.path.split(path)
+    topic_partition = parse_partition_dir_name(name)
+    if topic_partition is not None and has_segments(path):
+        return ReadonlyLog(root, topic_partition)
+    partitions = partitions_in(path)
+    if len(partitions) != 1:
+        raise ConfigError(f"{path} holds {len(partitions)} logs: LogStore.open({path!r}, readonly=True) opens it")
+    return ReadonlyLog(path, partitions[0])
+
+
+def partitions_in(path: str) -> list[TopicPartition]:
+    """The partitions in a log directory, without the metadata log."""
+    with os.scandir(path) as entries:
+        names = [entry.name for entry in entries if not entry.name.endswith(DIR_SUFFIXES) and entry.is_dir()]
+    found = (parse_partition_dir_name(name) for name in names)
+    return sorted(each for each in found if each is not None and each != METADATA_PARTITION)

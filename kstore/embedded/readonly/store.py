@@ -1,0 +1,96 @@
+"""The topics in a log directory that another process may be writing."""
+
+import os
+from collections.abc import Iterable, Iterator
+from types import TracebackType
+from typing import Self
+from weakref import WeakSet
+
+from kstore.cluster.metadata_log import METADATA_PARTITION
+from kstore.embedded.directories import refuse_partition
+from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
+from kstore.embedded.reading.scan import Offsets, Scan, topic_ranges
+from kstore.embedded.readonly.log import ReadonlyLog, partitions_in
+from kstore.errors import ClosedError, UnknownTopicOrPartitionError
+from kstore.model import TopicPartition
+from kstore.times import Time
+
+
+class ReadonlyStore:
+    """The topics in a directory. Created by `LogStore.open(..., readonly=True)`."""
+
+    def __init__(self, path: str) -> None:
+        """Raises OSError if the directory cannot be listed, and ConfigError if it is that of a partition."""
+        self.path = path
+        self._logs: WeakSet[ReadonlyLog] = WeakSet()
+        self._is_closed = False
+        os.listdir(path)
+        refuse_partition(path)
+
+    @property
+    def topics(self) -> dict[str, int]:
+        """The number of partitions in this directory, by topic."""
+        counts: dict[str, int] = {}
+        for topic_partition in self._partitions():
+            counts[topic_partition.topic] = counts.get(topic_partition.topic, 0) + 1
+        return counts
+
+    def _partitions(self) -> list[TopicPartition]:
+        if self._is_closed:
+            raise ClosedError(f"the store in {self.path} is closed")
+        return partitions_in(self.path)
+
+    def __contains__(self, topic: object) -> bool:
+        return topic in self.topics
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self.topics)
+
+    def log(self, topic: str, partition: int = 0) -> ReadonlyLog:
+        """The log of one partition; `__cluster_metadata` is one, too. Raises UnknownTopicOrPartitionError."""
+        return self._log(TopicPartition(topic, partition), self._partitions())
+
+    def _log(self, topic_partition: TopicPartition, known: list[TopicPartition]) -> ReadonlyLog:
+        if topic_partition != METADATA_PARTITION and topic_partition not in known:
+            raise UnknownTopicOrPartitionError(f"{self.path} holds no partition {topic_partition}")
+        log = ReadonlyLog(self.path, topic_partition)
+        self._logs.add(log)
+        return log
+
+    def scan(
+        self,
+        topic: str,
+        *,
+        partitions: Iterable[int] | None = None,
+        offset: Offsets = None,
+        until: Offsets = None,
+        since: Time | None = None,
+        before: Time | None = None,
+        isolation: Isolation = READ_COMMITTED,
+    ) -> Scan:
+        """The records of a topic for a data frame, like `LogStore.scan`. It has the partitions in this directory."""
+        known = [each for each in self._partitions() if each.topic == topic]
+        if not known:
+            raise UnknownTopicOrPartitionError(f"{self.path} holds no topic {topic!r}")
+        numbers = [each.partition for each in known]
+        ranges = topic_ranges(lambda n: self._log(TopicPartition(topic, n), known), numbers, partitions, offset, until)
+        return Scan(ranges, since, before, isolation)
+
+    def close(self) -> None:
+        """Closes its logs. Safe to call twice."""
+        self._is_closed = True
+        for log in list(self._logs):
+            log.close()
+        self._logs.clear()
+
+    def __enter__(self) -> Self:
+        self._partitions()
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.close()
+
+    def __repr__(self) -> str:
+        return f"<ReadonlyStore in {self.path!r}>"

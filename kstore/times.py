@@ -1,0 +1,43 @@
+"""Converts the times and durations that a program passes to the library. `name` is the argument, for errors."""
+
+from datetime import UTC, datetime, timedelta
+from numbers import Number
+from operator import index
+from typing import TypeAlias, cast
+
+# Milliseconds since 1970. A datetime without a zone is local time, as in `datetime.timestamp`.
+Time: TypeAlias = int | datetime
+# A number in the unit that the argument's name has.
+Duration: TypeAlias = float | timedelta
+
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+MILLISECOND = timedelta(milliseconds=1)
+
+
+def timestamp_ms_of(name: str, time: Time) -> int:
+    if isinstance(time, datetime):
+        return (time.astimezone(UTC) - EPOCH) // MILLISECOND
+    try:
+        timestamp_ms = index(time)
+    except TypeError:
+        raise TypeError(f"{name} must be a datetime or an int of milliseconds since 1970, not {time!r:.80}") from None
+    if not -(2**63) <= timestamp_ms < 2**63:
+        raise OverflowError(f"{name} must fit into 64 bits, not {timestamp_ms}")
+    return timestamp_ms
+
+
+def milliseconds_of(name: str, duration: Duration) -> float:
+    return duration / MILLISECOND if isinstance(duration, timedelta) else _number(name, duration, "milliseconds")
+
+
+def seconds_of(name: str, duration: Duration | None) -> float | None:
+    """None stays None, which means no limit."""
+    if duration is None:
+        return None
+    return duration.total_seconds() if isinstance(duration, timedelta) else _number(name, duration, "seconds")
+
+
+def _number(name: str, value: object, unit: str) -> float:
+    if not isinstance(value, Number):
+        raise TypeError(f"{name} must be a timedelta or a number of {unit}, not {value!r:.80}")
+    return cast("float", value)
