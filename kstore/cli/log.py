@@ -1,10 +1,11 @@
-"""`kstore log`: shows and checks the files of log directories. Needs no broker and changes nothing."""
+"""`kstore log`: shows, checks and exports the files of log directories. Needs no broker and changes nothing."""
 
 import argparse
 import sys
 
-from kstore.cli.arguments import Commands, add_command, add_group, add_json
+from kstore.cli.arguments import Commands, add_command, add_group, add_json, integer
 from kstore.cli.errors import FAILED, UsageError
+from kstore.cli.offsets import parse_offset
 
 KINDS = ("log", "index", "timeindex", "txnindex", "snapshot", "checkpoint", "epochs", "offsets", "properties")
 
@@ -21,6 +22,12 @@ kstore log verify /var/lib/kstore                   a log directory
 kstore log verify /disk1/kafka /disk2/kafka         all directories of one broker
 kstore log verify data/orders-0 && echo sound       one partition, in a script
 kstore log verify data --json | jq 'select(.severity == "damage")'
+"""
+
+EXPORT_EXAMPLES = """
+kstore log export data --topic orders -o orders.parquet           a topic, for DuckDB, Polars or pandas
+kstore log export data/orders-0 --from -1000 -o last.csv          the last 1000 offsets, for a spreadsheet
+kstore log export data --topic orders --from 2026-05-01 | jq .value
 """
 
 
@@ -64,6 +71,35 @@ def add_commands(commands: Commands) -> None:
     verify.add_argument("--strict", action="store_true", help="exit status 1 also for notices")
     verify.add_argument("--quiet", action="store_true", help="print only findings, without progress and summary")
     add_json(verify)
+    add_export(group)
+
+
+def add_export(group: Commands) -> None:
+    export = add_command(
+        group,
+        "export",
+        run_export,
+        summary="write the records of a topic as Parquet, CSV or JSON Lines",
+        description="Writes the committed records of a topic to a file. It works beside a running broker.",
+        examples=EXPORT_EXAMPLES,
+    )
+    export.add_argument("path", metavar="PATH", help="a log directory, or a partition's directory")
+    export.add_argument("--topic", help="necessary if the directory has several")
+    export.add_argument(
+        "-p", "--partition", type=integer(0), action="append", metavar="N", help="only this partition; may be repeated"
+    )
+    export.add_argument(
+        "--from",
+        dest="start",
+        type=parse_offset,
+        default="beginning",
+        metavar="PLACE",
+        help="an offset, -N for the last N offsets of each partition, or a time (UTC unless it has a zone)",
+    )
+    export.add_argument("--until", type=parse_offset, default="end", metavar="PLACE", help="the same, exclusive")
+    export.add_argument("--uncommitted", action="store_true", help="also records of open and aborted transactions")
+    export.add_argument("-o", "--output", metavar="FILE", help="instead of standard output; its suffix is the format")
+    export.add_argument("--format", choices=("parquet", "csv", "jsonl"), help="on standard output jsonl by default")
 
 
 def offset_range(text: str) -> tuple[int, int]:
@@ -114,3 +150,10 @@ def run_verify(options: argparse.Namespace) -> int:
     except OSError as error:
         raise UsageError(f"{error.filename or 'reading'}: {error.strerror or error}") from error
     return FAILED if findings.damage or (options.strict and findings.notices) else 0
+
+
+def run_export(options: argparse.Namespace) -> int:
+    from kstore.cli.logs.export import export
+
+    export(options)
+    return 0

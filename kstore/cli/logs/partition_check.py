@@ -32,11 +32,13 @@ from kstore.log.producers.producer_snapshots import decode_snapshot
 from kstore.log.storage.checkpoint_file import INT_MAX, parse_entries, parse_numbers
 from kstore.log.storage.directory import (
     CLEANED_SUFFIX,
+    CURSOR_SUFFIX,
     DAMAGED_SUFFIX,
     DELETED_SUFFIX,
     LOG_SUFFIX,
     PARTITION_METADATA,
     SWAP_SUFFIX,
+    TRUNCATION_MARK,
     file_name,
     parse_partition_metadata,
 )
@@ -108,6 +110,8 @@ class PartitionCheck:
             return
         if name.endswith((".tmp", ".part")):
             self.findings.note(file.label, "left-over", "is an unfinished file without effect")
+            return
+        if name.endswith(CURSOR_SUFFIX) or name == TRUNCATION_MARK:
             return
         if file.kind == OTHER:
             self.findings.note(file.label, "unknown", "not a file of a broker")

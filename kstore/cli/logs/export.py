@@ -1,0 +1,113 @@
+"""`kstore log export`: chooses the records and the output."""
+
+import argparse
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import BinaryIO
+
+from kstore.cli.errors import CommandError, UsageError
+from kstore.cli.logs.export_formats import WRITERS
+from kstore.cli.offsets import BEGINNING, END, Bounds, RequestedOffset
+from kstore.cli.output import count_text, one_line
+from kstore.embedded.directories import has_segments
+from kstore.embedded.reading.scan import Scan
+from kstore.embedded.readonly.log import ReadonlyLog, open_readonly, partitions_in
+from kstore.errors import KstoreError
+
+FORMATS = {".parquet": "parquet", ".csv": "csv", ".jsonl": "jsonl", ".ndjson": "jsonl"}
+
+
+def export(options: argparse.Namespace) -> None:
+    write = WRITERS[choose_format(options.format, options.output)]
+    try:
+        logs = find_logs(options.path, options.topic, options.partition)
+    except OSError as error:
+        raise UsageError(f"{error.filename or options.path}: {error.strerror or error}") from error
+    except KstoreError as error:
+        raise UsageError(str(error)) from error
+    try:
+        scan = Scan(
+            [(log, offset_in(log, options.start), offset_in(log, options.until)) for log in logs],
+            time_of(options.start),
+            time_of(options.until),
+            "read_uncommitted" if options.uncommitted else "read_committed",
+        )
+        if options.output is None:
+            write(scan, sys.stdout.buffer)
+            return
+        with replacing(options.output) as out:
+            count = write(scan, out)
+    except KstoreError as error:
+        raise CommandError(str(error)) from error
+    print(f"{count_text(count, 'record')} written to {one_line(options.output)}", file=sys.stderr)
+
+
+def choose_format(given: str | None, output: str | None) -> str:
+    if output is None:
+        if given == "parquet" and sys.stdout.isatty():
+            raise UsageError("Parquet is not for a terminal: name a file with -o")
+        return given or "jsonl"
+    chosen = given or FORMATS.get(os.path.splitext(output)[1].lower())
+    if chosen is None:
+        raise UsageError(f"{output} does not end with {', '.join(FORMATS)}: add --format {'|'.join(WRITERS)}")
+    return chosen
+
+
+def find_logs(path: str, topic: str | None, numbers: list[int] | None) -> list[ReadonlyLog]:
+    logs = [open_readonly(path)] if has_segments(path) else [ReadonlyLog(path, each) for each in partitions_in(path)]
+    topics = sorted({log.topic for log in logs})
+    if not topics:
+        raise UsageError(f"{path} is neither a log directory nor the directory of a partition")
+    if topic is None:
+        own = [name for name in topics if not name.startswith("__")] or topics
+        if len(own) > 1:
+            raise UsageError(f"{path} has several topics, so name one with --topic: {listed(own)}")
+        topic = own[0]
+    if topic not in topics:
+        raise UsageError(f"{path} has no topic '{topic}', but {listed(topics)}")
+    by_number = {log.partition: log for log in logs if log.topic == topic}
+    for number in numbers or ():
+        if number not in by_number:
+            raise UsageError(f"{path} has no partition {number} of '{topic}', but {listed(list(map(str, by_number)))}")
+    return [by_number[number] for number in sorted(set(numbers or by_number))]
+
+
+def listed(names: list[str]) -> str:
+    return ", ".join(names[:20]) + (f" and {len(names) - 20} more" if len(names) > 20 else "")
+
+
+def offset_in(log: ReadonlyLog, requested: RequestedOffset) -> int | None:
+    """The offset within the log, as for `kstore consume`. None for a time."""
+    if requested.kind == "time":
+        return None
+    bounds = Bounds(log.start_offset, log.end_offset)
+    if requested.kind in (BEGINNING, END):
+        return bounds.first_offset if requested.kind == BEGINNING else bounds.end_offset
+    return bounds.within(requested.number + (bounds.end_offset if requested.number < 0 else 0))
+
+
+def time_of(requested: RequestedOffset) -> int | None:
+    return requested.number if requested.kind == "time" else None
+
+
+@contextmanager
+def replacing(path: str) -> Iterator[BinaryIO]:
+    """A file that takes the place of `path` when it is complete. A failed export leaves no part of the records."""
+    is_special = os.path.exists(path) and not os.path.isfile(path)  # such as a pipe
+    target = os.path.realpath(path)
+    temporary = path if is_special else f"{target}.{os.getpid()}.tmp"
+    try:
+        with open(temporary, "wb") as out:
+            yield out
+        if not is_special:
+            os.replace(temporary, target)
+    except OSError as error:
+        if error.filename in (None, temporary):
+            error.filename = path
+        raise
+    finally:
+        if not is_special:
+            with suppress(OSError):
+                os.unlink(temporary)

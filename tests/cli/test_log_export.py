@@ -1,0 +1,115 @@
+"""`kstore log export` writes Parquet, CSV and JSON Lines."""
+
+import csv
+from base64 import b64decode
+
+import pyarrow as pa
+import pyarrow.parquet
+import pytest
+
+from kstore import Log, LogStore, ManualClock
+from kstore.cli.records import parse_record
+from tests.embedded.logs import NOW, fill, first_segment, flip
+from tests.embedded.reading.test_isolation import Transactions
+
+
+@pytest.fixture
+def data(tmp_path):
+    with LogStore.open(tmp_path / "data", clock=ManualClock(NOW)) as store:
+        store.create("orders", partitions=2)
+        store.create("other")
+        store.log("orders", 0).append("값", key=b"\xff", headers={"h": "1"})
+        store.log("orders", 0).append(None, key="", timestamp_ms=NOW + 1000)
+        fill(store.log("orders", 1), 3)
+    return tmp_path / "data"
+
+
+def csv_rows(path):
+    with path.open(encoding="utf-8-sig", newline="") as file:
+        return list(csv.DictReader(file))
+
+
+def test_parquet_has_the_scan(kstore, data, tmp_path):
+    ran = kstore("log", "export", data, "--topic", "orders", "-o", tmp_path / "orders.parquet")
+    assert (ran.status, ran.err) == (0, f"5 records written to {tmp_path}/orders.parquet\n")
+    expected = pa.table(LogStore.open(data, readonly=True).scan("orders"))
+    assert pyarrow.parquet.read_table(tmp_path / "orders.parquet").to_pylist() == expected.to_pylist()
+
+
+def test_json_lines_can_be_produced_again(kstore, data):
+    lines = kstore("log", "export", data / "orders-0").out.splitlines()
+    assert [tuple(parse_record(line, "")) for line in lines] == [
+        (b"\xff", "값".encode(), [("h", b"1")], 0, NOW),
+        (b"", None, [], 0, NOW + 1000),
+    ]
+
+
+def test_csv_tells_null_from_empty_and_bytes_from_text(kstore, data, tmp_path):
+    kstore("log", "export", data / "orders-0", "-o", tmp_path / "out.CSV")
+    assert (tmp_path / "out.CSV").read_bytes().decode().split("\r\n") == [
+        "\ufeffpartition,offset,timestamp,key,value,headers,key_base64,value_base64",
+        '0,0,2023-11-14T22:13:20.000Z,,"값","[{""key"":""h"",""value"":""1""}]","/w==",',
+        '0,1,2023-11-14T22:13:21.000Z,"",,,,',
+        "",
+    ]
+
+
+def test_csv_text_stays_text_in_a_spreadsheet(kstore, tmp_path):
+    guarded = ["=1+1", "+49 30", "-2", "@SUM(A1)", " =1", "\t=1", "\r=1", "'quoted", "007", "1" * 16, "1e5"]
+    plain = ["a=b", 'say "hi", twice', "two\nlines", "42", "0"]
+    with Log.open(tmp_path / "log") as log:
+        log.extend([*guarded, *plain, b"\x1b[2J", b"\xf8\x00"])
+    kstore("log", "export", tmp_path / "log", "-o", tmp_path / "out.csv")
+    *texts, controls, binary = csv_rows(tmp_path / "out.csv")
+    assert [row["value"] for row in texts] == [f"'{text}" for text in guarded] + plain
+    assert (b64decode(controls["value_base64"]), binary["value_base64"]) == (b"\x1b[2J", "'+AA=")
+
+
+@pytest.mark.parametrize(
+    ("selection", "expected"),
+    [
+        (["-p", "1", "--from", "1"], [(1, 1), (1, 2)]),
+        (["--from", "-1"], [(0, 1), (1, 2)]),
+        (["--until", "1"], [(0, 0), (1, 0)]),
+        (["--from", "2023-11-14T22:13:21"], [(0, 1)]),
+        (["-p", "0", "--until", "2023-11-14T22:13:21Z"], [(0, 0)]),
+    ],
+)
+def test_selection(kstore, data, selection, expected):
+    rows = kstore("log", "export", data, "--topic", "orders", *selection).rows
+    assert [(row["partition"], row["offset"]) for row in rows] == expected
+
+
+def test_aborted_records_need_a_flag(kstore, tmp_path):
+    with Log.open(tmp_path) as log:
+        transactions = Transactions(log)
+        transactions.write(7)
+        transactions.end(7, commit=False)
+    assert [len(kstore("log", "export", tmp_path, *flag).rows) for flag in ([], ["--uncommitted"])] == [0, 1]
+
+
+@pytest.mark.parametrize(
+    ("path", "options", "message"),
+    [
+        ("data", [], "has several topics, so name one with --topic: orders, other"),
+        ("data", ["--topic", "order"], "has no topic 'order', but orders, other"),
+        ("data/orders-0", ["-p", "1"], "has no partition 1 of 'orders', but 0"),
+        ("data/orders-0", ["-o", "out.xlsx"], "out.xlsx does not end with .parquet"),
+        ("missing", [], "missing: No such file or directory"),
+        (".", [], "is neither a log directory nor the directory of a partition"),
+    ],
+)
+def test_wrong_arguments(kstore, data, path, options, message):
+    ran = kstore("log", "export", data.parent / path, *options)
+    assert (ran.status, ran.out) == (2, "")
+    assert message in ran.err
+
+
+@pytest.mark.parametrize("name", ["out.parquet", "out.csv", "out.jsonl"])
+def test_damage_fails_and_keeps_the_old_file(kstore, data, tmp_path, name):
+    flip(first_segment(Log.open(data / "orders-1", readonly=True)), 140)
+    (tmp_path / name).write_text("old")
+    ran = kstore("log", "export", data, "--topic", "orders", "-o", tmp_path / name)
+    assert (ran.status, (tmp_path / name).read_text()) == (1, "old")
+    assert "stored CRC" in ran.err
+    assert {each.name for each in tmp_path.iterdir()} == {"data", name}
