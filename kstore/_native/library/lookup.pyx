@@ -20,15 +20,15 @@ from kstore._native.storage.file_records cimport FileRecords
 from kstore.errors import KafkaError
 
 
-cdef object record_in(FileHandle handle, str path, int64_t position, int64_t end, int64_t offset, int64_t expected_bytes):
-    """The record's batch probably ends within `expected_bytes` after `position`; 0 if that is unknown."""
+cdef object record_in(FileHandle handle, str path, int64_t position, int64_t end, int64_t offset, int64_t expected):
+    """The record's batch probably ends within `expected` bytes after `position`; 0 if that is unknown."""
     cdef ks_walk walk
     cdef ks_found found
     cdef ks_record raw
     cdef int64_t status
     ks_walk_start(&walk, handle.fd, position, end, True)
-    if expected_bytes > 0:
-        walk.read_size = min(walk.read_size, expected_bytes + KS_BATCH_HEADER_SIZE)
+    if expected > 0:
+        walk.read_size = min(walk.read_size, expected + KS_BATCH_HEADER_SIZE)
     with nogil:
         status = ks_walk_to_offset(&walk, offset, &found)
     if status != 1 or found.base_offset > offset:
