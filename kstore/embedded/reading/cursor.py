@@ -140,14 +140,11 @@ class Cursor:
             return None
 
     def _marker_at(self, offset: int) -> Record | None:
-        if self._log._find_record(offset) is not None:
-            return None
         try:
-            batch = batch_from(self._log._fetch, offset)
+            batch = batch_from(self._log._fetch, offset) if self._log._is_marker(offset) else None
         except OffsetOutOfRangeError:
             return None
-        is_marker = batch is not None and batch.is_control and batch.base_offset == offset and batch.is_crc_valid()
-        return next(batch.records(), None) if batch is not None and is_marker else None
+        return next(batch.records(), None) if batch is not None and batch.is_crc_valid() else None
 
     def _lost_place(self, error: OffsetOutOfRangeError) -> CursorError:
         offset = error.offset if isinstance(error, LogTruncatedError) else "offset"

@@ -12,6 +12,9 @@ from kstore.embedded.reading.truncation_watch import TruncationWatch
 from kstore.errors import NotCachedError
 from kstore.model import LONG_MAX, TopicPartition
 
+# In the attributes of a batch.
+CONTROL_BIT = 0x20
+
 
 class Source(ABC):
     """An underscore marks the methods that only the library uses."""
@@ -83,5 +86,7 @@ class Source(ABC):
         return next(piece_of(reader.content(self._fetch(offset, 1)), offset, offset + 1), None)
 
     def _is_marker(self, offset: int) -> bool:
-        batch = reader.batch_from(self._fetch, offset)
-        return batch is not None and batch.is_control and batch.base_offset <= offset
+        """Reads only the header of the batch."""
+        records = self._fetch(offset, 1)
+        header = None if isinstance(records, bytes) else next(iter(records.batch_headers()), None)
+        return header is not None and header.attributes & CONTROL_BIT != 0 and header.base_offset == offset
