@@ -1,5 +1,6 @@
 """Replaces the system during a simulation: random numbers, time, threads, ZooKeeper, sockets and disks."""
 
+import asyncio
 import gc
 import logging
 import os
@@ -20,6 +21,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.directory import DiskDirectory
 from kstore.log.storage.disk_space import DiskSpace
 from kstore.replica.partition import Partition
+from kstore.server.requests.disk_threads import DiskThreads, ThreadWork
 from tests.sim import disk, kazoo_client, listeners
 from tests.sim.broker import Complaints
 from tests.sim.loop import SimLoop
@@ -31,6 +33,15 @@ def room() -> str:
     """The directory in which this process keeps the files of its simulations."""
     base = TMPFS if os.path.isdir(TMPFS) else os.environ.get("TMPDIR", "/tmp")
     return os.path.join(base, f"kstore-sim-{os.getuid()}-{os.getpid()}")
+
+
+def hand_over(threads: DiskThreads, work: ThreadWork, is_background: bool) -> None:
+    """Runs the work of a disk thread in the simulated loop, with its delays."""
+
+    def on_done(ended: "asyncio.Future[object]") -> None:
+        threads._on_done(work, is_background, asyncio.CancelledError() if ended.cancelled() else ended.exception())
+
+    threads._loop.run_in_executor(None, work.run).add_done_callback(on_done)
 
 
 def touching(loop: SimLoop, method: Callable[..., Any], log_of: Callable[[Any], Any]) -> Callable[..., Any]:
@@ -68,6 +79,7 @@ def simulated(
         enter(patch.object(kstore.cluster.zk.session, "KazooClient", kazoo_client.SimKazooClient))
         enter(patch.object(kstore.server.app, "Listeners", listeners.SimListeners))
         enter(patch.object(kstore.log.storage.directory, "FileRecords", disk.SimRecords))
+        enter(patch.object(DiskThreads, "_hand_over", hand_over))
         enter(patch.object(DiskSpace, "measure", disk.measure))
         # Inode numbers differ from run to run.
         enter(patch.object(DirLock, "id_in", lambda lock, boot_id: f"{boot_id} {lock.path.removeprefix(disks.root)}"))

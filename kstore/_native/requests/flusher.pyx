@@ -10,6 +10,8 @@ from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.requests.turn_changes cimport TurnChanges
 from kstore._native.system_clock cimport now_ns
 
+import time
+
 from kstore._native.storage.writeback import start_writeback
 from kstore.errors import NotLeaderOrFollowerError
 from kstore.isolation import log_failure
@@ -39,15 +41,16 @@ cdef class FlushGroup:
     cdef list jobs
 
     def run(self):
-        cdef long long started = now_ns(), before, after = started
+        # The size of later groups depends on this clock, which the simulator controls.
+        cdef long long started = time.monotonic_ns(), before
         if len(self.jobs) > 1:
             start_writeback([records for _, job in self.jobs for records in (<FlushJobCore>job).records])
         for _, job in self.jobs:
             before = now_ns()
             job.run()
-            after = now_ns()
-            self.flusher.durations.observe(after - before)
-        self.flusher._flush_ns = (3 * self.flusher._flush_ns + (after - started) // len(self.jobs)) // 4
+            self.flusher.durations.observe(now_ns() - before)
+        cdef long long each_ns = (<long long>time.monotonic_ns() - started) // len(self.jobs)
+        self.flusher._flush_ns = (3 * self.flusher._flush_ns + each_ns) // 4
 
     def on_done(self, failure):
         self.flusher.on_flushed(self.jobs, failure)

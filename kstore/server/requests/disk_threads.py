@@ -93,7 +93,11 @@ class DiskThreads:
                 return
             self._running += 1
             self._running_in_background += is_background
-            self._threads.start(partial(self._run, work, is_background))
+            self._hand_over(work, is_background)
+
+    def _hand_over(self, work: ThreadWork, is_background: bool) -> None:
+        """The simulator replaces this method."""
+        self._threads.start(partial(self._run, work, is_background))
 
     def _run(self, work: ThreadWork, is_background: bool) -> None:
         """Runs in a thread."""

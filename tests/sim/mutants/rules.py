@@ -173,8 +173,8 @@ MUTANTS = (
         "new-leader-watermark/1",
         "a new leader's high watermark is its log's end",
         "_native.replica.leader:LeaderCore.start",
-        "return self.raise_high_watermark(self.log.log_end_offset)",
-        "self.log.maybe_increment_high_watermark(self.log.log_end_offset)\n    return True",
+        "self.raise_high_watermark(self.log.log_end_offset)",
+        "self.log.maybe_increment_high_watermark(self.log.log_end_offset) or True",
     ),
     Mutant(
         "new-leader-watermark/2",
