@@ -5,6 +5,7 @@ returns that item without another await.
 """
 
 import asyncio
+from asyncio.tasks import sleep
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
 from typing import TypeVar
@@ -66,7 +67,7 @@ class LogIterator(AsyncIterator[Item]):
     async def _next_piece(self) -> Piece | None:
         if self._items is not None:
             self._items = None
-            await asyncio.sleep(0)  # Let other tasks run between two pieces.
+            await sleep(0)  # Let other tasks run between two pieces.
         progress, log = self._progress, self._progress.log
         if not self._follows:
             return await self._load()

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+from asyncio.tasks import sleep
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from contextlib import suppress
 from time import perf_counter
@@ -244,7 +245,7 @@ class AsyncLog(AsyncReadonlyLog):
         result = write()
         if perf_counter() - self._turn_began >= LONGEST_TURN_S:
             # The pause comes after the write, so that the records of several tasks keep the order of their calls.
-            await asyncio.sleep(0)
+            await sleep(0)
             self._turn_began = perf_counter()
         return result
 

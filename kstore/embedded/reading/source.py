@@ -10,10 +10,8 @@ from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, FindCommitted, Isolation
 from kstore.embedded.reading.truncation_watch import TruncationWatch
 from kstore.errors import NotCachedError
+from kstore.log.producers.producer_replay import CONTROL
 from kstore.model import LONG_MAX, TopicPartition
-
-# In the attributes of a batch.
-CONTROL_BIT = 0x20
 
 
 class Source(ABC):
@@ -89,4 +87,4 @@ class Source(ABC):
         """Reads only the header of the batch."""
         records = self._fetch(offset, 1)
         header = None if isinstance(records, bytes) else next(iter(records.batch_headers()), None)
-        return header is not None and header.attributes & CONTROL_BIT != 0 and header.base_offset == offset
+        return header is not None and header.attributes & CONTROL != 0 and header.base_offset == offset
