@@ -138,6 +138,8 @@ def write(
     }
     directory.mkdir(parents=True, exist_ok=True)
     dates = dict.fromkeys((figure.name for figure in figures), time.strftime("%Y-%m-%d"))
+    # By the first figure of each call, so that a repeated call replaces its count.
+    discards = {figures[0].name: discarded}
     record = directory / f"{name}.json"
     earlier = json.loads(record.read_text()) if record.exists() else {}
     if earlier.get("facts") == facts:
@@ -153,9 +155,11 @@ def write(
             **runs,
         }
         dates = {**earlier["dates"], **dates}
+        discards = {**earlier.get("discards", {}), **discards}
     found: dict[str, Any] = {
         "facts": facts,
         "dates": dates,
+        "discards": discards,
         "figures": [figure._asdict() for figure in figures],
         "runs": {
             cell: {side: [run._asdict() for run in of_side] for side, of_side in of_cell.items()}
@@ -164,6 +168,9 @@ def write(
     }
     record.write_text(json.dumps(found, indent=1) + "\n")
     path = directory / f"{name}.md"
-    measured = {"measured": ", ".join(sorted(set(dates.values()))), "runs discarded for stolen time": str(discarded)}
+    measured = {
+        "measured": ", ".join(sorted(set(dates.values()))),
+        "runs discarded for stolen time": str(sum(discards.values())),
+    }
     path.write_text(markdown(name, figures, runs, facts | measured))
     return path
