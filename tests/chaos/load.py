@@ -11,8 +11,10 @@ import contextlib
 import json
 import logging
 import subprocess
+import sys
 import threading
 import time
+import traceback
 from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -73,9 +75,12 @@ class Worker:
         """Stops the thread, and raises its exception if it has failed."""
         self.stopping.set()
         self._thread.join(timeout)
-        assert not self._thread.is_alive(), f"{self.name} does not end"
+        assert not self._thread.is_alive(), f"{self.name} does not end; it is at\n{self._stack()}"
         if self.failure is not None:
             raise self.failure
+
+    def _stack(self) -> str:
+        return "".join(traceback.format_stack(sys._current_frames().get(self._thread.ident or 0)))
 
 
 def value_of(producer: str, number: int, size: int) -> bytes:
