@@ -1,6 +1,7 @@
 """The operations that a log gives to its readers, cursors and scans."""
 
 from abc import ABC, abstractmethod
+from math import ceil
 
 from kstore._native.batches.record import Record
 from kstore._native.library.piece import piece_of
@@ -75,9 +76,9 @@ class Source(ABC):
         start, end = self._bounds()
         offset = start if offset is None else offset_of("offset", offset)
         reader.check_range(self._topic_partition, offset, start, end)
-        if until is None or until == float("inf"):
-            return offset, end
-        return offset, max(offset, min(offset_of("until", until), end))
+        if isinstance(until, float):
+            until = ceil(max(offset, min(until, end)))
+        return offset, end if until is None else max(offset, min(offset_of("until", until), end))
 
     def _record_at(self, offset: int) -> Record | None:
         """None if the offset has no record. Raises OffsetOutOfRangeError below the start, CorruptRecordError."""

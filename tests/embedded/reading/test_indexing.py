@@ -106,3 +106,8 @@ def test_log_of_a_broker_has_the_same_forms():
         log = broker.log("orders")
         fill(log, 3)
         assert (log[1].value, log[-1].value, offsets(log)) == (b"value 1", b"value 2", [0, 1, 2])
+
+
+def test_until_may_be_a_float(writer, readable):
+    fill(writer, 4)
+    assert [len(list(readable.read(0, until))) for until in (2.0, 2.5, float("inf"))] == [2, 3, 4]
