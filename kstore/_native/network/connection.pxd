@@ -12,6 +12,8 @@ cdef class Request:
     cdef readonly object buffer
     cdef readonly Py_ssize_t position
     cdef readonly Py_ssize_t limit
+    # Bytes of header and body.
+    cdef Py_ssize_t size
     # Called if the connection closes before the response is sent.
     cdef public object on_gone
     # Gets the response instead of the connection (see `with_body`).
@@ -93,6 +95,9 @@ cdef class Connection(BufferOwner):
     cdef bint warmed
     # A request has to be complete before the next one is handled.
     cdef bint muted
+    # The timer that ends a pause, or None, and the time of that end.
+    cdef object pause_timer
+    cdef long long pause_end_ns
 
     # A TlsStream or None. It has no C type, so that a broker without TLS does not load its module.
     cdef object tls
@@ -100,6 +105,7 @@ cdef class Connection(BufferOwner):
     cdef bint decrypting
     cdef public object on_token
 
+    cpdef int pause(self, int delay_ms) except -1
     cdef int receive(self) except -2
     cdef Py_ssize_t next_capacity(self)
     cdef Py_ssize_t frame_length(self)

@@ -130,6 +130,9 @@ class Connection(BufferOwner):
         """Dispatches no further request until `unmute`. The buffer of the current request does not change."""
 
     def unmute(self) -> None: ...
+    def pause(self, delay_ms: int) -> None:
+        """Dispatches no further request for this time. `unmute` and a shorter pause do not end it."""
+
     def release_idle(self) -> bool:
         """Frees the receive buffer if nothing was received since the last call.
 

@@ -107,6 +107,7 @@ cdef class Request:
         copy.started_ns = now_ns()
         copy.buffer = bytearray(body)
         copy.limit = len(body)
+        copy.size = self.size
         copy.on_response = on_response
         return copy
 
@@ -245,6 +246,9 @@ cdef class Connection(BufferOwner):
         if self.writing:
             self.loop.remove_writer(self.fd)
         self.reading = self.writing = False
+        if self.pause_timer is not None:
+            self.pause_timer.cancel()
+            self.pause_timer = None
         if self.tls is not None:
             self.tls.close()
         # OpenSSL's memory and an unfinished login must not wait for the garbage collector.
@@ -268,6 +272,21 @@ cdef class Connection(BufferOwner):
         self.muted = False
         if not self.closed:
             self.resume_soon()
+
+    cpdef int pause(self, int delay_ms) except -1:
+        """Handles no further request for this time, whether the connection is muted or not. Responses are sent."""
+        cdef long long end_ns = now_ns() + delay_ms * 1000000LL
+        if self.closed or end_ns <= self.pause_end_ns:
+            return 0
+        if self.pause_timer is not None:
+            self.pause_timer.cancel()
+        self.pause_end_ns = end_ns
+        self.pause_timer = self.loop.call_later(delay_ms / 1000.0, self.end_pause)
+        return 0
+
+    def end_pause(self):
+        self.pause_timer, self.pause_end_ns = None, 0
+        self.resume_soon()
 
     def release_idle(self):
         """Frees the receive buffer if no bytes arrived since the last call. True if it contains a part of a frame."""
@@ -523,6 +542,7 @@ cdef class Connection(BufferOwner):
         request.buffer = self.inbuf
         request.position = header.body_position
         request.limit = limit
+        request.size = limit - position
         return request
 
     cdef object describe_length(self, Py_ssize_t length):
@@ -540,8 +560,10 @@ cdef class Connection(BufferOwner):
     # Answering
 
     cdef bint is_full(self):
-        """True if no further request may be handled: the connection is muted, or too many responses are unsent."""
-        return self.muted or self.out_size + self.pending_size > MAX_QUEUED or len(self.pending) >= MAX_PENDING
+        """True if no further request may be handled: muted, paused, or too many responses are unsent."""
+        if self.muted or self.pause_timer is not None:
+            return True
+        return self.out_size + self.pending_size > MAX_QUEUED or len(self.pending) >= MAX_PENDING
 
     cdef void queue(self, object answer):
         if answer is None:

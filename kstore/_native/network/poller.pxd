@@ -17,6 +17,7 @@ cdef class Poller:
     cdef object loop
     cdef Turns turns
     cdef readonly object call_soon
+    cdef readonly object call_later
     cdef readonly object run_in_executor
     # Callbacks by descriptor.
     cdef dict readers

@@ -37,6 +37,7 @@ cdef class Poller:
         self.loop = loop
         self.turns = turns
         self.call_soon = loop.call_soon
+        self.call_later = loop.call_later
         self.run_in_executor = loop.run_in_executor
         self.readers = {}
         self.writers = {}

@@ -612,3 +612,31 @@ def test_a_client_that_does_not_read_is_not_waited_for_by_us():
     client.turn(2)
     assert not client.connection.is_waited_for
     client.close()
+
+
+def test_paused_connection_responds_but_handles_no_further_request(connect):
+    def pause_after_the_first(request):
+        if request.correlation_id == 1:
+            request.connection.pause(3_600_000)
+            request.connection.pause(1)
+            request.connection.unmute()
+        return answer(request.correlation_id)
+
+    client = connect(dispatch=pause_after_the_first)
+    client.send(frame(1) + frame(2))
+    assert client.receive() == answer(1)
+    client.loop.call_later(0.005, client.loop.stop)
+    client.loop.run_forever()
+    assert client.receive() == b""
+
+
+def test_end_of_a_pause_does_not_unmute(connect):
+    client = connect()
+    client.connection.mute()
+    client.connection.pause(1)
+    client.send(frame(1))
+    client.loop.call_later(0.005, client.loop.stop)
+    client.loop.run_forever()
+    assert client.receive() == b""
+    client.connection.unmute()
+    assert client.receive() == answer(1)
