@@ -159,3 +159,16 @@ def test_one_cold_page_in_the_middle_of_a_slice_is_noticed(cold_path: Path) -> N
     assert log.slice(hole + 4096, 1 << 20).is_cached()
     log.slice(0, 1 << 20).warm(0, 1 << 20)
     assert log.slice(0, 1 << 20).is_cached()
+
+
+def test_torn_batch_of_a_slice_is_found_after_a_warmup(cold_path: Path) -> None:
+    data = make_batch(3)
+    log = FileRecords(cold_path / "torn.log", writable=True, create=True)
+    for _ in range(2000):
+        log.append(data)
+    piece = log.slice(len(data), 1500 * len(data) - 1)
+    evict_file(cold_path / "torn.log")
+    with nothing_read_by_this_thread(), pytest.raises(NotCachedError) as refused:
+        piece.whole_batches(wait=False)
+    refused.value.warmup()
+    assert piece.whole_batches(wait=False).size == 1499 * len(data)

@@ -134,5 +134,11 @@ class FileSlice:
     def batch_headers(self, *, wait: bool = True) -> Iterator[BatchHeader]:
         """The headers of its batches, without an incomplete one at the end."""
 
+    def whole_batches(self, *, wait: bool = True) -> FileSlice:
+        """The slice without an incomplete batch at its end. A slice with unreadable headers stays as it is.
+
+        Without `wait` it raises NotCachedError.
+        """
+
     def fileno(self) -> int: ...
     def __len__(self) -> int: ...

@@ -16,6 +16,7 @@ from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.storage.file cimport FileHandle, open_handle, read_bytes
 from kstore._native.libkstore cimport (
     KS_BATCH_HEADER_SIZE,
+    KS_ENOTCACHED,
     ks_file_append,
     ks_file_is_cached,
     ks_file_preallocate,
@@ -25,6 +26,7 @@ from kstore._native.libkstore cimport (
     ks_file_truncate,
     ks_found,
     ks_walk,
+    ks_walk_next,
     ks_walk_start,
     ks_walk_to_largest_timestamp,
     ks_walk_to_offset,
@@ -365,6 +367,25 @@ cdef class FileSlice:
         iterator._path = self.path
         ks_walk_start(&iterator._walk, self._handle.fd, self.position, self.position + self.size, wait)
         return iterator
+
+    def whole_batches(self, *, bint wait=True):
+        cdef const uint8_t *header
+        cdef ks_walk walk
+        cdef int64_t status = 1
+        ks_walk_start(&walk, self._handle.fd, self.position, self.position + self.size, wait)
+        with nogil:
+            while status > 0:
+                status = ks_walk_next(&walk, &header)
+        if status == KS_ENOTCACHED:
+            error = walk_error(status, self.path, walk.next)
+            error.warmup = self.whole_batches
+            raise error
+        if status < 0:
+            return self
+        cdef FileSlice piece = FileSlice.__new__(FileSlice)
+        piece._handle, piece.path = self._handle, self.path
+        piece.position, piece.size = self.position, walk.next - self.position
+        return piece
 
     def fileno(self):
         return self._handle.fd
