@@ -142,10 +142,8 @@ def versions(lowest: int, highest: int) -> str:
 
 def api_note(key: int) -> str:
     name = api_name(key)
-    if "DelegationToken" in name or name.startswith("ConsumerGroup") or name == "AlterClientQuotas":
+    if "DelegationToken" in name or name.startswith("ConsumerGroup"):
         return "always refused"
-    if name == "DescribeClientQuotas":
-        return "quotas have no effect"
     return "not in a cluster" if key in KRAFT_APIS else ""
 
 

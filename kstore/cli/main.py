@@ -6,14 +6,14 @@ import sys
 from collections.abc import Sequence
 from typing import TextIO
 
-from kstore.cli import cluster, completion_command, consume, groups, log, produce, topics, transactions
+from kstore.cli import cluster, completion_command, consume, groups, log, produce, quotas, topics, transactions
 from kstore.cli.access import acls, certs, users
 from kstore.cli.arguments import Parser
 from kstore.cli.completion import complete_if_asked
 from kstore.cli.errors import CommandError
 from kstore.cli.output import one_line
 
-GROUPS = (topics, produce, consume, groups, transactions, cluster, acls, users, certs, log, completion_command)
+GROUPS = (topics, produce, consume, groups, transactions, cluster, acls, users, quotas, certs, log, completion_command)
 FAILED, USAGE = 1, 2
 SIGNAL_STATUS = 128  # plus the signal's number, like a shell's status of a process that a signal ended
 

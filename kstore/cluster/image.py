@@ -104,8 +104,8 @@ class ClusterImage(NamedTuple):
     configs: Mapping[tuple[int, str], Mapping[str, str]] = {}
     features: Mapping[str, int] = {}
     next_producer_id: int = 0
-    # Entity -> encoded records: ACLs and users, which `access/records.py` decodes, and records that kstore does not use
-    # (registrations, quotas, tokens). Snapshots must have those too, for a later start of Kafka.
+    # Entity -> encoded records: ACLs, users and quotas, which `access` and `quotas` decode, and records that kstore
+    # does not use (registrations, tokens). Snapshots must have those too, for a later start of Kafka.
     kept: Mapping[tuple[Hashable, ...], tuple[bytes, ...]] = {}
     # Live brokers and the active controller, in a cluster with ZooKeeper.
     brokers: Mapping[int, BrokerImage] = {}

@@ -20,8 +20,8 @@ from kstore.cluster.image import (
 from kstore.cluster.stored_config import exact_value, is_portable, make_portable
 from kstore.errors import CorruptRecordError, InvalidRequestError
 from kstore.protocol.messages import metadata_records as kinds
-from kstore.protocol.messages.metadata_records import encode_record
-from kstore.protocol.schema import Message, MessageStruct
+from kstore.protocol.messages.metadata_records import decode_record, encode_record
+from kstore.protocol.schema import Message, MessageKind, MessageStruct
 
 # Kafka 3.9 and 4.x support 3.9-IV0. 4.3-IV0 is the newest version whose records kstore knows (MetadataVersion.java).
 METADATA_VERSION_39 = 21
@@ -324,6 +324,14 @@ KEPT: dict[int, tuple[Callable[[MessageStruct], Entity], KeptEffect]] = {
     kinds.RemoveAccessControlEntryRecord.api_key: (lambda record: ("acl", record.id), KeptEffect.REMOVES),
     kinds.ZkMigrationStateRecord.api_key: (lambda record: ("zookeeper migration",), KeptEffect.REPLACES),
 }
+
+
+def kept_records(image: ClusterImage, wanted_kind: str, record_type: type[MessageKind]) -> Iterator[MessageKind]:
+    """Decodes the kept records of one kind of entity."""
+    for (kind, *_), values in image.kept.items():
+        if kind == wanted_kind:
+            records = (decode_record(value).message for value in values)
+            yield from (record for record in records if isinstance(record, record_type))
 
 
 def image_values(image: ClusterImage) -> Iterator[bytes]:

@@ -39,6 +39,7 @@ from kstore.server.groups.group_coordinator import GroupCoordinator
 from kstore.server.lazy_threads import LazyThreads
 from kstore.server.log_dir_moves.log_dir_moves import LogDirMoves
 from kstore.server.network.listener import Listeners
+from kstore.server.quotas.loading import load_quotas
 from kstore.server.requests.cold_reads import ColdReads
 from kstore.server.requests.disk_threads import DiskThreads
 from kstore.server.requests.effect_dispatcher import EffectDispatcher
@@ -119,6 +120,7 @@ class App:
                 check.run()
                 check.complete()
             await load_access(context)
+            context.quotas, context.quota_store = await load_quotas(context, context.cluster)
             dispatch = self._new_dispatcher(context)
             if context.cluster is not None:
                 dispatch = context.cluster.first_metadata.before(dispatch)

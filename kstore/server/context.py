@@ -5,6 +5,8 @@ from typing import TYPE_CHECKING
 from kstore.server.access.authorizer import Authorizer
 from kstore.server.access.stores import UserStore
 from kstore.server.core_context import CoreContext
+from kstore.server.quotas.client_quotas import ClientQuotas
+from kstore.server.quotas.store import QuotaStore
 
 if TYPE_CHECKING:
     # A single broker never loads the modules of a cluster.
@@ -15,13 +17,15 @@ if TYPE_CHECKING:
 
 
 class Context(CoreContext):
-    __slots__ = ("authorizer", "cluster", "groups", "log_dir_moves", "transactions", "users")
+    __slots__ = ("authorizer", "cluster", "groups", "log_dir_moves", "quota_store", "quotas", "transactions", "users")
 
     authorizer: Authorizer
     # None for a single broker.
     cluster: "ClusterMember | None"
     groups: "GroupCoordinator"
     log_dir_moves: "LogDirMoves"
+    quota_store: QuotaStore
+    quotas: ClientQuotas
     transactions: "TransactionCoordinator"
     users: UserStore
 

@@ -96,7 +96,7 @@ class Ephemeral(TopicHelpers):
         restore_snapshot(self._nodes, snapshot)
 
     def reset(self) -> None:
-        """Removes all faults, topics, groups, transactions, ACLs and changes of the configuration."""
+        """Removes all faults, topics, groups, transactions, ACLs, quotas and changes of the configuration."""
         self.faults.clear()
         self.restore(self._empty)
 

@@ -7,6 +7,7 @@ from kstore._native.network.connection cimport Request
 from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.requests.fetch_session cimport FetchContext, FetchPartition, FetchSessions, Session
 from kstore._native.requests.purgatory cimport FetchPurgatory
+from kstore._native.requests.quotas cimport ByteCounter, ByteQuotas
 from kstore._native.requests.turn_changes cimport TurnChanges
 
 
@@ -17,6 +18,7 @@ cdef class FetchHandlerCore:
     cdef object clock
     cdef FetchSessions sessions
     cdef TurnChanges changes
+    cdef ByteQuotas quotas
     cdef RecentRecords recent
     cdef bint has_authorizer
     # The configuration and the listener of the last accepted fetch of a follower.
@@ -84,6 +86,9 @@ cdef class Fetch:
 cdef class ConsumerFetch(Fetch):
     cdef object selector
     cdef object allowed_topic
+    cdef bint has_quota
+
+    cdef object respond_within_quota(self, ByteCounter counter)
 
 
 cdef class FollowerFetch(Fetch):

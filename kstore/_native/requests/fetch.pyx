@@ -7,7 +7,8 @@ again. `Fetch` has the common steps. `ConsumerFetch` and `FollowerFetch` have th
 
 cimport cython
 from cpython.bytearray cimport PyByteArray_AS_STRING
-from libc.stdint cimport int32_t, int64_t
+from cpython.bytes cimport PyBytes_AS_STRING
+from libc.stdint cimport int32_t, int64_t, uint8_t
 
 from kstore._native.buffer cimport bytes_ptr
 from kstore._native.codec.produce_fetch cimport (
@@ -17,12 +18,14 @@ from kstore._native.codec.produce_fetch cimport (
     encode_fetch_response,
     read_fetch,
 )
+from kstore._native.libkstore cimport ks_frame_claim
 from kstore._native.log.log cimport FetchData, LogCore
 from kstore._native.log.recent_records cimport RecentRecords
 from kstore._native.network.connection cimport Request
 from kstore._native.replica.leader cimport LeaderCore, ReplicaState
 from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.requests.fetch_session cimport FetchContext, FetchPartition
+from kstore._native.requests.quotas cimport ByteCounter, Limit
 from kstore._native.requests.traffic cimport TopicTraffic
 
 from kstore._native.batches.batch import ZSTD
@@ -52,6 +55,7 @@ cdef class FetchHandlerCore:
         self.clock = context.clock
         self.sessions = context.fetch_sessions
         self.changes = context.deliver
+        self.quotas = context.quotas.fetch
         self.recent = RecentRecords()
         self.has_authorizer = context.authorizer.is_enabled
 
@@ -116,10 +120,10 @@ cdef class Fetch:
         self.fetch_context = context
         self.session = context.session
         self.max_bytes = min(<int64_t>payload.max_bytes, <int64_t>handler.context.config.fetch_max_bytes)
+        self.begin()
         # A fetch does not wait for more than it may return.
         self.min_bytes = min(<int64_t>payload.min_bytes, self.max_bytes)
         self.is_first_read = True
-        self.begin()
         self.read(False)
         if self.uncached:
             return handler.respond_when_cached(self, payload.max_wait_ms)
@@ -347,7 +351,7 @@ cdef class Fetch:
     # --- the steps in which consumers and followers differ ---
 
     cdef int begin(self) except -1:
-        """Sets `upper_bound`."""
+        """Sets `upper_bound`, and may lower `max_bytes`."""
         return 0
 
     cdef bint skip_if_idle(self, PartitionCore partition, FetchPartition wanted) except -1:
@@ -386,10 +390,52 @@ cdef class ConsumerFetch(Fetch):
     """Reads up to the high watermark or the last stable offset, from any replica (KIP-98, KIP-392)."""
 
     cdef int begin(self) except -1:
+        cdef Limit limit
         self.upper_bound = TXN_COMMITTED if self.payload.isolation_level == READ_COMMITTED else HIGH_WATERMARK
         if self.payload.rack_id:
             self.selector = self.handler.selector_for(self.request, self.payload)
+        if self.handler.quotas.is_enabled:
+            limit = self.handler.quotas.find_limit(self.request.connection.principal, self.request.client_id)
+            if limit is not None:
+                self.has_quota = True
+                self.max_bytes = min(self.max_bytes, self.handler.quotas.burst_bytes(limit))
         return 0
+
+    cdef FetchData read_log(
+        self, PartitionCore partition, FetchPartition wanted, int64_t max_bytes, bint min_one_message, bint wait
+    ):
+        cdef FetchData data = Fetch.read_log(self, partition, wanted, max_bytes, min_one_message, wait)
+        if self.has_quota and data.size == max_bytes and type(data.records) is not bytes:
+            # The consumer would drop a torn batch and fetch it again, which can use half of its quota.
+            data.records = data.records.whole_batches(wait=wait)
+            data.size = data.records.size
+            # The log has more records, so waiting for the bytes that were cut off would gain nothing.
+            self.must_respond |= data.size < max_bytes
+        return data
+
+    cdef object respond(self):
+        cdef ByteCounter counter
+        if self.handler.quotas.is_enabled:
+            counter = self.handler.quotas.find_counter(self.request.connection.principal, self.request.client_id)
+            if counter is not None:
+                return self.respond_within_quota(counter)
+        return Fetch.respond(self)
+
+    cdef object respond_within_quota(self, ByteCounter counter):
+        """The response, or an empty one with the delay if the records would exceed the quota.
+
+        An empty response does not count. It creates no session, and an existing one remembers nothing as sent.
+        """
+        cdef list parts
+        # A single batch may be larger than a burst. In Kafka the consumer then never gets it.
+        cdef int32_t delay_ms = counter.delay_ms(min(self.size, self.handler.quotas.burst_bytes(counter.limit)))
+        if delay_ms == 0 or (self.size == 0 and self.handler.is_log_end_query(self.request, self.results)):
+            parts = Fetch.respond(self)
+            counter.add(ks_frame_claim(<const uint8_t *>PyBytes_AS_STRING(parts[0])))
+            return parts
+        counter.throttle(self.request, delay_ms)
+        session_id = NO_SESSION if self.session is None else self.session.id
+        return encode_fetch_response(self.request.correlation_id, self.request.api_version, delay_ms, 0, session_id, [])
 
     cdef bint skip_if_idle(self, PartitionCore partition, FetchPartition wanted) except -1:
         cdef LogCore log = partition.log

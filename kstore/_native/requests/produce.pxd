@@ -4,6 +4,7 @@ from kstore._native.codec.produce_fetch cimport ProducePayload, ProduceResult
 from kstore._native.log.log cimport LogAppendInfo
 from kstore._native.network.connection cimport Request
 from kstore._native.replica.partition cimport PartitionCore
+from kstore._native.requests.quotas cimport ByteQuotas
 from kstore._native.requests.turn_changes cimport TurnChanges
 
 
@@ -13,6 +14,7 @@ cdef class ProduceHandler:
     cdef object clock
     cdef object traffic
     cdef TurnChanges changes
+    cdef ByteQuotas quotas
     # The refused batches that later ones have to wait for (rule refused-batch-first).
     cdef object refused
     cdef object internal_topics
@@ -39,6 +41,7 @@ cdef class ProduceCore:
     # (topic, list of ProduceResult)
     cdef readonly list topics
     cdef public bint has_failed
+    cdef int32_t throttle_time_ms
     # The response waits until these records are committed and flushed. `unflushed` is None if there are none.
     cdef readonly dict uncommitted
     cdef readonly dict unflushed

@@ -74,6 +74,7 @@ cdef class ProduceHandler:
         self.clock = context.clock
         self.traffic = context.traffic
         self.changes = context.deliver
+        self.quotas = context.quotas.produce
         self.refused = context.replicas.refused_batches.waiting
         self.has_authorizer = context.authorizer.is_enabled
         self.internal_topics = internal_topics
@@ -90,6 +91,9 @@ cdef class ProduceHandler:
         operation.buffer = request.buffer
         operation.topics = []
         operation.uncommitted = {}
+        if self.quotas.is_enabled:
+            # Counted now and not with the response, because later requests do not wait for that response.
+            operation.throttle_time_ms = self.quotas.charge(request)
         if self.has_authorizer:
             operation.denials = operation.find_denials()
         return operation.start()
@@ -265,4 +269,6 @@ cdef class ProduceCore:
         if errors:
             self.fail_partitions(errors)
         endpoints = self.add_leader_hints() if self.has_failed else ()
-        return encode_produce_response(self.request.correlation_id, self.request.api_version, self.topics, 0, endpoints)
+        return encode_produce_response(
+            self.request.correlation_id, self.request.api_version, self.topics, self.throttle_time_ms, endpoints
+        )

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from kstore.cluster.access.acl import Acl, Operation, Pattern, PatternType, Permission, ResourceType
 from kstore.cluster.access.users import MECHANISM_IDS, MECHANISMS, CredentialChanges, Credentials, check_changes
 from kstore.cluster.image import ClusterImage
+from kstore.cluster.records import kept_records
 from kstore.errors import UnsupportedVersionError
 from kstore.model import JsonObject
 from kstore.protocol.messages.metadata_records import (
@@ -16,7 +17,7 @@ from kstore.protocol.messages.metadata_records import (
     UserScramCredentialRecord,
     decode_record,
 )
-from kstore.protocol.schema import Message, MessageKind, MessageStruct
+from kstore.protocol.schema import Message, MessageStruct
 from kstore.security.scram_credential import ScramCredential
 
 SCRAM_FROM = 11  # metadata.version 3.5-IV2
@@ -26,7 +27,7 @@ def stored_acls(image: ClusterImage) -> Iterator[tuple[bytes, Acl]]:
     """Each ACL with the id of its record."""
     return (
         (record.id, acl_from_fields(record, record.pattern_type))
-        for record in _kept_records(image, "acl", AccessControlEntryRecord)
+        for record in kept_records(image, "acl", AccessControlEntryRecord)
     )
 
 
@@ -60,7 +61,7 @@ def acl_record(record_id: bytes, acl: Acl) -> Message:
 def stored_users(image: ClusterImage) -> dict[str, Credentials]:
     return {
         record.name: stored_credentials(image, record.name)
-        for record in _kept_records(image, "scram", UserScramCredentialRecord)
+        for record in kept_records(image, "scram", UserScramCredentialRecord)
     }
 
 
@@ -87,10 +88,3 @@ def credential_records(image: ClusterImage, user: str, changes: CredentialChange
         else UserScramCredentialRecord(name=user, mechanism=MECHANISM_IDS[mechanism], **credential._asdict())
         for mechanism, credential in changes.items()
     ]
-
-
-def _kept_records(image: ClusterImage, wanted_kind: str, record_type: type[MessageKind]) -> Iterator[MessageKind]:
-    for (kind, *_), values in image.kept.items():
-        if kind == wanted_kind:
-            records = (decode_record(value).message for value in values)
-            yield from (record for record in records if isinstance(record, record_type))

@@ -2,7 +2,7 @@
 
     /config/users/alice   {"version":1,"config":{"SCRAM-SHA-512":"salt=...,stored_key=...,server_key=...,iterations=N"}}
 
-Other keys of a user, such as Kafka's quotas, are kept. Error messages never quote the content of these znodes.
+Other keys of a user, such as quotas, are kept. Error messages never quote the content of these znodes.
 """
 
 from base64 import b64decode, b64encode
@@ -33,7 +33,7 @@ class UserZnodes:
         """Reads the credentials of a user. Raises CorruptMetadataError."""
         path = f"/config/{_entity(user)}"
         znode = None if user in INVALID_NAMES else await self._session.get(path)
-        config = _parse_config(path, znode.data if znode else b"")
+        config = parse_secret_config(path, znode.data if znode else b"")
         return {name: parse_credential(path, config[name]) for name in MECHANISM_IDS if name in config}
 
     async def change(self, user: str, changes: CredentialChanges) -> None:
@@ -43,7 +43,7 @@ class UserZnodes:
         path = f"/config/{_entity(user)}"
 
         def changed(data: bytes) -> bytes:
-            config = _parse_config(path, data)
+            config = parse_secret_config(path, data)
             check_changes(user, changes, config)
             kept = {key: value for key, value in config.items() if key not in changes}
             return znodes.config_json(kept | {key: format_credential(new) for key, new in changes.items() if new})
@@ -74,11 +74,16 @@ def parse_credential(path: str, text: str) -> ScramCredential:
 
 
 def _entity(user: str) -> str:
+    return f"users/{encode_name(user)}"
+
+
+def encode_name(name: str) -> str:
     # Encode the tilde too, as Java's URLEncoder does.
-    return "users/" + quote(user, safe="").replace("~", "%7E")
+    return quote(name, safe="").replace("~", "%7E")
 
 
-def _parse_config(path: str, data: bytes) -> dict[str, str]:
+def parse_secret_config(path: str, data: bytes) -> dict[str, str]:
+    """Raises a CorruptMetadataError that does not quote the znode."""
     try:
         # The znode is empty if it is only the parent of quotas for client ids.
         return znodes.parse_config(path, data) if data else {}

@@ -23,7 +23,7 @@ REASONS = {
     "plugins": "kstore cannot load Java classes",
     "purgatory": "waiting requests are forgotten when they are answered",
     "quorum": "this broker is its own controller and the only voter",
-    "quotas": "kstore has no quotas yet",
+    "quotas": "the only quotas of kstore are byte rates",
     "replication": "kstore does not do this between brokers yet",
     "tiers": "kstore has no remote storage",
     "tokens": "kstore has no delegation tokens",
@@ -130,6 +130,8 @@ process.roles list '' ro broker|controller
 producer.id.expiration.check.interval.ms int 600000 ro,i 1..
 producer.id.expiration.ms int 86400000 cluster 1..
 queued.max.request.bytes long -1 ro
+quota.window.num int 11 ro 1..
+quota.window.size.seconds int 1 ro 1..
 replica.alter.log.dirs.io.max.bytes.per.second long 9223372036854775807 cluster 1..
 replica.fetch.backoff.ms int 1000 ro 0..
 replica.fetch.max.bytes int 1048576 ro 0..
@@ -310,6 +312,7 @@ share.fetch.purgatory.purge.interval.requests int 1000 ro,4
 """,
     "plugins": """
 alter.config.policy.class.name class - ro
+client.quota.callback.class class - ro
 create.topic.policy.class.name class - ro
 """,
     "purgatory": """
@@ -350,11 +353,8 @@ server.max.startup.time.ms long 9223372036854775807 ro,i 0..
 unclean.leader.election.interval.ms long 300000 ro,i 1..
 """,
     "quotas": """
-client.quota.callback.class class - ro
 controller.quota.window.num int 11 ro 1..
 controller.quota.window.size.seconds int 1 ro 1..
-quota.window.num int 11 ro 1..
-quota.window.size.seconds int 1 ro 1..
 """,
     "cluster": """
 auto.leader.rebalance.enable boolean true ro

@@ -45,8 +45,8 @@ GONE = {
     "advertised.port": "write advertised.listeners=PLAINTEXT://HOST:{value}",
     "host.name": "write listeners=PLAINTEXT://{value}:9092",
     "port": "write listeners=PLAINTEXT://:{value}",
-    "quota.consumer.default": "kafka-configs.sh sets quotas, and kstore has none yet",
-    "quota.producer.default": "kafka-configs.sh sets quotas, and kstore has none yet",
+    "quota.consumer.default": "run kstore quotas set --default-client-id --consumer-byte-rate {value}",
+    "quota.producer.default": "run kstore quotas set --default-client-id --producer-byte-rate {value}",
     "replica.lag.max.messages": "write replica.lag.time.max.ms=30000",
 }
 

@@ -116,6 +116,13 @@ class FetchHandler(FetchHandlerCore):
         if response is not PENDING:
             fetch.request.complete(response)
 
+    # --- quotas of clients ---
+
+    def is_log_end_query(self, request: Request, results: list[tuple[FetchPartition, FetchResult]]) -> bool:
+        """True if the controller asks for the last epochs of logs. It has no quota, because an election waits."""
+        is_query = bool(results) and all(wanted.fetch_offset == BEYOND_LOG_END for wanted, _ in results)
+        return is_query and may_be_from_broker(self.context, request)
+
     # --- throttles (KIP-73) ---
 
     def is_throttled(self, partition: Partition, replica_id: int) -> bool:

@@ -19,6 +19,7 @@ from kstore._native.durations import Durations
 from kstore.protocol.api_keys import api_name
 from kstore.server.context import Context
 from kstore.server.metrics.group_metrics import count_groups, describe_groups
+from kstore.server.metrics.quota_metrics import copy_usage, describe_usage
 from kstore.server.metrics.replication_metrics import gauge, replication_metrics
 from kstore.server.metrics.transaction_metrics import copy_transactions, describe_transactions, partition_transactions
 from kstore.server.network.listener import Listeners
@@ -52,7 +53,12 @@ def collect(context: Context, listeners: Listeners) -> Iterable[Metric]:
         from kstore.server.metrics.authentication_metrics import authentication_metrics
 
         told += authentication_metrics(listeners.authenticator, context.clock.now_ms())
-    return chain(told, describe_groups(count_groups(context)), describe_transactions(copy_transactions(context)))
+    return chain(
+        told,
+        describe_groups(count_groups(context)),
+        describe_transactions(copy_transactions(context)),
+        describe_usage(copy_usage(context)),
+    )
 
 
 def traffic(context: Context) -> Iterator[Metric]:

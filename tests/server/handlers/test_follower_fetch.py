@@ -28,6 +28,7 @@ from kstore.replica.read_replica import RACK_AWARE_SELECTOR
 from kstore.server.access.authorizer import Authorizer
 from kstore.server.background_tasks import Tasks
 from kstore.server.handlers import fetch
+from kstore.server.quotas.client_quotas import ClientQuotas
 from kstore.server.requests.effect_dispatcher import EffectDispatcher
 from kstore.server.requests.fetch_session import EVICTION_MS, FetchSessionCache
 from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
@@ -92,6 +93,7 @@ class Leader:
             authorizer=Authorizer(),
             fetch_sessions=self.sessions,
             node_id=1,
+            quotas=ClientQuotas(self.clock, windows=11, window_ms=1000),
             replicas=self.replicas,
             traffic=Traffic(),
             topics=SimpleNamespace(name_of={ID: "orders"}.get, image=ClusterImage()),

@@ -42,12 +42,8 @@ def test_each_list_of_a_request_is_refused(client, version):
     assert [each.error_code for each in answer.filter_results] == [SECURITY_DISABLED] * 2
 
 
-def test_quotas_and_credentials_without_a_mechanism_are_refused(client):
-    quotas, credentials = schema(49)[0], schema(51)[0]
-    entity = [quotas.EntityData(entity_type="user", entity_name="ada")]
-    for version in range(2):
-        (entry,) = client.ask(quotas(entries=[quotas.EntryData(entity=entity)]), version).entries
-        assert (entry.error_code, entry.entity[0].entity_name) == (UNSUPPORTED, "ada")
+def test_credentials_without_a_mechanism_are_refused(client):
+    credentials = schema(51)[0]
     changes = credentials(
         deletions=[credentials.ScramCredentialDeletion(name="ada")],
         upsertions=[credentials.ScramCredentialUpsertion(name=name) for name in ("ada", "bob")],

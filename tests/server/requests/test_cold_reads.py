@@ -13,6 +13,7 @@ from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 from kstore.server.requests import cold_reads
 from tests.fix_broker import Broker, Client, StartBroker, batch, fetch_request, records_in
 from tests.fix_cold import bytes_read, evict
+from tests.server.quotas.requests import set_quota
 
 NONE, UNKNOWN_TOPIC = 0, 3
 BATCHES = 100
@@ -244,3 +245,10 @@ def test_a_broker_stops_while_a_thread_waits_for_the_disk(broker: Broker, gate: 
     threading.Timer(0.05, gate.is_open.set).start()
     broker.stop()
     assert gate.passed == 1
+
+
+def test_consumer_with_a_quota_gets_whole_batches_from_the_disk(broker: Broker) -> None:
+    client = filled(broker)
+    set_quota(client, "client-id", consumer_byte_rate=1e9)
+    size = len(batch(VALUE))
+    assert len(client.fetch("old", 0, partition_max_bytes=25 * size + 100).records) == 25 * size

@@ -1,0 +1,1 @@
+"""Quotas of clients, as they are stored. Files in dependency order: entity, keys, records."""
