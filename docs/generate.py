@@ -142,7 +142,7 @@ def versions(lowest: int, highest: int) -> str:
 
 def api_note(key: int) -> str:
     name = api_name(key)
-    if "DelegationToken" in name or name.startswith("ConsumerGroup"):
+    if "DelegationToken" in name:
         return "always refused"
     return "not in a cluster" if key in KRAFT_APIS else ""
 

@@ -548,6 +548,26 @@ class FetchSessionTopicIdError(RetriableError):
     code = 106
 
 
+class FencedMemberEpochError(KafkaError):
+    """The member has to give up its partitions and join again."""
+
+    code = 110
+
+
+class UnreleasedInstanceIdError(KafkaError):
+    code = 111
+
+
+class UnsupportedAssignorError(KafkaError):
+    code = 112
+
+
+class StaleMemberEpochError(KafkaError):
+    """The member repeats the request with the epoch of its next heartbeat."""
+
+    code = 113
+
+
 class MismatchedEndpointTypeError(KafkaError):
     code = 114
 

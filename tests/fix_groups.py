@@ -10,9 +10,11 @@ unless a test holds them or lets them fail.
 from collections.abc import Sequence
 from typing import Any
 
-from kstore.coordinator.group.config import GroupConfig
+from kstore.coordinator.group.config import GroupConfig, Timing
+from kstore.coordinator.group.decision_context import Metadata
 from kstore.coordinator.group.requests import (
     CommitRequest,
+    HeartbeatRequest,
     JoinRequest,
     LeavingMember,
     OffsetToCommit,
@@ -20,8 +22,9 @@ from kstore.coordinator.group.requests import (
 )
 from kstore.coordinator.group.results import Decision, JoinResult, SyncResult
 from kstore.coordinator.group.shard import GroupShard
+from kstore.coordinator.group.topics import Topic, Topics
 from kstore.coordinator.writes import Record, Write
-from kstore.errors import KafkaError
+from kstore.errors import KafkaError, RequestTimedOutError
 
 START_MS = 1_700_000_000_000
 DELAY_MS = GroupConfig().initial_rebalance_delay_ms
@@ -36,22 +39,44 @@ def subscription(*topics: str, version: int = 0) -> bytes:
     return version.to_bytes(2) + len(topics).to_bytes(4) + names + b"\xff\xff\xff\xff"
 
 
+class FakeMetadata(Metadata):
+    """The id of a topic is its name, padded to 16 bytes."""
+
+    def __init__(self) -> None:
+        self._topics = Topics({})
+        self.times = Timing(assignment_interval_ms=0)
+
+    def set_topics(self, **partition_counts: int) -> None:
+        self._topics = Topics({name: Topic(topic_id(name), count) for name, count in partition_counts.items()})
+
+    def topics(self) -> Topics:
+        return self._topics
+
+    def timing(self, group_id: str) -> Timing:
+        return self.times
+
+
+def topic_id(name: str) -> bytes:
+    return name.encode().ljust(16)
+
+
 class Coordinator:
     def __init__(self, config: GroupConfig | None = None) -> None:
         self.config = config or GroupConfig()
         self.now_ms = START_MS
         self.log: list[tuple[int, Record]] = []  # (base offset of the batch, record)
-        self.end_offset = 0
+        self.end_offset = self.committed_offset = 0
         self.responses: dict[str, Any] = {}
         self.tickets: list[str] = []
         self.hold_writes = False
         self.held_writes: list[Write] = []
         self.ids = 0
+        self.metadata = FakeMetadata()
         self.shard = self._new_shard()
         self.apply(self.shard.finish_loading(self.now_ms))
 
     def _new_shard(self) -> GroupShard:
-        return GroupShard(0, self.config, new_id=self._new_id)
+        return GroupShard(0, self.config, self.metadata, new_id=self._new_id)
 
     def _new_id(self) -> str:
         self.ids += 1
@@ -76,13 +101,42 @@ class Coordinator:
 
     def commit_next_write(self) -> None:
         write = self.held_writes.pop(0)
+        if (base_offset := self._append(write)) is not None:
+            self.committed_offset = self.end_offset
+            self.apply(self.shard.on_committed(write, base_offset=base_offset, monotonic_ms=self.now_ms))
+
+    def time_out_next_write(self) -> None:
+        """The write is appended, but not committed in time."""
+        write = self.held_writes.pop(0)
+        if self._append(write) is not None:
+            self.apply(self.shard.on_append_failed(write, RequestTimedOutError("late"), self.now_ms))
+
+    def fail_next_write(self, error: KafkaError) -> None:
+        """The log refuses the write."""
+        self._refuse(self.held_writes.pop(0), error)
+
+    def _append(self, write: Write) -> int | None:
+        try:
+            write.check()
+        except KafkaError as error:
+            self._refuse(write, error)
+            return None
         base_offset = self.end_offset
         self.log += [(base_offset, record) for record in write.records]
         self.end_offset += len(write.records)
-        self.apply(self.shard.on_committed(write, base_offset=base_offset, monotonic_ms=self.now_ms))
+        return base_offset
 
-    def fail_next_write(self, error: KafkaError) -> None:
-        self.apply(self.shard.on_append_failed(self.held_writes.pop(0), error, self.now_ms))
+    def _refuse(self, write: Write, error: KafkaError) -> None:
+        write.refuse()
+        self.apply(self.shard.on_append_failed(write, error, self.now_ms))
+
+    def batches(self, since_offset: int = 0) -> list[str]:
+        """The record types of each batch, with x for a tombstone: `8x 7x 5x 3`."""
+        batches: dict[int, list[str]] = {}
+        for base_offset, (key, value) in self.log:
+            if base_offset >= since_offset:
+                batches.setdefault(base_offset, []).append(f"{int.from_bytes(key[:2])}{'x' * (value is None)}")
+        return [" ".join(types) for types in batches.values()]
 
     def advance(self, milliseconds: int) -> None:
         """Lets time pass and runs each deadline at its time."""
@@ -176,6 +230,12 @@ class Coordinator:
         self, member_id: str, generation_id: int, *, group_id: str = "g", group_instance_id: str | None = None
     ) -> None:
         self.shard.heartbeat(group_id, member_id, generation_id, group_instance_id, self.now_ms)
+
+    def consumer_heartbeat(self, member_id: str, member_epoch: int, *, group_id: str = "g", **fields: Any) -> str:
+        ticket = self._ticket("consumer heartbeat")
+        request = HeartbeatRequest(group_id, member_id, member_epoch, "client", "/127.0.0.1", **fields)
+        self.apply(self.shard.consumer_heartbeat(ticket, request, self.now_ms))
+        return ticket
 
     def leave(self, *members: str | LeavingMember, group_id: str = "g") -> str:
         ticket = self._ticket("leave")

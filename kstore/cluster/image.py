@@ -12,11 +12,14 @@ from kstore.model import TopicPartition
 # Resource types of configurations (ConfigResource.java).
 TOPIC_RESOURCE = 2
 BROKER_RESOURCE = 4
+GROUP_RESOURCE = 32
 
 # The feature that determines the allowed records and their versions (MetadataVersion.java).
 METADATA_VERSION = "metadata.version"
 # Level 1 allows version 1 of the records of transactions, level 2 gives each transaction an epoch (KIP-890).
 TRANSACTION_VERSION = "transaction.version"
+# Level 1 allows groups of the consumer protocol (KIP-848).
+GROUP_VERSION = "group.version"
 
 
 # Ids of security protocols in requests (SecurityProtocol.java).

@@ -47,9 +47,13 @@ class Marker(NamedTuple):
 
 class Write:
     """Records to append as one batch, or a marker. Writes are appended in order. The caller reports the outcome of each
-    to `on_committed` or `on_append_failed` of the shard. With a `producer` the batch is part of its transaction."""
+    to `on_committed` or `on_append_failed` of the shard. With a `producer` the batch is part of its transaction.
 
-    __slots__ = ("marker", "producer", "records")
+    A write without records appends nothing, and is committed when all earlier writes are. The caller calls `refuse`
+    as soon as it knows that the records are not in the log. It then also refuses a write that `follows` this one.
+    """
+
+    __slots__ = ("follows", "is_refused", "marker", "producer", "records")
 
     def __init__(
         self, records: Sequence[Record], *, producer: ProducerEpoch | None = None, marker: Marker | None = None
@@ -57,6 +61,16 @@ class Write:
         self.records = records
         self.producer = producer
         self.marker = marker
+        self.follows: Write | None = None
+        self.is_refused = False
+
+    def refuse(self) -> None:
+        self.is_refused = True
+
+    def check(self) -> None:
+        """Raises KafkaError if the write must not be appended."""
+        if self.follows is not None and self.follows.is_refused:
+            raise CoordinatorNotAvailableError("an earlier write of the same group was refused")
 
 
 def is_too_long(text: str, more_bytes: int = 0) -> bool:

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
-from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
+from kstore.cluster.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.topic_changes import TooManyRecordsError, check_size, config_records
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.config_def import ConfigKey
@@ -28,6 +28,7 @@ from kstore.server.config.dynamic_config import (
 )
 from kstore.server.config.stored_passwords import from_stored, to_stored
 from kstore.server.context import Context
+from kstore.server.groups.group_configs import GROUP_KEYS, check_group
 
 FindKey = Callable[[str], ConfigKey | None]
 
@@ -120,8 +121,14 @@ def decide_one(context: Context, image: ClusterImage, wish: Wish) -> list[Config
             after = decide_broker(context, stored, wish)
         except ConfigError as error:
             raise InvalidRequestError(str(error)) from None
+    elif wish.resource_type == GROUP_RESOURCE and context.cluster is None:
+        if not wish.name:
+            raise InvalidRequestError("groups have no common configuration; the brokers' keys are their default")
+        after = wish.after(stored, GROUP_KEYS.get)
+        check_group(after, stored, context.config)
     else:
-        raise InvalidRequestError(f"kstore configures topics (2) and brokers (4), not {wish.resource_type}")
+        kinds = "topics (2), brokers (4) and, without ZooKeeper, groups (32)"
+        raise InvalidRequestError(f"kstore configures {kinds}, not {wish.resource_type}")
     return config_records(wish.resource_type, wish.name, changes_between(stored, after))
 
 

@@ -6,7 +6,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
 from kstore._native.system_clock import SystemClock
-from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
+from kstore.cluster.image import GROUP_VERSION, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.topic_changes import delete_topics
 from kstore.embedded.closing import close_all
 from kstore.model import TopicPartition
@@ -17,7 +17,7 @@ from kstore.testing.faults.controls import Faults
 from kstore.testing.faults.dispatcher import FaultDispatcher
 from kstore.testing.faults.fault import FaultList
 from kstore.testing.node import WILDCARDS
-from kstore.testing.node_config import Config, broker_config, cluster_config
+from kstore.testing.node_config import Config, broker_config, cluster_config, of_release
 from kstore.testing.nodes import Nodes
 from kstore.testing.releases import api_versions
 from kstore.testing.snapshot import Snapshot, empty_snapshot, restore_snapshot, take_snapshot
@@ -35,6 +35,8 @@ class Ephemeral(TopicHelpers):
         self, size: int, config: Mapping[str, str], as_version: str | None, znodes: "ZnodeTree | None"
     ) -> None:
         release = None if as_version is None else api_versions(as_version)
+        if release is not None:
+            config = of_release(config, release)
         fault_list = FaultList()
         super().__init__(Nodes(size, config, znodes, lambda context: FaultDispatcher(context, fault_list, release)))
         self._empty = empty_snapshot(self._nodes)
@@ -179,7 +181,8 @@ def _address(endpoint: Endpoint) -> str:
 def _settings(image: ClusterImage) -> object:
     """The metadata that stays when all topics are deleted."""
     configs = {(kind, name): values for (kind, name), values in image.configs.items() if kind != TOPIC_RESOURCE}
-    return configs, image.features, image.kept
+    # The first group of the consumer protocol sets group.version, which changes nothing for the next test.
+    return configs, {**image.features, GROUP_VERSION: 0}, image.kept
 
 
 # Brokers run until they are closed, at the latest at exit. See `embedded/broker.py` for why this is not `atexit`.

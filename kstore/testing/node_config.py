@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 
 from kstore.errors import ConfigError
+from kstore.protocol.api_keys import CONSUMER_GROUP_HEARTBEAT
 from kstore.server.config.endpoints import PROTOCOLS, parse_endpoints
 from kstore.testing.node import BROKER_LISTENER, LOOPBACK
 
@@ -14,6 +15,10 @@ DEFAULTS = {
     "listeners": f"PLAINTEXT://{LOOPBACK}:0",
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
+    # Members of the consumer protocol learn of their partitions with their heartbeats.
+    "group.consumer.heartbeat.interval.ms": "100",
+    "group.consumer.assignment.interval.ms": "0",
+    "group.coordinator.rebalance.protocols": "classic,consumer",
     # Deleted topics must free their memory at once.
     "log.segment.delete.delay.ms": "0",
     # Records with old timestamps must not disappear at a random moment of a long session.
@@ -67,6 +72,12 @@ def cluster_config(given: Config, size: int) -> dict[str, str]:
         "listener.security.protocol.map": f"{protocols},{BROKER_LISTENER}:PLAINTEXT",
         "inter.broker.listener.name": BROKER_LISTENER,
     }
+
+
+def of_release(config: Mapping[str, str], release: Mapping[int, range]) -> dict[str, str]:
+    """The configuration for `as_version`. Releases before 4.0 list version 0 of the heartbeat, but refuse it."""
+    has_consumer_protocol = 1 in release.get(CONSUMER_GROUP_HEARTBEAT, ())
+    return dict(config) if has_consumer_protocol else {**config, "group.coordinator.rebalance.protocols": "classic"}
 
 
 def _refuse(given: Config, keys: tuple[str, ...]) -> None:

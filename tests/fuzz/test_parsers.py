@@ -28,8 +28,9 @@ from kstore.client.connection import ClientConnection
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.quorum_state import read_quorum_state
 from kstore.cluster.records import ImageBuilder
+from kstore.coordinator.group.classic.records import group_record
 from kstore.coordinator.group.config import GroupConfig
-from kstore.coordinator.group.records import OffsetAndMetadata, group_record, offset_record
+from kstore.coordinator.group.records import OffsetAndMetadata, offset_record
 from kstore.coordinator.group.shard import GroupShard
 from kstore.errors import (
     ConfigError,

@@ -13,7 +13,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 import kstore
 from kstore._native.java_hash import partition_for
 from kstore.cluster.topic_names import GROUPS_TOPIC
-from kstore.coordinator.group.records import GroupKey, StoredGroup, group_record, read_key
+from kstore.coordinator.group.classic.records import StoredGroup, group_record
+from kstore.coordinator.group.records import GroupKey, read_key
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
 from tests.judge.java import wait_until

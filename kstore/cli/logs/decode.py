@@ -82,12 +82,15 @@ def decode_control(record: Record) -> Decoded:
 def decode_group(record: Record) -> Decoded:
     """A record of `__consumer_offsets`: a committed offset or a group. Raises KafkaError."""
     from kstore.protocol.messages import group_records as kinds
+    from kstore.protocol.messages.consumer_group_records import RECORDS
 
     key = bytes(record.key or b"")
     record_type = version_of(key, "the key")
     name = kinds.record_name(record_type)
     if record_type in (0, 1):
         return decode_pair(name, kinds.OffsetCommitKey, kinds.OffsetCommitValue, record)
+    if record_type in RECORDS:
+        return decode_pair(name, *RECORDS[record_type], record)
     if record_type != 2:
         raise UnsupportedVersionError(f"{name} is not supported")
     decoded = decode_pair(name, kinds.GroupMetadataKey, kinds.GroupMetadataValue, record)

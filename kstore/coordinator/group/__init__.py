@@ -1,2 +1,5 @@
-"""The classic group protocol, in dependency order: config, requests, results, state, subscription, member, records,
-newer_groups, offsets, group, decision_context, rebalance, joining, membership, committing, cleanup, loading, shard."""
+"""Groups of consumers and their offsets. `classic` and `consumer` have the two protocols, the rest is common to both.
+
+In dependency order: config, topics, requests, results, state, records, newer_groups, offsets, group, decision_context,
+classic, consumer, committing, cleanup, loading, shard.
+"""

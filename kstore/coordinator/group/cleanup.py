@@ -14,9 +14,8 @@ from collections.abc import Collection, Iterator, Sequence
 from kstore.coordinator.group.decision_context import EXPIRY, DecisionContext, GroupWrite, commit_append_error
 from kstore.coordinator.group.group import Group
 from kstore.coordinator.group.offsets import PartitionKey
-from kstore.coordinator.group.records import group_tombstone, offset_tombstone
+from kstore.coordinator.group.records import offset_tombstone
 from kstore.coordinator.group.results import ErrorCodes
-from kstore.coordinator.group.state import DEAD, EMPTY
 from kstore.coordinator.writes import Record, Ticket
 from kstore.errors import (
     NONE,
@@ -49,7 +48,7 @@ class Deletion:
             context.respond(self.ticket, self.codes)
 
 
-class TombstoneWrite(GroupWrite):
+class TombstoneWrite(GroupWrite[Group]):
     __slots__ = ("deletes_group", "deletion", "indexes", "is_expiry", "partitions")
 
     def __init__(
@@ -94,7 +93,7 @@ class TombstoneWrite(GroupWrite):
         group = self.group
         if group.tombstone_write is self:
             group.tombstone_write = None
-            if group.state is DEAD:
+            if group.is_dead:
                 group.restore_state()
             if not self.deletes_group or group.is_stored or group.offsets:
                 context.forget_if_unused(group)
@@ -124,7 +123,7 @@ def write_tombstones(
     if deletes_group:
         group.mark_dead()
         if group.is_stored or group.group_id in context.state.newer_groups:
-            batches[-1][0].append(group_tombstone(group.group_id))
+            batches[-1][0].extend(group.tombstones())
         if not batches[-1][0]:
             # Drop the group without a tombstone, because the log has no record of it.
             context.forget(group)
@@ -190,12 +189,12 @@ def run_expiry_step(context: DecisionContext) -> None:
 def expire(group: Group, context: DecisionContext, wall_ms: int) -> None:
     """Deletes the offsets that have expired at `wall_ms`, and the group if nothing is left of it."""
     newer = context.state.newer_groups.get(group.group_id)
-    if group.tombstone_write is not None or (newer is not None and newer.keeps_offsets):
+    if group.tombstone_write is not None or (newer is not None and not newer.is_consumer_group):
         return
     expired = group.expired_offsets(wall_ms=wall_ms, retention_ms=context.config.offsets_retention_ms)
     deletes_group = (
-        group.state is EMPTY
-        and not group.pending_members
+        group.is_empty
+        and not group.member_ids
         and not group.offsets.pending
         and not group.offsets.transactional
         and len(expired) == len(group.offsets)
@@ -219,9 +218,9 @@ def delete_groups(
         if codes[index] != NONE:
             continue
         group = context.state.groups.get(group_id)
-        if group is None or group.state is DEAD:
+        if group is None or group.is_dead:
             codes[index] = GroupIdNotFoundError.code
-        elif group.state is not EMPTY or context.is_reserved(group_id):
+        elif not group.is_empty or context.is_reserved(group_id):
             codes[index] = NonEmptyGroupError.code
         else:
             write_tombstones(
@@ -232,17 +231,17 @@ def delete_groups(
 
 def delete_offsets(group: Group, partitions: Sequence[PartitionKey], context: DecisionContext, ticket: Ticket) -> None:
     """Handles OffsetDelete. Raises KafkaError if the whole request fails."""
-    if group.state is DEAD:
+    if group.is_dead:
         raise GroupIdNotFoundError(f"{group.group_id!r} is being deleted")
     if context.is_reserved(group.group_id):
         raise NonEmptyGroupError(f"{group.group_id!r} is a share or streams group of Kafka")
-    if group.state is not EMPTY and not group.is_consumer_group:
+    if not group.is_empty and not group.has_known_topics:
         raise NonEmptyGroupError(f"{group.group_id!r} has members, and their topics are unknown")
     codes: ErrorCodes = []
     known = set(group.offsets.partitions())
     deleted: dict[PartitionKey, None] = {}
     for topic, partition in partitions:
-        if group.state is not EMPTY and group.is_subscribed_to(topic):
+        if not group.is_empty and group.is_subscribed_to(topic):
             codes.append(GroupSubscribedToTopicError.code)
             continue
         codes.append(NONE)
@@ -258,5 +257,5 @@ def on_topics_deleted(topics: Collection[str], context: DecisionContext) -> None
     """Deletes offsets of deleted topics, because a new topic with the same name must not get them."""
     for group in list(context.state.groups.values()):
         partitions = group.offsets.partitions_of(topics)
-        if partitions and group.state is not DEAD:
+        if partitions and not group.is_dead:
             write_tombstones(group, partitions, context, deletion=Deletion(None, []))

@@ -2,8 +2,8 @@
 
 - A member commits with its member id and generation. While the group has no members, any client may commit without a
   generation: administrators, and consumers that assign partitions themselves (GroupCoordinator.validateOffsetCommit).
-- A commit renews the session of its member. While members join, the last generation may still commit. While the leader
-  assigns, no member may commit, because its partitions may belong to another member by now.
+- In a classic group a commit renews the session of its member. While members join, the last generation may still
+  commit. While the leader assigns, no member may commit, because its partitions may belong to another member by now.
 - OffsetFetch returns an offset only after its record is committed, and that of a transaction only after the commit
   marker. Until then the offset is unstable (KIP-447).
 - In a transaction a producer may commit without member id and generation, because older versions have neither.
@@ -11,6 +11,11 @@
 
 from collections.abc import Iterator, Sequence
 
+from kstore.coordinator.group.classic.group import ClassicGroup
+from kstore.coordinator.group.classic.membership import validate_generation
+from kstore.coordinator.group.classic.rebalance import renew_session
+from kstore.coordinator.group.consumer.group import ConsumerGroup
+from kstore.coordinator.group.consumer.offset_checks import check_commit
 from kstore.coordinator.group.decision_context import (
     DecisionContext,
     GroupWrite,
@@ -19,14 +24,12 @@ from kstore.coordinator.group.decision_context import (
     commit_append_error,
 )
 from kstore.coordinator.group.group import Group
-from kstore.coordinator.group.membership import check_not_dead, validate_generation
 from kstore.coordinator.group.newer_groups import NewerGroup
 from kstore.coordinator.group.offsets import GroupOffsets
-from kstore.coordinator.group.rebalance import renew_session
 from kstore.coordinator.group.records import NO_EXPIRY, OffsetAndMetadata, offset_record
 from kstore.coordinator.group.requests import NO_RETENTION_MS, UNKNOWN_MEMBER_ID, CommitRequest
 from kstore.coordinator.group.results import ErrorCodes, FetchedOffset
-from kstore.coordinator.group.state import COMPLETING_REBALANCE, EMPTY
+from kstore.coordinator.group.state import COMPLETING_REBALANCE
 from kstore.coordinator.writes import Marker, ProducerEpoch, Record, Ticket, is_too_long
 from kstore.errors import (
     NONE,
@@ -80,15 +83,19 @@ def check_not_reserved(newer: NewerGroup | None) -> None:
 
 
 def _validate_commit(group: Group, request: CommitRequest, context: DecisionContext) -> None:
-    check_not_dead(group)
+    group.check_not_dead()
     is_transactional = request.producer is not None
     generation_id, member_id = request.generation_id, request.member_id
-    if generation_id < 0 and group.state is EMPTY:
+    if generation_id < 0 and group.is_empty:
         return
     if generation_id < 0 and member_id == UNKNOWN_MEMBER_ID and request.group_instance_id is None:
         if is_transactional:
             return
         raise UnknownMemberIdError(f"{group.group_id!r} has members: only they may commit")
+    if isinstance(group, ConsumerGroup):
+        check_commit(group, request, context.state.metadata.topics())
+        return
+    assert isinstance(group, ClassicGroup)
     member = group.validate_member(member_id, request.group_instance_id)
     validate_generation(group, generation_id)
     if is_transactional:
@@ -98,7 +105,7 @@ def _validate_commit(group: Group, request: CommitRequest, context: DecisionCont
     renew_session(group, member, context)
 
 
-class OffsetWrite(GroupWrite):
+class OffsetWrite(GroupWrite[Group]):
     """Offsets that are being written. The OffsetCommit response depends on the outcome."""
 
     __slots__ = ("codes", "entries", "ticket")

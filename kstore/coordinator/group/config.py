@@ -8,6 +8,14 @@ from typing import NamedTuple
 DAY_MS = 24 * 60 * 60 * 1000
 
 
+class Timing(NamedTuple):
+    """The times of a group of the consumer protocol. A group can have its own, without the prefix `group.`."""
+
+    session_timeout_ms: int = 45_000  # group.consumer.session.timeout.ms
+    heartbeat_interval_ms: int = 5000  # group.consumer.heartbeat.interval.ms
+    assignment_interval_ms: int = 1000  # group.consumer.assignment.interval.ms
+
+
 class GroupConfig(NamedTuple):
     min_session_timeout_ms: int = 6000  # group.min.session.timeout.ms
     max_session_timeout_ms: int = 1_800_000  # group.max.session.timeout.ms
@@ -16,3 +24,9 @@ class GroupConfig(NamedTuple):
     offset_metadata_max_bytes: int = 4096  # offset.metadata.max.bytes
     offsets_retention_ms: int = 7 * DAY_MS  # offsets.retention.minutes
     offsets_retention_check_interval_ms: int = 600_000  # offsets.retention.check.interval.ms
+    consumer_max_size: int = 2**31 - 1  # group.consumer.max.size
+    assignors: tuple[str, ...] = ("uniform", "range")  # group.consumer.assignors; the first is the default
+    pattern_refresh_interval_ms: int = 600_000  # group.consumer.regex.refresh.interval.ms
+    # group.consumer.migration.policy: a group with members may change from the classic protocol, or back to it.
+    may_upgrade: bool = True
+    may_downgrade: bool = True

@@ -5,12 +5,14 @@ the function that creates it. Its methods define the effects of a successful or 
 """
 
 from collections.abc import Iterator, Sequence
+from typing import Generic, TypeVar
 
-from kstore.coordinator.group.config import GroupConfig
+from kstore.coordinator.group.config import GroupConfig, Timing
 from kstore.coordinator.group.group import Group
 from kstore.coordinator.group.newer_groups import NewerGroup
 from kstore.coordinator.group.records import group_key
 from kstore.coordinator.group.results import NO_DECISION, Decision, Response, Result
+from kstore.coordinator.group.topics import NO_TOPICS, Topics
 from kstore.coordinator.timers import Timers
 from kstore.coordinator.writes import ProducerEpoch, Record, Ticket, Write, coordinator_error
 from kstore.errors import (
@@ -27,7 +29,23 @@ from kstore.errors import (
 SESSION = "session"  # (SESSION, group_id, member_id): a member's session expires
 JOIN = "join"  # (JOIN, group_id): the wait for JoinGroup requests ends
 SYNC = "sync"  # (SYNC, group_id): the wait for SyncGroup requests ends
+REBALANCE = "rebalance"  # (REBALANCE, group_id, member_id): the wait for one member of a consumer group ends
 EXPIRY = "expiry"  # (EXPIRY,): the next check for expired offsets is due
+
+GroupType = TypeVar("GroupType", bound=Group)
+
+
+class Metadata:
+    """The cluster's metadata as it is now, for groups of the consumer protocol. The broker overrides the methods."""
+
+    def topics(self) -> Topics:
+        return NO_TOPICS
+
+    def timing(self, group_id: str) -> Timing:
+        return Timing()
+
+
+NO_METADATA = Metadata()
 
 
 class ShardState:
@@ -37,27 +55,33 @@ class ShardState:
         "committed_offsets",
         "completed_rebalances",
         "config",
+        "consumer_rebalances",
         "deleted_offsets",
         "expired_offsets",
         "expiry_queue",
         "groups",
         "in_flight",
+        "last_changes",
+        "metadata",
         "newer_groups",
         "open_transactions",
         "timers",
         "wall_offset_ms",
     )
 
-    def __init__(self, config: GroupConfig) -> None:
+    def __init__(self, config: GroupConfig, metadata: Metadata) -> None:
         self.config = config
+        self.metadata = metadata
         self.groups: dict[str, Group] = {}
         self.newer_groups: dict[str, NewerGroup] = {}
         self.timers = Timers()
         self.in_flight: dict[ShardWrite, None] = {}  # in the order of the appends
+        self.last_changes: dict[str, ShardWrite] = {}  # group id -> its last write in flight that can be undone
         self.open_transactions: dict[int, set[str]] = {}  # producer id -> groups with offsets in its transaction
         self.expiry_queue: list[str] = []  # groups that the current expiry check has not visited yet
         self.wall_offset_ms = 0
         self.completed_rebalances = 0
+        self.consumer_rebalances = 0
         self.committed_offsets = 0
         self.expired_offsets = 0
         self.deleted_offsets = 0
@@ -81,12 +105,14 @@ class DecisionContext:
             self.responses.append((ticket, result))
 
     def write(self, write: "ShardWrite") -> None:
-        if self.state.newer_groups and isinstance(write, GroupWrite):
-            self._end_newer_group(write)
+        if isinstance(write, GroupWrite):
+            write.follows = self.state.last_changes.get(write.group.group_id)
+            if self.state.newer_groups and write.records:
+                self._end_newer_group(write)
         self.state.in_flight[write] = None
         self.writes.append(write)
 
-    def _end_newer_group(self, write: "GroupWrite") -> None:
+    def _end_newer_group(self, write: "GroupWrite[Group]") -> None:
         """Puts the tombstones of a newer group before the classic record, or tombstone, that replaces it."""
         newer = self.state.newer_groups.get(write.group.group_id)
         *others, last = write.records
@@ -104,9 +130,13 @@ class DecisionContext:
 
     def forget(self, group: Group) -> None:
         del self.state.groups[group.group_id]
+        self.cancel_timers(group)
+
+    def cancel_timers(self, group: Group) -> None:
         self.timers.cancel((JOIN, group.group_id))
         self.timers.cancel((SYNC, group.group_id))
-        for member_id in (*group.members, *group.pending_members):
+        for member_id in group.member_ids:
+            self.timers.cancel((REBALANCE, group.group_id, member_id))
             self.timers.cancel((SESSION, group.group_id, member_id))
 
     def forget_if_unused(self, group: Group) -> None:
@@ -130,12 +160,12 @@ class ShardWrite(Write):
         return iter(())
 
 
-class GroupWrite(ShardWrite):
+class GroupWrite(ShardWrite, Generic[GroupType]):
     """A write of one group."""
 
     __slots__ = ("ends_newer_group", "group")
 
-    def __init__(self, group: Group, records: Sequence[Record], producer: ProducerEpoch | None = None) -> None:
+    def __init__(self, group: GroupType, records: Sequence[Record], producer: ProducerEpoch | None = None) -> None:
         super().__init__(records, producer=producer)
         self.group = group
         self.ends_newer_group = False

@@ -3,31 +3,38 @@
 - The last record of a key counts, and a tombstone removes it, also from open transactions. Keys of unknown versions
   are ignored, as in Kafka, because a newer version may have written them.
 - A group whose record has members becomes stable. Each member has a full session timeout to come back.
+- A classic record wins over records of the consumer protocol with the same id, because it can only be the later one.
 - Offsets without a group record belong to a group that never had members.
 - Offsets of a transaction count after its commit marker. Without a marker they stay unstable.
 
 (GroupMetadataManager.doLoadGroupsAndOffsets, GroupCoordinator.onGroupLoaded.)
 """
 
+from kstore.coordinator.group.classic.group import ClassicGroup
+from kstore.coordinator.group.classic.rebalance import prepare_rebalance
+from kstore.coordinator.group.classic.records import NO_STATE_TIMESTAMP, StoredGroup, read_group_value
+from kstore.coordinator.group.consumer.changes import resume
+from kstore.coordinator.group.consumer.group import ConsumerGroup
 from kstore.coordinator.group.decision_context import DecisionContext, GroupWrite, ShardState
 from kstore.coordinator.group.group import Group
-from kstore.coordinator.group.newer_groups import NewerGroup
-from kstore.coordinator.group.rebalance import prepare_rebalance, renew_session
-from kstore.coordinator.group.records import (
-    NO_STATE_TIMESTAMP,
-    GroupKey,
-    NewerKey,
-    OffsetKey,
-    StoredGroup,
-    read_group_value,
-    read_key,
-    read_offset_value,
-)
+from kstore.coordinator.group.newer_groups import CONSUMER, NewerGroup
+from kstore.coordinator.group.records import GroupKey, NewerKey, OffsetKey, read_key, read_offset_value
 from kstore.coordinator.group.state import EMPTY, STABLE
 from kstore.errors import CorruptRecordError
 
+# The consumer groups during a replay. They enter the shard at its end, when their ids are known to be free.
+ConsumerGroups = dict[str, ConsumerGroup]
 
-def replay(state: ShardState, key: bytes, value: bytes | None, *, offset: int, producer_id: int | None) -> None:
+
+def replay(
+    state: ShardState,
+    consumer_groups: ConsumerGroups,
+    key: bytes,
+    value: bytes | None,
+    *,
+    offset: int,
+    producer_id: int | None,
+) -> None:
     """Applies one record of the log.
 
     `offset` is the base offset of the record's batch. `producer_id` is set if the batch is transactional. Raises
@@ -39,7 +46,13 @@ def replay(state: ShardState, key: bytes, value: bytes | None, *, offset: int, p
     elif isinstance(read, OffsetKey):
         _replay_offset(state, read, value, offset, producer_id)
     elif isinstance(read, NewerKey):
+        if read.record_type in CONSUMER.tombstone_order:
+            if read.group_id not in consumer_groups:
+                consumer_groups[read.group_id] = ConsumerGroup(read.group_id)
+            consumer_groups[read.group_id].replay(read, value)
         _replay_newer(state, read, is_tombstone=value is None)
+        if read.group_id not in state.newer_groups:
+            consumer_groups.pop(read.group_id, None)
 
 
 def _replay_newer(state: ShardState, key: NewerKey, *, is_tombstone: bool) -> None:
@@ -55,13 +68,13 @@ def _replay_newer(state: ShardState, key: NewerKey, *, is_tombstone: bool) -> No
 def _group(state: ShardState, group_id: str) -> Group:
     group = state.groups.get(group_id)
     if group is None:
-        group = state.groups[group_id] = Group(group_id, NO_STATE_TIMESTAMP)
+        group = state.groups[group_id] = ClassicGroup(group_id, NO_STATE_TIMESTAMP)
     return group
 
 
 def _replay_group(state: ShardState, group_id: str, stored: StoredGroup | None) -> None:
     previous = state.groups.get(group_id)
-    group = Group(group_id, NO_STATE_TIMESTAMP)
+    group = ClassicGroup(group_id, NO_STATE_TIMESTAMP)
     if stored is not None:
         _restore(group, stored)
     if previous is not None:
@@ -70,7 +83,7 @@ def _replay_group(state: ShardState, group_id: str, stored: StoredGroup | None) 
     _forget_if_unused(state, group)
 
 
-def _restore(group: Group, stored: StoredGroup) -> None:
+def _restore(group: ClassicGroup, stored: StoredGroup) -> None:
     """Restores a group from its record. Raises CorruptRecordError if two members have the same id."""
     ids = {member.member_id for member in stored.members}
     instances = [member.group_instance_id for member in stored.members if member.group_instance_id is not None]
@@ -115,24 +128,37 @@ def _forget_if_unused(state: ShardState, group: Group) -> None:
         del state.groups[group.group_id]
 
 
-def finish_loading(context: DecisionContext) -> None:
+def finish_loading(context: DecisionContext, consumer_groups: ConsumerGroups) -> None:
     """Starts the sessions after the last record. A group with more members than group.max.size rebalances, so that its
     members can commit before some of them are removed (KIP-389)."""
+    for consumer_group in consumer_groups.values():
+        _install(consumer_group, context.state)
     for group in list(context.state.groups.values()):
+        resume(group, context)
+        if not isinstance(group, ClassicGroup):
+            continue
         if group.is_stored:
             _end_replaced_group(group, context)
         if group.protocol_type is None and group.state is EMPTY:
             group.state_timestamp_ms = context.wall_ms
-        for member in group.members.values():
-            renew_session(group, member, context)
         if len(group.members) > context.config.max_size:
             prepare_rebalance(group, context, f"loaded with more than {context.config.max_size} members")
 
 
-def _end_replaced_group(group: Group, context: DecisionContext) -> None:
+def _install(group: ConsumerGroup, state: ShardState) -> None:
+    newer, known = state.newer_groups.get(group.group_id), state.groups.get(group.group_id)
+    if newer is None or not newer.is_consumer_group or (known is not None and known.is_stored):
+        return
+    del state.newer_groups[group.group_id]
+    if known is not None:
+        group.offsets = known.offsets
+    group.finish_loading()
+    state.groups[group.group_id] = group
+
+
+def _end_replaced_group(group: ClassicGroup, context: DecisionContext) -> None:
     """Writes the tombstones of a consumer group that an earlier version of kstore has replaced without them."""
     newer = context.state.newer_groups.get(group.group_id)
     if newer is not None and not newer.is_reserved:
         newer.has_classic_record = True
-        assignments = {member_id: member.assignment for member_id, member in group.members.items()}
-        context.write(GroupWrite(group, [group.record(assignments)]))
+        context.write(GroupWrite(group, [group.current_record()]))

@@ -1,10 +1,11 @@
-"""Groups of Kafka 4's protocols in the log: consumer (KIP-848), share (KIP-932) and streams groups (KIP-1071).
+"""Groups in the log that kstore does not serve: share groups (KIP-932), streams groups (KIP-1071), and the remains of
+a consumer group whose id a classic group has taken without ending it, as Kafka 3.9 and earlier versions of kstore do.
 
-kstore does not serve them, but Kafka may come back to the directory. It refuses to load a whole partition whose records
-contradict each other. So (GroupMetadataManager.java, ConsumerGroup.createGroupTombstoneRecords):
+Kafka may come back to the directory. It refuses to load a whole partition whose records contradict each other. So
+(GroupMetadataManager.java, ConsumerGroup.createGroupTombstoneRecords):
 
 - The id of a share group, or of a streams group with members, is reserved.
-- Any other group becomes a classic one in a single batch, which first has tombstones for all its keys.
+- Any other group ends in a single batch, which first has tombstones for all its keys.
 
 Every key of these groups is a record type followed by the group id, so no value has to be decoded.
 """
@@ -61,9 +62,8 @@ class NewerGroup:
         return self.is_share_group or (self.is_streams_group and self.has_members)
 
     @property
-    def keeps_offsets(self) -> bool:
-        """False only for an empty consumer group, whose offsets expire as in Kafka."""
-        return self.is_share_group or self.is_streams_group or self.has_members
+    def is_consumer_group(self) -> bool:
+        return not (self.is_share_group or self.is_streams_group)
 
     def tombstones(self) -> list[Record]:
         """The records that end this group, which is not reserved."""

@@ -16,6 +16,10 @@ from kstore.coordinator.writes import Write
 PartitionKey = tuple[str, int]  # topic and partition
 
 
+def commit_timestamp_ms(offset: OffsetAndMetadata) -> int:
+    return offset.commit_timestamp_ms
+
+
 class GroupOffsets:
     __slots__ = ("committed", "pending", "transactional")
 

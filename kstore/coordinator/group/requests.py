@@ -1,13 +1,20 @@
 """Requests to a shard: the fields of Kafka's requests, without versions and nesting."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from kstore.coordinator.group.topics import PartitionId
 from kstore.coordinator.writes import ProducerEpoch
 
 UNKNOWN_MEMBER_ID = ""
 NO_GENERATION = -1
 NO_RETENTION_MS = -1
+NO_TIMEOUT_MS = -1
+
+# Member epochs of a ConsumerGroupHeartbeat that have a meaning of their own.
+JOIN_EPOCH = 0
+LEAVE_EPOCH = -1
+STATIC_LEAVE_EPOCH = -2  # a static member leaves, and its partitions wait for its successor
 
 
 class JoinRequest(NamedTuple):
@@ -41,6 +48,25 @@ class LeavingMember(NamedTuple):
     reason: str | None = None
 
 
+class HeartbeatRequest(NamedTuple):
+    """A ConsumerGroupHeartbeat. A field that is None, or NO_TIMEOUT_MS, has not changed since the last one."""
+
+    group_id: str
+    member_id: str
+    member_epoch: int
+    client_id: str = ""
+    client_host: str = ""
+    instance_id: str | None = None
+    rack_id: str | None = None
+    rebalance_timeout_ms: int = NO_TIMEOUT_MS
+    topics: Sequence[str] | None = None
+    pattern: str | None = None
+    assignor: str | None = None
+    owned: frozenset[PartitionId] | None = None
+    requires_member_id: bool = True  # from version 1 on, the client makes its member id (KIP-1082)
+    may_describe: Callable[[str], bool] = lambda topic: True  # a pattern matches only these topics
+
+
 class OffsetToCommit(NamedTuple):
     topic: str
     partition: int
@@ -57,3 +83,4 @@ class CommitRequest(NamedTuple):
     offsets: Sequence[OffsetToCommit]
     retention_time_ms: int = NO_RETENTION_MS  # versions 2 to 4
     producer: ProducerEpoch | None = None  # if the offsets are part of its transaction
+    supports_member_epoch: bool = True  # from version 9 of OffsetCommit on

@@ -1,10 +1,15 @@
 """Results of a shard: responses to send, records to write, and descriptions of groups."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
+from kstore.coordinator.group.topics import PartitionId
 from kstore.coordinator.writes import Ticket, Write
 from kstore.errors import KafkaError
+
+# Types of groups.
+CLASSIC = "classic"
+CONSUMER = "consumer"
 
 
 class Decision(NamedTuple):
@@ -47,10 +52,17 @@ class LeaveResult(NamedTuple):
     members: Sequence[LeftMember]
 
 
+class HeartbeatResult(NamedTuple):
+    member_id: str
+    member_epoch: int
+    heartbeat_interval_ms: int = 0
+    assignment: Collection[PartitionId] | None = None  # None if it has not changed
+
+
 # Error codes in the order of the request: for offsets to commit or delete, or groups to delete.
 ErrorCodes = list[int]
 
-Result = JoinResult | SyncResult | LeaveResult | ErrorCodes
+Result = JoinResult | SyncResult | LeaveResult | HeartbeatResult | ErrorCodes
 
 Response = tuple[Ticket, Result | KafkaError]
 
@@ -78,6 +90,7 @@ class GroupDescription(NamedTuple):
     protocol_type: str
     protocol: str
     members: Sequence[DescribedMember]
+    type: str = CLASSIC
 
 
 class ListedGroup(NamedTuple):

@@ -11,20 +11,35 @@ Kafka's: Heartbeat succeeds, SyncGroup gets REBALANCE_IN_PROGRESS, and others ge
 import os
 from collections.abc import Callable, Collection, Iterator, Sequence
 
-from kstore.coordinator.group import cleanup, committing, joining, loading, membership, rebalance
+from kstore.coordinator.group import cleanup, committing, loading
+from kstore.coordinator.group.classic import joining, membership, rebalance
+from kstore.coordinator.group.classic.group import ClassicGroup
 from kstore.coordinator.group.config import GroupConfig
+from kstore.coordinator.group.consumer import classic_members, conversion, describing, heartbeat, offset_checks
+from kstore.coordinator.group.consumer import membership as consumer_membership
+from kstore.coordinator.group.consumer.group import ConsumerGroup
 from kstore.coordinator.group.decision_context import (
     EXPIRY,
     JOIN,
+    NO_METADATA,
+    REBALANCE,
     SESSION,
     SYNC,
     DecisionContext,
     GroupWrite,
+    Metadata,
     ShardState,
     ShardWrite,
 )
-from kstore.coordinator.group.group import GROUP_TYPE, Group, GroupSummary
-from kstore.coordinator.group.requests import UNKNOWN_MEMBER_ID, CommitRequest, JoinRequest, LeavingMember, SyncRequest
+from kstore.coordinator.group.group import GroupSummary
+from kstore.coordinator.group.requests import (
+    UNKNOWN_MEMBER_ID,
+    CommitRequest,
+    HeartbeatRequest,
+    JoinRequest,
+    LeavingMember,
+    SyncRequest,
+)
 from kstore.coordinator.group.results import (
     NO_DECISION,
     Decision,
@@ -68,13 +83,21 @@ def random_id() -> str:
 
 
 class GroupShard:
-    def __init__(self, partition: int, config: GroupConfig, *, new_id: Callable[[], str] = random_id) -> None:
+    def __init__(
+        self,
+        partition: int,
+        config: GroupConfig,
+        metadata: Metadata = NO_METADATA,
+        *,
+        new_id: Callable[[], str] = random_id,
+    ) -> None:
         self.partition = partition
         self.is_loaded = False
         # Set if the log could not be read. Requests get this error, because no load is in progress.
         self.failure: KafkaError | None = None
         self._new_id = new_id
-        self._state = ShardState(config)
+        self._state = ShardState(config, metadata)
+        self._replayed_groups: loading.ConsumerGroups = {}
 
     # --- configuration, time and metrics ---
 
@@ -119,6 +142,10 @@ class GroupShard:
         return self._state.completed_rebalances
 
     @property
+    def consumer_rebalances(self) -> int:
+        return self._state.consumer_rebalances
+
+    @property
     def committed_offsets(self) -> int:
         return self._state.committed_offsets
 
@@ -136,7 +163,7 @@ class GroupShard:
         """Replays the next record of the log. `offset` is the base offset of its batch, `producer_id` is set if the
         batch is transactional. After a CorruptRecordError the next record can be replayed."""
         assert not self.is_loaded
-        loading.replay(self._state, key, value, offset=offset, producer_id=producer_id)
+        loading.replay(self._state, self._replayed_groups, key, value, offset=offset, producer_id=producer_id)
 
     def replay_marker(self, producer_id: int, *, commit: bool) -> None:
         """Replays a marker that ends a transaction."""
@@ -145,7 +172,8 @@ class GroupShard:
     def finish_loading(self, monotonic_ms: int) -> Decision:
         self.is_loaded = True
         context = DecisionContext(self._state, monotonic_ms)
-        loading.finish_loading(context)
+        loading.finish_loading(context, self._replayed_groups)
+        self._replayed_groups = {}
         return self._decision(context)
 
     def unload(self, error: KafkaError | None = None) -> Decision:
@@ -156,12 +184,13 @@ class GroupShard:
         error = error or NotCoordinatorError(f"partition {self.partition} of the offsets topic has another leader")
         context = DecisionContext(self._state, 0)
         for group in self._state.groups.values():
-            for member in group.members.values():
-                rebalance.fail_waiting_requests(group, member, context, error)
+            if isinstance(group, ClassicGroup):
+                rebalance.suspend(group, context, error)
         for write in self._state.in_flight:
             for ticket in write.waiting_tickets():
                 context.respond(ticket, error)
-        self._state = ShardState(self._state.config)
+        self._state = ShardState(self._state.config, self._state.metadata)
+        self._replayed_groups = {}
         self.is_loaded = False
         return context.decision()
 
@@ -206,21 +235,25 @@ class GroupShard:
             cleanup.run_expiry_step(context)
             return
         group = self._state.groups.get(key[1])
-        if group is None:
-            return
-        if kind == SESSION:
-            rebalance.on_session_timeout(group, key[2], context)
-        elif kind == JOIN:
-            rebalance.on_join_timeout(group, context)
-        elif kind == SYNC:
-            rebalance.on_sync_timeout(group, context)
+        if isinstance(group, ConsumerGroup):
+            if kind == SESSION:
+                consumer_membership.on_session_timeout(group, key[2], context)
+            elif kind == REBALANCE:
+                consumer_membership.on_rebalance_timeout(group, key[2], context)
+        elif isinstance(group, ClassicGroup):
+            if kind == SESSION:
+                rebalance.on_session_timeout(group, key[2], context)
+            elif kind == JOIN:
+                rebalance.on_join_timeout(group, context)
+            elif kind == SYNC:
+                rebalance.on_sync_timeout(group, context)
 
     # --- single events before their time, for kstore.testing; the group must exist ---
 
     def expire_member(self, group_id: str, member_id: str, monotonic_ms: int) -> Decision:
         """Ends the session of a member. A member that waits for a response stays."""
         context = DecisionContext(self._state, monotonic_ms)
-        rebalance.on_session_timeout(self._known_group(group_id), member_id, context)
+        self._on_deadline((SESSION, self._known_group(group_id).group_id, member_id), context)
         return self._decision(context)
 
     def expire_offsets(self, group_id: str, monotonic_ms: int) -> Decision:
@@ -231,10 +264,12 @@ class GroupShard:
         return self._decision(context)
 
     def force_rebalance(self, group_id: str, monotonic_ms: int) -> Decision:
-        """Makes all members join again, unless they are doing so."""
+        """Makes all classic members join again, unless they are doing so. A consumer group gets a new epoch."""
         context = DecisionContext(self._state, monotonic_ms)
         group = self._known_group(group_id)
-        if group.state in (STABLE, COMPLETING_REBALANCE):
+        if isinstance(group, ConsumerGroup):
+            consumer_membership.force_rebalance(group, context)
+        elif group.state in (STABLE, COMPLETING_REBALANCE):
             rebalance.prepare_rebalance(group, context, "forced by a test")
         return self._decision(context)
 
@@ -247,24 +282,36 @@ class GroupShard:
             self._check_join(request)
             if context.is_reserved(request.group_id):
                 raise InconsistentGroupProtocolError(f"{request.group_id!r} is a share or streams group of Kafka")
-            group = self._state.groups.get(request.group_id)
-            if group is None:
-                if request.member_id != UNKNOWN_MEMBER_ID:
-                    raise UnknownMemberIdError(f"there is no group {request.group_id!r}")
-                group = self._create_group(request.group_id, context)
+            group = self._group_to_join(request, context)
             try:
-                joining.join(group, request, context, ticket, self._new_id())
+                if isinstance(group, ConsumerGroup):
+                    classic_members.join(group, request, context, ticket, self._new_id())
+                else:
+                    joining.join(group, request, context, ticket, self._new_id())
             finally:
                 context.forget_if_unused(group)
         except KafkaError as error:
             context.respond(ticket, error)
         return self._decision(context)
 
+    def _group_to_join(self, request: JoinRequest, context: DecisionContext) -> ClassicGroup | ConsumerGroup:
+        if request.member_id == UNKNOWN_MEMBER_ID and request.group_id not in self._state.groups:
+            return self._create_group(request.group_id, context)
+        group = self._known_group(request.group_id)
+        if isinstance(group, ClassicGroup) or group.member_count:
+            return group
+        group.check_not_dead()
+        return conversion.end_empty_group(group, context)
+
     def sync_group(self, ticket: Ticket, request: SyncRequest, monotonic_ms: int) -> Decision:
         context = DecisionContext(self._state, monotonic_ms)
         try:
             self._check_group_id(request.group_id)
-            membership.sync(self._known_group(request.group_id), request, context, ticket)
+            group = self._known_group(request.group_id)
+            if isinstance(group, ConsumerGroup):
+                classic_members.sync(group, request, context, ticket)
+            else:
+                membership.sync(group, request, context, ticket)
         except CoordinatorLoadInProgressError:
             # Make the member join again, because the coordinator no longer knows which members had synced. Older
             # clients do not expect COORDINATOR_LOAD_IN_PROGRESS here.
@@ -286,6 +333,9 @@ class GroupShard:
             return None  # the session begins after loading
         context = DecisionContext(self._state, monotonic_ms)
         group = self._known_group(group_id)
+        if isinstance(group, ConsumerGroup):
+            classic_members.heartbeat(group, member_id, generation_id, group_instance_id, context)
+            return None
         return membership.heartbeat(group, member_id, generation_id, group_instance_id, context)
 
     def renew(self, session: membership.Session, monotonic_ms: int) -> bool:
@@ -302,16 +352,35 @@ class GroupShard:
         context = DecisionContext(self._state, monotonic_ms)
         try:
             self._check_group_id(group_id)
-            group = self._state.groups.get(group_id)
-            if group is None:
+            if group_id not in self._state.groups:
                 code = UnknownMemberIdError.code
                 unknown = [LeftMember(member.member_id, member.group_instance_id, code) for member in members]
                 context.respond(ticket, LeaveResult(unknown))
+            elif isinstance(group := self._known_group(group_id), ConsumerGroup):
+                classic_members.leave(group, members, context, ticket)
             else:
                 membership.leave(group, members, context, ticket)
         except KafkaError as error:
             context.respond(ticket, error)
         return self._decision(context)
+
+    def consumer_heartbeat(self, ticket: Ticket, request: HeartbeatRequest, monotonic_ms: int) -> Decision:
+        context = DecisionContext(self._state, monotonic_ms)
+        try:
+            heartbeat.check_request(request, self.config)
+            self._check_loaded()
+            if request.member_id == UNKNOWN_MEMBER_ID:
+                request = request._replace(member_id=self._new_id())
+            heartbeat.heartbeat(request, context, ticket)
+        except KafkaError as error:
+            context.respond(ticket, error)
+        return self._decision(context)
+
+    def check_consumer_heartbeat(self, request: HeartbeatRequest, monotonic_ms: int) -> None:
+        """Raises KafkaError if the heartbeat neither finds nor forms a consumer group. Changes nothing."""
+        heartbeat.check_request(request, self.config)
+        self._check_loaded()
+        heartbeat.find_group(request, DecisionContext(self._state, monotonic_ms))
 
     # --- offsets ---
 
@@ -349,13 +418,17 @@ class GroupShard:
         topics: Sequence[tuple[str, Sequence[int]]] | None,
         *,
         require_stable: bool = False,
+        member_id: str | None = None,
+        member_epoch: int = -1,
         monotonic_ms: int = 0,
     ) -> list[tuple[str, list[FetchedOffset]]]:
         """Offsets of `topics`, or of all topics if it is None. An unknown group has no offsets. The state of the group
         does not matter, because some groups only store their offsets here."""
         self._check_group_id(group_id, may_be_empty=True)
         group = self._state.groups.get(group_id)
-        offsets = None if group is None or group.state is DEAD else group.offsets
+        if isinstance(group, ConsumerGroup):
+            offset_checks.check_fetch(group, member_id, member_epoch)
+        offsets = None if group is None or group.is_dead else group.offsets
         return committing.fetch(offsets, topics, require_stable=require_stable)
 
     def delete_offsets(
@@ -388,17 +461,20 @@ class GroupShard:
         group = self._state.groups.get(group_id)
         return GroupDescription(group_id, DEAD.value, "", "", ()) if group is None else group.describe()
 
+    def describe_consumer_group(self, group_id: str) -> describing.ConsumerGroupDescription:
+        self._check_group_id(group_id)
+        group = self._state.groups.get(group_id)
+        if not isinstance(group, ConsumerGroup) or group.is_dead:
+            raise GroupIdNotFoundError(f"there is no group {group_id!r} of the consumer protocol")
+        return describing.describe(group, self.config)
+
     def list_groups(self, states: Collection[str] = (), types: Collection[str] = ()) -> list[ListedGroup]:
         """Groups in one of `states` and of one of `types`, ignoring case. An empty collection matches all."""
         self._check_loaded()
-        wanted = {state.lower() for state in states}
-        if types and GROUP_TYPE not in {name.lower() for name in types}:
-            return []
-        return [
-            group.listed()
-            for group in self._state.groups.values()
-            if group.state is not DEAD and (not wanted or group.state.value.lower() in wanted)
-        ]
+        wanted_states, wanted_types = set(map(str.lower, states)), set(map(str.lower, types))
+        groups = self._state.groups.values()
+        listed = [each.listed() for each in groups if not each.is_dead and (not types or each.TYPE in wanted_types)]
+        return [each for each in listed if not states or each.state.lower() in wanted_states]
 
     def delete_groups(self, ticket: Ticket, group_ids: Sequence[str], monotonic_ms: int) -> Decision:
         context = DecisionContext(self._state, monotonic_ms)
@@ -443,12 +519,12 @@ class GroupShard:
         if any(is_too_long(text, UNIQUE_PART_BYTES) for text in texts):
             raise InvalidRequestError("a name of the member is too long for a record")
 
-    def _create_group(self, group_id: str, context: DecisionContext) -> Group:
-        group = self._state.groups[group_id] = Group(group_id, context.wall_ms)
+    def _create_group(self, group_id: str, context: DecisionContext) -> ClassicGroup:
+        group = self._state.groups[group_id] = ClassicGroup(group_id, context.wall_ms)
         return group
 
-    def _known_group(self, group_id: str) -> Group:
+    def _known_group(self, group_id: str) -> ClassicGroup | ConsumerGroup:
         group = self._state.groups.get(group_id)
-        if group is None:
+        if not isinstance(group, ClassicGroup | ConsumerGroup):
             raise UnknownMemberIdError(f"there is no group {group_id!r}")
         return group

@@ -1,8 +1,10 @@
-"""States of a group, and the previous states of each (GroupMetadata.scala, ClassicGroupState.java).
+"""States of a group, and the previous states of each in a classic group (ClassicGroupState.java).
 
 Empty                no members; may have committed offsets, and may never have had members
 PreparingRebalance   waits for the members to join
 CompletingRebalance  waits for the leader's assignment of the new generation
+Assigning            consumer protocol: the target assignment is older than the group epoch
+Reconciling          consumer protocol: a member has not reached its target yet
 Stable               all members have an assignment
 Dead                 its tombstones are being written; members get COORDINATOR_NOT_AVAILABLE and look for it again
 """
@@ -14,6 +16,8 @@ class GroupState(Enum):
     EMPTY = "Empty"
     PREPARING_REBALANCE = "PreparingRebalance"
     COMPLETING_REBALANCE = "CompletingRebalance"
+    ASSIGNING = "Assigning"
+    RECONCILING = "Reconciling"
     STABLE = "Stable"
     DEAD = "Dead"
 

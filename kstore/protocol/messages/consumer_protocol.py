@@ -2,12 +2,12 @@
 
     | version int16 | message |
 
-The coordinator does not decode it, but tools that show a group do. Newer versions begin with the same fields
-(ConsumerProtocol.java, KIP-429, KIP-792, KIP-881).
+The coordinator decodes it for classic members in a group of the consumer protocol. Newer versions begin with the same
+fields (ConsumerProtocol.java, KIP-429, KIP-792, KIP-881).
 """
 
 from kstore.errors import InvalidRequestError
-from kstore.protocol.schema import Message
+from kstore.protocol.schema import Message, MessageKind
 
 
 class ConsumerProtocolSubscription(Message, versions="0-3", flexible="none"):
@@ -31,7 +31,7 @@ class ConsumerProtocolAssignment(Message, versions="0-3", flexible="none"):
     """
 
 
-def decode_versioned(message: type[Message], data: bytes) -> tuple[Message, int]:
+def decode_versioned(message: type[MessageKind], data: bytes) -> tuple[MessageKind, int]:
     """A subscription or an assignment, and the version in which it was read. Raises InvalidRequestError."""
     if len(data) < 2:
         raise InvalidRequestError(f"{message.__name__}: {len(data)} bytes hold no version")
@@ -39,3 +39,7 @@ def decode_versioned(message: type[Message], data: bytes) -> tuple[Message, int]
     if version < 0:
         raise InvalidRequestError(f"{message.__name__}: version {version}")
     return message.decode(data, 2, len(data), version), version
+
+
+def encode_versioned(message: Message, version: int) -> bytes:
+    return version.to_bytes(2, "big") + message.encode(version)

@@ -6,7 +6,7 @@
 
 The record type is the version of the key's message: 0 and 1 an offset, 2 a group (CoordinatorRecordSerde.java,
 group-coordinator/src/main/resources/common/message). The others are groups of the newer protocols (KIP-848,
-KIP-932, KIP-1071), of which kstore reads only the keys (coordinator/group/newer_groups.py).
+KIP-932, KIP-1071). consumer_group_records.py has the values of the first; kstore reads only the keys of the others.
 """
 
 from kstore.protocol.schema import Message

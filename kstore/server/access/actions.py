@@ -14,6 +14,7 @@ ALTER_TOPIC_CONFIGS = Action(Operation.ALTER_CONFIGS, ResourceType.TOPIC)
 READ_GROUP = Action(Operation.READ, ResourceType.GROUP)
 DELETE_GROUP = Action(Operation.DELETE, ResourceType.GROUP)
 DESCRIBE_GROUP = Action(Operation.DESCRIBE, ResourceType.GROUP)
+ALTER_GROUP_CONFIGS = Action(Operation.ALTER_CONFIGS, ResourceType.GROUP)
 DESCRIBE_GROUP_CONFIGS = Action(Operation.DESCRIBE_CONFIGS, ResourceType.GROUP)
 
 WRITE_TRANSACTIONAL_ID = Action(Operation.WRITE, ResourceType.TRANSACTIONAL_ID)

@@ -18,7 +18,7 @@ REASONS = {
     "magic": "kstore keeps records of format version 2 only and never converts them",
     "mechanisms": "it belongs to GSSAPI or OAUTHBEARER, which kstore does not have",
     "metrics": "kstore loads no reporters and keeps its own figures",
-    "newgroups": "kstore has groups of the classic protocol only",
+    "newgroups": "kstore has no share groups and no streams groups, and one group coordinator",
     "openssl": "kstore uses OpenSSL instead of Java's providers",
     "plugins": "kstore cannot load Java classes",
     "purgatory": "waiting requests are forgotten when they are answered",
@@ -59,6 +59,20 @@ default.replication.factor int 1 ro
 delete.topic.enable boolean true ro
 fetch.max.bytes int 57671680 ro 1024..
 follower.replication.throttled.rate long 9223372036854775807 cluster 0..
+group.consumer.assignment.interval.ms int 1000 cluster,4 0..
+group.consumer.assignors list org.apache.kafka.coordinator.group.assignor.UniformAssignor,org.apache.kafka.coordinator.group.assignor.RangeAssignor ro
+group.consumer.heartbeat.interval.ms int 5000 ro 1..
+group.consumer.max.assignment.interval.ms int 15000 ro,4 0..
+group.consumer.max.heartbeat.interval.ms int 15000 ro 1..
+group.consumer.max.session.timeout.ms int 60000 ro 1..
+group.consumer.max.size int 2147483647 ro 1..
+group.consumer.migration.policy string disabled ro,i i:DISABLED|DOWNGRADE|UPGRADE|BIDIRECTIONAL
+group.consumer.min.assignment.interval.ms int 0 ro,4 0..
+group.consumer.min.heartbeat.interval.ms int 5000 ro 1..
+group.consumer.min.session.timeout.ms int 45000 ro 1..
+group.consumer.regex.refresh.interval.ms int 600000 ro,4,i 10000..
+group.consumer.session.timeout.ms int 45000 ro 1..
+group.coordinator.rebalance.protocols list classic ro classic|consumer|share|streams|unknown
 group.initial.rebalance.delay.ms int 3000 ro
 group.max.session.timeout.ms int 1800000 ro
 group.max.size int 2147483647 ro 1..
@@ -241,22 +255,8 @@ metrics.sample.window.ms long 30000 ro 1..
 telemetry.max.bytes int 1048576 ro 1..
 """,
     "newgroups": """
-group.consumer.assignment.interval.ms int 1000 cluster,4 0..
-group.consumer.assignors list org.apache.kafka.coordinator.group.assignor.UniformAssignor,org.apache.kafka.coordinator.group.assignor.RangeAssignor ro
-group.consumer.heartbeat.interval.ms int 5000 ro 1..
-group.consumer.max.assignment.interval.ms int 15000 ro,4 0..
-group.consumer.max.heartbeat.interval.ms int 15000 ro 1..
-group.consumer.max.session.timeout.ms int 60000 ro 1..
-group.consumer.max.size int 2147483647 ro 1..
-group.consumer.migration.policy string disabled ro,i i:DISABLED|DOWNGRADE|UPGRADE|BIDIRECTIONAL
-group.consumer.min.assignment.interval.ms int 0 ro,4 0..
-group.consumer.min.heartbeat.interval.ms int 5000 ro 1..
-group.consumer.min.session.timeout.ms int 45000 ro 1..
-group.consumer.regex.refresh.interval.ms int 600000 ro,4,i 10000..
-group.consumer.session.timeout.ms int 45000 ro 1..
 group.coordinator.cached.buffer.max.bytes int 1048588 cluster,4 524288..
 group.coordinator.new.enable boolean false ro,3,i
-group.coordinator.rebalance.protocols list classic ro classic|consumer|share|streams|unknown
 group.share.assignment.interval.ms int 1000 cluster,4 0..
 group.share.assignors list simple ro,4
 group.share.delivery.count.limit int 5 ro 2..10

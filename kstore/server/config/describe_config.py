@@ -19,6 +19,7 @@ DYNAMIC_BROKER_CONFIG = 2
 DYNAMIC_DEFAULT_BROKER_CONFIG = 3
 STATIC_BROKER_CONFIG = 4
 DEFAULT_CONFIG = 5
+DYNAMIC_GROUP_CONFIG = 8
 
 # DescribeConfigsResponse.ConfigType; 0 is unknown.
 TYPE_IDS = {
@@ -67,7 +68,7 @@ def _topic_entry(key: ConfigKey, configs: Mapping[str, str], config: ServerConfi
         synonyms.append(Synonym(key.name, key.format(value), DYNAMIC_TOPIC_CONFIG))
     if key.name in BROKER_SYNONYMS:
         synonyms += broker_synonyms(BROKER_SYNONYMS[key.name][0][0], config)
-    return _entry(key, key.format(value), synonyms, read_only=False)
+    return config_entry(key, key.format(value), synonyms, read_only=False)
 
 
 def describe_broker(config: ServerConfig, names: Collection[str] | None = None) -> list[ConfigEntry]:
@@ -85,7 +86,7 @@ def describe_broker(config: ServerConfig, names: Collection[str] | None = None) 
         else:
             key, value = _foreign_key(name), next(_layers(name, config)).value
             read_only = True
-        entries.append(_entry(key, value, broker_synonyms(name, config), read_only=read_only))
+        entries.append(config_entry(key, value, broker_synonyms(name, config), read_only=read_only))
     return entries
 
 
@@ -96,7 +97,7 @@ def describe_cluster_default(config: ServerConfig, names: Collection[str] | None
         if not names or name in names:
             key = broker_key(name) or _foreign_key(name)
             synonyms = [Synonym(name, value, DYNAMIC_DEFAULT_BROKER_CONFIG)]
-            entries.append(_entry(key, value, synonyms, read_only=broker_key(name) is None or key.mode == "ro"))
+            entries.append(config_entry(key, value, synonyms, read_only=broker_key(name) is None or key.mode == "ro"))
     return entries
 
 
@@ -134,7 +135,7 @@ def _layers(name: str, config: ServerConfig) -> Iterator[Synonym]:
     return (synonym for layer in _by_layer([name], config) for synonym in layer)
 
 
-def _entry(key: ConfigKey, value: str | None, synonyms: list[Synonym], *, read_only: bool) -> ConfigEntry:
+def config_entry(key: ConfigKey, value: str | None, synonyms: list[Synonym], *, read_only: bool) -> ConfigEntry:
     # Also hide the value of a key of unknown type, because it may be a secret (KafkaConfig.maybeSensitive).
     hidden = key.is_sensitive or key.type not in TYPE_IDS
     if hidden:

@@ -18,6 +18,7 @@ from kstore.errors import ConfigError, InvalidConfigError
 from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS, broker_default
 from kstore.replica.read_replica import SELECTORS
 from kstore.server.config.authorizer_config import AuthorizerConfig, authorizer_config
+from kstore.server.config.broker_keys import REASONS
 from kstore.server.config.config_check import faults_in, notes_on
 from kstore.server.config.config_keys import (
     FOREIGN_SECURITY_KEYS,
@@ -42,6 +43,14 @@ ONE_BROKER_DEFAULTS = {
     "share.coordinator.state.topic.replication.factor": "1",
     "transaction.state.log.min.isr": "1",
     "transaction.state.log.replication.factor": "1",
+}
+
+GROUP_PROTOCOLS = "group.coordinator.rebalance.protocols"
+# Names and Java classes in group.consumer.assignors -> names.
+ASSIGNORS = {
+    written: name
+    for name in ("uniform", "range")
+    for written in (name, f"org.apache.kafka.coordinator.group.assignor.{name.capitalize()}Assignor")
 }
 
 DURATIONS = (("segment.ms", 1), ("segment.jitter.ms", 0))
@@ -73,6 +82,8 @@ class ServerConfig:
     zookeeper_connection_timeout_ms: int
     zookeeper_security: Security
     authorizer: AuthorizerConfig | None
+    has_consumer_protocol: bool  # KIP-848
+    assignors: tuple[str, ...]  # of that protocol; the first one is the default
     notes: list[str]
     warnings: list[str]  # probable mistakes
 
@@ -93,6 +104,9 @@ class ServerConfig:
     delete_topic_enable: bool
     fetch_max_bytes: int
     follower_replication_throttled_rate: int
+    group_consumer_max_size: int
+    group_consumer_migration_policy: str
+    group_consumer_regex_refresh_interval_ms: int
     group_initial_rebalance_delay_ms: int
     group_max_session_timeout_ms: int
     group_max_size: int
@@ -195,6 +209,7 @@ class ServerConfig:
         self._check_security()
         self._set_limits()
         self._set_groups()
+        self._set_consumer_protocol()
         self._set_storage()
         self._set_cluster()
         self._set_authorizer()
@@ -245,6 +260,9 @@ class ServerConfig:
         if key.name == "queued.max.request.bytes" and int(self.static.get("socket.request.max.bytes", 0)):
             # Raise the default to the size of the largest request, which would otherwise wait for ever.
             return str(max(int(key.default or 0), int(self.static["socket.request.max.bytes"])))
+        if key.name == GROUP_PROTOCOLS and not self.static.get("zookeeper.connect"):
+            # A cluster with ZooKeeper has to ask for the consumer protocol, because Kafka 3.9 damages its groups.
+            return "classic,consumer"
         return self.defaults.get(key.name, key.default)
 
     def text_of(self, key: ConfigKey) -> str | None:
@@ -409,6 +427,20 @@ class ServerConfig:
             self._fault("group.max.session.timeout.ms", f"is less than group.min.session.timeout.ms, {least}")
         if not -1 <= self.offsets_commit_required_acks <= self.offsets_topic_replication_factor:
             self._fault("offsets.commit.required.acks", "must be -1, or from 0 to offsets.topic.replication.factor")
+
+    def _set_consumer_protocol(self) -> None:
+        protocols = self.value(GROUP_PROTOCOLS)
+        self.has_consumer_protocol = "consumer" in protocols
+        if others := [each for each in protocols if each not in ("classic", "consumer")]:
+            self.warnings.append(f"{GROUP_PROTOCOLS}: {', '.join(others)} has no effect: kstore has no such groups")
+        listed = self.value("group.consumer.assignors")
+        if others := [each for each in listed if each not in ASSIGNORS]:
+            self.warnings.append(f"group.consumer.assignors: {', '.join(others)} has no effect: {REASONS['plugins']}")
+        known = [ASSIGNORS[each] for each in listed if each in ASSIGNORS]
+        self.assignors = tuple(dict.fromkeys(known or ASSIGNORS.values()))
+        session, interval = "group.consumer.session.timeout.ms", "group.consumer.heartbeat.interval.ms"
+        if self.value(session) <= self.value(interval):
+            self.warnings.append(f"{session}: {self.value(session)} ends before {interval}, {self.value(interval)}")
 
     def _set_storage(self) -> None:
         directories = self.value("log.dirs") or self.value("log.dir")

@@ -1,6 +1,6 @@
 """Batches that the broker itself appends: records of its coordinators, and markers of transactions."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -10,6 +10,7 @@ from kstore.coordinator.writes import Marker
 from kstore.errors import DiskWaitError, KafkaError, NotLeaderOrFollowerError, RequestTimedOutError
 from kstore.log.partition.append import COORDINATOR
 from kstore.model import TopicPartition
+from kstore.replica.effects import Effect
 from kstore.replica.partition import Partition
 from kstore.server.requests.purgatory import DelayedRequest
 
@@ -33,13 +34,15 @@ def marker_batch(marker: Marker, now_ms: int) -> bytearray:
 
 class CoordinatorAppend:
     """One append. `is_done` becomes true when its records are flushed and committed as `acks` and the topic require, or
-    when it has failed. If that happens later than `start`, `on_done` is called."""
+    when it has failed. If that happens later than `start`, `on_done` is called. `on_refusal` is called as soon as it is
+    known that nothing is appended."""
 
     __slots__ = (
         "_acks",
         "_context",
         "_end_offset",
         "_on_done",
+        "_on_refusal",
         "_since_epoch",
         "_timeout_ms",
         "base_offset",
@@ -47,11 +50,20 @@ class CoordinatorAppend:
         "is_done",
     )
 
-    def __init__(self, context: "CoreContext", acks: int, timeout_ms: int, *, on_done: Callable[[], object]) -> None:
+    def __init__(
+        self,
+        context: "CoreContext",
+        acks: int,
+        timeout_ms: int,
+        *,
+        on_done: Callable[[], object],
+        on_refusal: Callable[[], object] = lambda: None,
+    ) -> None:
         self._context = context
         self._acks = acks
         self._timeout_ms = timeout_ms
         self._on_done = on_done
+        self._on_refusal = on_refusal
         self._end_offset = self._since_epoch = -1
         self.base_offset = -1
         self.error: KafkaError | None = None
@@ -60,13 +72,14 @@ class CoordinatorAppend:
     def start(
         self,
         key: TopicPartition,
-        batch: bytearray,
+        batch: bytearray | None,
         *,
         leader_epoch: int | None = None,
         check: Callable[[], None] | None = None,
     ) -> None:
         """Appends the batch. With a `leader_epoch`, the append fails in any other epoch. `check` may refuse it with a
-        KafkaError, and is called again after a wait for the disk."""
+        KafkaError, and is called again after a wait for the disk. Without a batch, this only waits until all earlier
+        appends are committed."""
         context = self._context
         try:
             if check is not None:
@@ -78,23 +91,31 @@ class CoordinatorAppend:
                 retry = partial(self.start, key, batch, leader_epoch=leader_epoch, check=check)
                 context.flusher.when_writable(partition, partial(self._on_writable, retry))
                 return
-            info, effects = partition.append_as_leader(
-                batch, 0, len(batch), required_acks=self._acks, now_ms=context.clock.now_ms(), origin=COORDINATOR
-            )
+            effects = self._append(partition, batch)
         except KafkaError as error:
             self.error = error
             self.is_done = True
+            self._on_refusal()
             return
         context.deliver(effects)
         assert partition.leader is not None
         self._since_epoch = partition.leader.since_epoch
-        self.base_offset, self._end_offset = info.first_offset, info.last_offset + 1
         if partition.log.must_flush:
             context.flusher.flush_all({partition: self._end_offset}, partial(self._on_flush, partition))
         elif self._is_committed(partition):
             self.is_done = True
         else:
             self._watch(key)
+
+    def _append(self, partition: Partition, batch: bytearray | None) -> Sequence[Effect]:
+        if batch is None:
+            self.base_offset = self._end_offset = partition.log.log_end_offset
+            return ()
+        info, effects = partition.append_as_leader(
+            batch, 0, len(batch), required_acks=self._acks, now_ms=self._context.clock.now_ms(), origin=COORDINATOR
+        )
+        self.base_offset, self._end_offset = info.first_offset, info.last_offset + 1
+        return effects
 
     def _needs_disk(self, partition: Partition) -> bool:
         """True if the append has to wait for an fsync, or behind earlier appends that do, because order matters."""
@@ -114,6 +135,8 @@ class CoordinatorAppend:
         self.error = error
         if error is None:
             retry()
+        else:
+            self._on_refusal()
         if error is not None or self.is_done:
             # Finish in the next turn, because `on_done` may append records, which must not overtake waiting ones.
             self.is_done = False

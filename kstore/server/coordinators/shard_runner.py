@@ -185,9 +185,12 @@ class ShardRunner(Generic[ShardType]):
     def _write(self, write: Write) -> None:
         settings = self._settings()
         acks = settings.acks if write.marker is None else ALL_REPLICAS
-        append = CoordinatorAppend(self._context, acks, settings.timeout_ms, on_done=self._on_late_append)
+        append = CoordinatorAppend(
+            self._context, acks, settings.timeout_ms, on_done=self._on_late_append, on_refusal=write.refuse
+        )
         self._pending.append((write, append))
-        append.start(self.topic_partition, self._batch(write, settings.compression), leader_epoch=self.leader_epoch)
+        batch = self._batch(write, settings.compression) if write.records or write.marker else None
+        append.start(self.topic_partition, batch, leader_epoch=self.leader_epoch, check=write.check)
 
     def _batch(self, write: Write, compression: int) -> bytearray:
         now_ms = self._context.clock.now_ms()

@@ -1,1 +1,4 @@
-"""Consumer groups, in dependency order: group_runner, known_heartbeats, group_coordinator."""
+"""Groups of both protocols.
+
+In dependency order: group_configs, group_metadata, group_runner, known_heartbeats, group_coordinator.
+"""

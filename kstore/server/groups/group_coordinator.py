@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from kstore.coordinator.group.shard import GroupShard
     from kstore.coordinator.writes import Marker
     from kstore.server.core_context import CoreContext
+    from kstore.server.groups.group_metadata import GroupMetadata
     from kstore.server.groups.group_runner import GroupRunner
 
 Value = TypeVar("Value")
@@ -37,11 +38,14 @@ class GroupCoordinator(Coordinator["GroupRunner"]):
     def __init__(self, context: "CoreContext") -> None:
         def new_runner(topic_partition: TopicPartition, leader_epoch: int) -> "GroupRunner":
             # Most brokers start without a group. The modules for groups are imported with the first one.
+            from kstore.server.groups.group_metadata import GroupMetadata
             from kstore.server.groups.group_runner import GroupRunner
 
-            return GroupRunner(context, topic_partition, leader_epoch)
+            self._metadata = self._metadata or GroupMetadata(context)
+            return GroupRunner(context, topic_partition, leader_epoch, self._metadata)
 
         super().__init__(context, TOPIC, new_runner)
+        self._metadata: GroupMetadata | None = None
         self.known_heartbeats = KnownHeartbeats()
 
     def on_resigned(self, index: int) -> None:

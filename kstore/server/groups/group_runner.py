@@ -4,6 +4,7 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from kstore.coordinator.group.config import GroupConfig
+from kstore.coordinator.group.decision_context import Metadata
 from kstore.coordinator.group.shard import GroupShard
 from kstore.model import TopicPartition
 from kstore.server.coordinators.shard_runner import LogSettings, ShardRunner
@@ -16,6 +17,7 @@ MINUTE_MS = 60 * 1000
 
 
 def group_config(config: "ServerConfig") -> GroupConfig:
+    policy = config.group_consumer_migration_policy.lower()
     return GroupConfig(
         min_session_timeout_ms=config.group_min_session_timeout_ms,
         max_session_timeout_ms=config.group_max_session_timeout_ms,
@@ -24,12 +26,19 @@ def group_config(config: "ServerConfig") -> GroupConfig:
         offset_metadata_max_bytes=config.offset_metadata_max_bytes,
         offsets_retention_ms=config.offsets_retention_minutes * MINUTE_MS,
         offsets_retention_check_interval_ms=config.offsets_retention_check_interval_ms,
+        consumer_max_size=config.group_consumer_max_size,
+        assignors=config.assignors,
+        pattern_refresh_interval_ms=config.group_consumer_regex_refresh_interval_ms,
+        may_upgrade=policy in ("upgrade", "bidirectional"),
+        may_downgrade=policy in ("downgrade", "bidirectional"),
     )
 
 
 class GroupRunner(ShardRunner[GroupShard]):
-    def __init__(self, context: "CoreContext", topic_partition: TopicPartition, leader_epoch: int) -> None:
-        shard = GroupShard(topic_partition.partition, group_config(context.config))
+    def __init__(
+        self, context: "CoreContext", topic_partition: TopicPartition, leader_epoch: int, metadata: Metadata
+    ) -> None:
+        shard = GroupShard(topic_partition.partition, group_config(context.config), metadata)
         super().__init__(context, topic_partition, shard, self._log_settings, leader_epoch=leader_epoch)
         self.deleted_topics: list[str] = []  # topics that were deleted while the log was being loaded
 

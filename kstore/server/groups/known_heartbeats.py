@@ -11,7 +11,7 @@ from kstore.server.access.actions import READ_GROUP
 from kstore.server.access.authorizer import Authorizer
 
 if TYPE_CHECKING:
-    from kstore.coordinator.group.membership import Session
+    from kstore.coordinator.group.classic.membership import Session
     from kstore.coordinator.group.shard import GroupShard
 
 # These limit the memory to a few megabytes. Heartbeats that are not known only cost more time.

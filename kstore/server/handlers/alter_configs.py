@@ -8,14 +8,16 @@ Kafka: ConfigAdminManager.preprocess, ConfigurationControlManager.legacyAlterCon
 from collections.abc import Mapping
 
 from kstore._native.network.connection import Request
-from kstore.cluster.image import TOPIC_RESOURCE
+from kstore.cluster.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import NONE, KafkaError
 from kstore.protocol.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse
-from kstore.server.access.actions import ALTER_CLUSTER_CONFIGS, ALTER_TOPIC_CONFIGS
+from kstore.server.access.actions import ALTER_CLUSTER_CONFIGS, ALTER_GROUP_CONFIGS, ALTER_TOPIC_CONFIGS
 from kstore.server.alter_configs import FindKey, Wish, change_configs
 from kstore.server.config.dynamic_config import after_replacement
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
+
+NAMED_ACTIONS = {TOPIC_RESOURCE: ALTER_TOPIC_CONFIGS, GROUP_RESOURCE: ALTER_GROUP_CONFIGS}
 
 
 def handle(context: Context, request: Request) -> object:
@@ -44,8 +46,8 @@ async def change_allowed(
 ) -> list[KafkaError | None]:
     """Like `change_configs`, for the resources that the client may configure."""
     denials = [
-        context.authorizer.denial(request, ALTER_TOPIC_CONFIGS, wish.name)
-        if wish.resource_type == TOPIC_RESOURCE
+        context.authorizer.denial(request, NAMED_ACTIONS[wish.resource_type], wish.name)
+        if wish.resource_type in NAMED_ACTIONS
         else context.authorizer.denial(request, ALTER_CLUSTER_CONFIGS)
         for wish in wishes
     ]

@@ -10,7 +10,7 @@ import re
 
 from kstore._native.network.connection import Request
 from kstore.errors import InvalidRequestError, UnsupportedVersionError
-from kstore.protocol.api_keys import API_VERSIONS
+from kstore.protocol.api_keys import API_VERSIONS, CONSUMER_GROUP_HEARTBEAT
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kstore.server.context import Context
 from kstore.server.dispatch import APIS, supported_apis
@@ -38,6 +38,9 @@ def handle(context: Context, request: Request) -> object:
     ):
         return respond(request, ApiVersionsResponse(error_code=InvalidRequestError.code))
     ranges = [range_of(key, lowest, highest) for key, (_, lowest, highest) in sorted(supported_apis(context).items())]
+    if not context.config.has_consumer_protocol:
+        # As Kafka 3.9 does. With version 1 listed, franz-go does not fall back to the classic protocol.
+        next(each for each in ranges if each.api_key == CONSUMER_GROUP_HEARTBEAT).max_version = 0
     answer = ApiVersionsResponse(
         api_keys=ranges,
         supported_features=[

@@ -1,22 +1,134 @@
 """ConsumerGroupHeartbeat
 
 API 68, versions 0-1
-KIP-848
+KIP-848; patterns and member ids of the client (1)
 Kafka: KafkaApis.handleConsumerGroupHeartbeat, ConsumerGroupHeartbeatRequest.json
 
-The answer is that of a Kafka whose group.version is 0: groups have the classic protocol alone.
+A broker on its own sets the feature group.version with its first group of this protocol. Kafka 4 needs the feature to
+serve the group, but Kafka 3.9 does not open a directory that has it.
 """
 
-from kstore._native.network.connection import Request
-from kstore.errors import UnsupportedVersionError
+import logging
+from functools import partial
+
+from kstore._native.network.connection import PENDING, Request
+from kstore.cluster.image import GROUP_VERSION, ClusterImage
+from kstore.coordinator.group.requests import JOIN_EPOCH, HeartbeatRequest
+from kstore.coordinator.group.results import HeartbeatResult
+from kstore.coordinator.group.topics import by_topic
+from kstore.coordinator.writes import coordinator_error
+from kstore.errors import KafkaError, UnsupportedVersionError
 from kstore.protocol.messages.consumer_group_heartbeat import (
     ConsumerGroupHeartbeatRequest,
     ConsumerGroupHeartbeatResponse,
 )
+from kstore.protocol.messages.metadata_records import FeatureLevelRecord
+from kstore.protocol.schema import Message
+from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.server.access.actions import DESCRIBE_TOPIC, READ_GROUP
 from kstore.server.context import Context
-from kstore.server.responses.respond import respond
+from kstore.server.responses.live_brokers import client_host
+from kstore.server.responses.pending_response import PendingResponse
+from kstore.server.responses.respond import respond, run_for
+
+log = logging.getLogger(__name__)
+refusals = RateLimitedLogger(log)
+
+MEMBER_ID_REQUIRED_FROM = 1
+# An error message may quote several ids, each as long as a string can be.
+MAX_MESSAGE_LENGTH = 1000
+TURNED_OFF = (
+    "the consumer protocol is off: set group.protocol=classic in the client, or"
+    " group.coordinator.rebalance.protocols=classic,consumer on all brokers"
+)
 
 
 def handle(context: Context, request: Request) -> object:
-    ConsumerGroupHeartbeatRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    return respond(request, ConsumerGroupHeartbeatResponse(error_code=UnsupportedVersionError.code))
+    asked = ConsumerGroupHeartbeatRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    if not context.config.has_consumer_protocol:
+        host, _ = request.connection.peer
+        refusals.log(host, logging.WARNING, "%s: ConsumerGroupHeartbeat is refused, %s", host, TURNED_OFF)
+        return respond(request, answer(UnsupportedVersionError(TURNED_OFF)))
+    heartbeat = heartbeat_of(context, request, asked)
+    try:
+        context.authorizer.require(request, READ_GROUP, asked.group_id)
+        for topic in asked.subscribed_topic_names or ():
+            context.authorizer.require(request, DESCRIBE_TOPIC, topic)
+    except KafkaError as error:
+        return respond(request, answer(error))
+    pending = PendingResponse(request, answer)
+    if context.cluster is None and asked.member_epoch == JOIN_EPOCH and missing_feature(context.topics.image):
+        run_for(context, request, form_first_group(context, heartbeat, pending))
+        pending.response_or_pending()
+        return PENDING
+    decide(context, heartbeat, pending)
+    return pending.response_or_pending()
+
+
+def heartbeat_of(context: Context, request: Request, asked: ConsumerGroupHeartbeatRequest) -> HeartbeatRequest:
+    owned = None
+    if asked.topic_partitions is not None:
+        owned = frozenset((topic.topic_id, each) for topic in asked.topic_partitions for each in topic.partitions)
+    return HeartbeatRequest(
+        group_id=asked.group_id,
+        member_id=asked.member_id,
+        member_epoch=asked.member_epoch,
+        client_id=request.client_id or "",
+        client_host=client_host(request),
+        instance_id=asked.instance_id,
+        rack_id=asked.rack_id,
+        rebalance_timeout_ms=asked.rebalance_timeout_ms,
+        topics=asked.subscribed_topic_names,
+        pattern=asked.subscribed_topic_regex,
+        assignor=asked.server_assignor,
+        owned=owned,
+        requires_member_id=request.api_version >= MEMBER_ID_REQUIRED_FROM,
+        may_describe=partial(context.authorizer.allows, request, DESCRIBE_TOPIC),
+    )
+
+
+def decide(context: Context, heartbeat: HeartbeatRequest, pending: PendingResponse) -> None:
+    context.groups.decide(
+        heartbeat.group_id,
+        pending,
+        lambda shard, monotonic_ms: shard.consumer_heartbeat(pending, heartbeat, monotonic_ms),
+    )
+
+
+def missing_feature(image: ClusterImage) -> list[Message]:
+    return [] if image.features.get(GROUP_VERSION) else [FeatureLevelRecord(name=GROUP_VERSION, feature_level=1)]
+
+
+async def form_first_group(context: Context, heartbeat: HeartbeatRequest, pending: PendingResponse) -> None:
+    def add_feature(image: ClusterImage) -> list[Message]:
+        context.groups.ask(heartbeat.group_id, lambda shard, now_ms: shard.check_consumer_heartbeat(heartbeat, now_ms))
+        if records := missing_feature(image):
+            log.warning("setting %s=1: Apache Kafka 3.9 does not start on this directory any more", GROUP_VERSION)
+        return records
+
+    try:
+        await context.topics.change(add_feature)
+    except KafkaError as error:
+        pending.complete(coordinator_error(error))
+        return
+    decide(context, heartbeat, pending)
+    context.deliver.end_turn()
+
+
+def answer(result: HeartbeatResult | KafkaError) -> ConsumerGroupHeartbeatResponse:
+    if isinstance(result, KafkaError):
+        return ConsumerGroupHeartbeatResponse(error_code=result.code, error_message=str(result)[:MAX_MESSAGE_LENGTH])
+    assignment = None
+    if result.assignment is not None:
+        assignment = ConsumerGroupHeartbeatResponse.Assignment(
+            topic_partitions=[
+                ConsumerGroupHeartbeatResponse.TopicPartitions(topic_id=topic_id, partitions=partitions)
+                for topic_id, partitions in by_topic(result.assignment).items()
+            ]
+        )
+    return ConsumerGroupHeartbeatResponse(
+        member_id=result.member_id,
+        member_epoch=result.member_epoch,
+        heartbeat_interval_ms=result.heartbeat_interval_ms,
+        assignment=assignment,
+    )

@@ -7,7 +7,7 @@ Kafka: ConfigHelper.scala, DescribeConfigsRequest.json
 
 from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import CLUSTER_NAME, Action
-from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
+from kstore.cluster.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.errors import InvalidRequestError, KafkaError, UnknownTopicOrPartitionError
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
@@ -22,12 +22,12 @@ from kstore.server.config.describe_config import (
 )
 from kstore.server.config.dynamic_config import check_broker_name, find_topic_key
 from kstore.server.context import Context
+from kstore.server.groups.group_configs import describe_group
 from kstore.server.responses.respond import respond, respond_later
 
 # ConfigResource.java
 BROKER_LOGGER_RESOURCE = 8
 CLIENT_METRICS_RESOURCE = 16
-GROUP_RESOURCE = 32
 
 
 def handle(context: Context, request: Request) -> object:
@@ -125,9 +125,10 @@ def entries(
             raise InvalidRequestError("the loggers of a broker are asked for by its id")
         check_broker_name(name, context.node_id)
         return describe_loggers(keys)
-    if resource.resource_type in (CLIENT_METRICS_RESOURCE, GROUP_RESOURCE) and name and context.cluster is None:
-        # Return no entries for groups and client metrics, as Kafka does if none is set. kstore cannot configure them,
-        # but tools ask for each group.
+    if resource.resource_type == GROUP_RESOURCE and name and context.cluster is None:
+        return describe_group(image.configs.get((GROUP_RESOURCE, name), {}), context.config, keys)
+    if resource.resource_type == CLIENT_METRICS_RESOURCE and name and context.cluster is None:
+        # Return no entries, as Kafka does if none is set. kstore cannot configure client metrics.
         return []
     raise InvalidRequestError(
         f"topics (2), brokers (4) and their loggers (8) have a configuration, not {resource.resource_type} {name!r}"

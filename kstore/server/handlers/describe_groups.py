@@ -4,10 +4,12 @@ API 15, versions 0-6
 KIP-430 authorized operations (3), KIP-345 static members (4), KIP-1043 an error for unknown groups (6)
 Kafka: KafkaApis.handleDescribeGroupsRequest, GroupCoordinator.handleDescribeGroup, DescribeGroupsRequest.json
 
-Up to version 5 a group that is not there is described as Dead, without an error.
+Up to version 5 a group that is not there is described as Dead, without an error. So is a group of the
+consumer protocol, for which clients use ConsumerGroupDescribe.
 """
 
 from kstore._native.network.connection import Request
+from kstore.coordinator.group.results import CLASSIC, GroupDescription
 from kstore.errors import NONE, GroupIdNotFoundError, KafkaError
 from kstore.protocol.messages.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
 from kstore.server.access.actions import DESCRIBE_GROUP, GROUP_ACTIONS
@@ -29,7 +31,7 @@ def handle(context: Context, request: Request) -> object:
         for group in groups:
             if group.error_code == NONE and group.group_state == DEAD:
                 group.error_code = GroupIdNotFoundError.code
-                group.error_message = f"there is no group {group.group_id!r}"
+                group.error_message = f"there is no classic group {group.group_id!r}"
     return respond(request, DescribeGroupsResponse(groups=groups))
 
 
@@ -43,6 +45,8 @@ def describe(
         return DescribeGroupsResponse.DescribedGroup(
             group_id=group_id, error_code=error.code, authorized_operations=OPERATIONS_NOT_ASKED
         )
+    if found.type != CLASSIC:
+        found = GroupDescription(group_id, DEAD, "", "", ())
     return DescribeGroupsResponse.DescribedGroup(
         group_id=group_id,
         group_state=found.state,

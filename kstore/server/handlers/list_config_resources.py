@@ -8,12 +8,12 @@ Kafka: KafkaApis.handleListConfigResources, ListConfigResourcesRequest.json
 from collections.abc import Iterable
 
 from kstore._native.network.connection import Request
-from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
+from kstore.cluster.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import UnsupportedVersionError
 from kstore.protocol.messages.list_config_resources import ListConfigResourcesRequest, ListConfigResourcesResponse
 from kstore.server.access.actions import DESCRIBE_CLUSTER_CONFIGS
 from kstore.server.context import Context
-from kstore.server.handlers.describe_configs import BROKER_LOGGER_RESOURCE, CLIENT_METRICS_RESOURCE, GROUP_RESOURCE
+from kstore.server.handlers.describe_configs import BROKER_LOGGER_RESOURCE, CLIENT_METRICS_RESOURCE
 from kstore.server.responses.respond import respond
 
 ALL_KINDS = (TOPIC_RESOURCE, BROKER_RESOURCE, BROKER_LOGGER_RESOURCE, CLIENT_METRICS_RESOURCE, GROUP_RESOURCE)
@@ -34,7 +34,9 @@ def handle(context: Context, request: Request) -> object:
 
 
 def names_of(context: Context, kind: int) -> Iterable[str]:
-    """The resources of this kind. No subscription to client metrics and no group has a configuration here."""
+    """The resources of this kind. kstore has no subscriptions to client metrics."""
+    if kind == GROUP_RESOURCE:
+        return [name for resource_type, name in context.topics.image.configs if resource_type == kind]
     if kind == TOPIC_RESOURCE:
         return context.topics.image.topics
     return [str(context.node_id)] if kind in (BROKER_RESOURCE, BROKER_LOGGER_RESOURCE) else ()

@@ -9,14 +9,13 @@ from collections.abc import Callable
 
 from kstore._native.network.connection import Request
 from kstore.coordinator.transaction.metadata import TransactionMetadata
-from kstore.errors import InvalidRegularExpressionError, KafkaError
+from kstore.errors import KafkaError
+from kstore.patterns import compile_pattern
 from kstore.protocol.messages.list_transactions import ListTransactionsRequest, ListTransactionsResponse
 from kstore.protocol.messages.transaction_records import STATES
 from kstore.server.access.actions import DESCRIBE_TRANSACTIONAL_ID
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
-
-PATTERN_MEMORY_BYTES = 1024 * 1024
 
 
 def handle(context: Context, request: Request) -> object:
@@ -41,7 +40,7 @@ def handle(context: Context, request: Request) -> object:
 
 def transaction_filter(asked: ListTransactionsRequest, now_ms: int) -> Callable[[str, TransactionMetadata], bool]:
     """Returns a predicate for the filters of the request. Raises InvalidRegularExpressionError."""
-    matches = compiled(asked.transactional_id_pattern) if asked.transactional_id_pattern else None
+    matches = compile_pattern(asked.transactional_id_pattern) if asked.transactional_id_pattern else None
     states, producer_ids = set(asked.state_filters), set(asked.producer_id_filters)
     duration_ms = asked.duration_filter
 
@@ -54,21 +53,3 @@ def transaction_filter(asked: ListTransactionsRequest, now_ms: int) -> Callable[
         )
 
     return is_wanted
-
-
-def compiled(pattern: str) -> Callable[[str], object]:
-    """Compiles a pattern with RE2, as Kafka does.
-
-    With Python's `re` a pattern could take for ever. Raises InvalidRegularExpressionError.
-    """
-    import re2
-
-    options = re2.Options()
-    options.log_errors, options.never_capture, options.max_mem = False, True, PATTERN_MEMORY_BYTES
-    try:
-        matches: Callable[[str], object] = re2.compile(pattern, options).fullmatch
-    except re2.error as error:
-        raise InvalidRegularExpressionError(f"{pattern[:100]!r}: {error}") from error
-    finally:
-        re2.purge()  # clears RE2's cache of patterns
-    return matches

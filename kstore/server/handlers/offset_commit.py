@@ -17,6 +17,7 @@ from kstore.server.context import Context
 from kstore.server.responses.pending_response import PendingResponse
 from kstore.server.responses.respond import respond
 
+MEMBER_EPOCH_FROM = 9
 IDS_FROM = 10
 
 
@@ -56,6 +57,7 @@ def handle(context: Context, request: Request) -> object:
         generation_id=asked.generation_id_or_member_epoch,
         offsets=offsets,
         retention_time_ms=asked.retention_time_ms,
+        supports_member_epoch=request.api_version >= MEMBER_EPOCH_FROM,
     )
     context.groups.decide(
         commit.group_id, pending, lambda shard, monotonic_ms: shard.commit_offsets(pending, commit, monotonic_ms)

@@ -2,7 +2,7 @@
 
 API 9, versions 0-10
 Every partition, errors of the group (2), KIP-320 leader epochs (5), KIP-447 stable offsets (7), KIP-709 many groups
-(8), KIP-848 topic ids (10)
+(8), KIP-848 member epochs (9) and topic ids (10)
 Kafka: KafkaApis.handleOffsetFetchRequest, OffsetFetchRequest.json, OffsetFetchResponse.java
 
 A partition that nothing was committed for has offset -1 and no error.
@@ -43,7 +43,14 @@ def handle(context: Context, request: Request) -> object:
 
 
 def fetch(
-    context: Context, request: Request, group_id: str, topics: Sequence[AskedTopic] | None, require_stable: bool
+    context: Context,
+    request: Request,
+    group_id: str,
+    topics: Sequence[AskedTopic] | None,
+    require_stable: bool,
+    *,
+    member_id: str | None = None,
+    member_epoch: int = NO_EPOCH,
 ) -> Sequence[tuple[str, Sequence[FetchedOffset]]]:
     """The committed offsets of a group, after checking the client's rights. Raises KafkaError."""
     authorizer = context.authorizer
@@ -54,8 +61,8 @@ def fetch(
         wanted = [(topic.name, topic.partition_indexes) for topic in topics if topic.name not in denials]
     found: Sequence[tuple[str, Sequence[FetchedOffset]]] = context.groups.ask(
         group_id,
-        lambda shard, monotonic_ms: shard.fetch_offsets(
-            group_id, wanted, require_stable=require_stable, monotonic_ms=monotonic_ms
+        lambda shard, _: shard.fetch_offsets(
+            group_id, wanted, require_stable=require_stable, member_id=member_id, member_epoch=member_epoch
         ),
     )
     if topics is None:
@@ -73,7 +80,15 @@ def answer_group(
 ) -> OffsetFetchResponse.OffsetFetchResponseGroup:
     """The result of one group, in a request for several groups."""
     try:
-        found = fetch(context, request, group.group_id, group.topics, require_stable)
+        found = fetch(
+            context,
+            request,
+            group.group_id,
+            group.topics,
+            require_stable,
+            member_id=group.member_id,
+            member_epoch=group.member_epoch,
+        )
     except KafkaError as error:
         return OffsetFetchResponse.OffsetFetchResponseGroup(group_id=group.group_id, error_code=error.code)
     return OffsetFetchResponse.OffsetFetchResponseGroup(

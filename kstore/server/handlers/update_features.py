@@ -11,7 +11,7 @@ import logging
 from asyncio.tasks import sleep
 
 from kstore._native.network.connection import Request
-from kstore.cluster.image import METADATA_VERSION, TRANSACTION_VERSION, ClusterImage
+from kstore.cluster.image import GROUP_VERSION, METADATA_VERSION, TRANSACTION_VERSION, ClusterImage
 from kstore.errors import InvalidRequestError, InvalidUpdateVersionError, KafkaError, NotControllerError
 from kstore.protocol.messages.metadata_records import FeatureLevelRecord
 from kstore.protocol.messages.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
@@ -29,7 +29,9 @@ UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE = 1, 2, 3
 
 SNAPSHOT_CHECK_S = 0.1
 
-CHANGEABLE = (METADATA_VERSION, TRANSACTION_VERSION)
+# Kafka 3.9 does not know these. They can be lowered again.
+KAFKA_4_FEATURES = (GROUP_VERSION, TRANSACTION_VERSION)
+CHANGEABLE = (METADATA_VERSION, *KAFKA_4_FEATURES)
 
 
 def handle(context: Context, request: Request) -> object:
@@ -59,8 +61,9 @@ async def update(context: Context, asked: UpdateFeaturesRequest) -> UpdateFeatur
         if context.cluster is not None and updates:
             raise InvalidRequestError("a cluster with ZooKeeper has no features")
         await context.topics.change(decide)
-        if TRANSACTION_VERSION in updates and not asked.validate_only:
-            await on_transaction_version(context)
+        for name in KAFKA_4_FEATURES:
+            if name in updates and not asked.validate_only:
+                await on_kafka_4_feature(context, name)
     except KafkaError as error:
         return UpdateFeaturesResponse(error_code=error.code, error_message=str(error))
     return UpdateFeaturesResponse(
@@ -71,12 +74,12 @@ async def update(context: Context, asked: UpdateFeaturesRequest) -> UpdateFeatur
     )
 
 
-async def on_transaction_version(context: Context) -> None:
-    level = finalized(context).get(TRANSACTION_VERSION, 0)
+async def on_kafka_4_feature(context: Context, name: str) -> None:
+    level = finalized(context).get(name, 0)
     if level:
-        log.warning("Apache Kafka 3.9 does not start on this directory while transaction.version is %d", level)
+        log.warning("Apache Kafka 3.9 does not start on this directory while %s is %d", name, level)
     elif context.metadata is not None:
-        # Write a snapshot to hide earlier levels of transaction.version. Kafka 3.9 refuses them too, but reads only
+        # Write a snapshot to hide earlier levels of the feature. Kafka 3.9 refuses them too, but reads only
         # what follows the last snapshot.
         while context.metadata.is_writing_snapshot:
             await sleep(SNAPSHOT_CHECK_S)
@@ -94,7 +97,7 @@ def check(context: Context, wanted: UpdateFeaturesRequest.FeatureUpdateKey) -> N
         raise InvalidUpdateVersionError(f"{name}: there is no upgrade type {wanted.upgrade_type}")
     if not levels.lowest <= level <= levels.highest:
         raise InvalidUpdateVersionError(f"{name}: level {level} is not in [{levels.lowest}, {levels.highest}]")
-    if level < current and name != TRANSACTION_VERSION:
+    if level < current and name not in KAFKA_4_FEATURES:
         raise InvalidUpdateVersionError(f"{name} is at level {current}, and is not lowered to {level}")
     if level != current and (level > current) != (wanted.upgrade_type == UPGRADE):
         direction = "an upgrade" if wanted.upgrade_type == UPGRADE else "a downgrade"

@@ -4,22 +4,27 @@ Counters have the names of Kafka's GroupMetadataManager and group-coordinator-me
 no metric for the lag of a group, so those names come from kafka_exporter, which asks a cluster from outside.
 """
 
+from collections import Counter
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
+from kstore.coordinator.group.results import CLASSIC, CONSUMER
 from kstore.server.context import Context
 
 if TYPE_CHECKING:
     from kstore.coordinator.group.group import GroupSummary
 
+PREFIX = "kafka_server_group_coordinator_metrics"
 STATES = ("PreparingRebalance", "CompletingRebalance", "Stable", "Empty", "Dead")
+CONSUMER_STATES = ("Assigning", "Reconciling", "Stable", "Empty", "Dead")
 COUNTERS = (
     ("offset_commit", "committed_offsets", "Offsets that were committed"),
     ("offset_expiration", "expired_offsets", "Offsets that outlived offsets.retention.minutes"),
     ("offset_deletion", "deleted_offsets", "Offsets that were deleted on request, or with their topic or group"),
     ("group_completed_rebalance", "completed_rebalances", "Rebalances that came to a new generation"),
+    ("consumer_group_rebalance", "consumer_rebalances", "New epochs of groups of the consumer protocol"),
 )
 
 
@@ -49,14 +54,13 @@ def count_groups(context: Context) -> Counted:
 
 def describe_groups(counted: Counted) -> Iterator[Metric]:
     for (name, _, text), value in zip(COUNTERS, counted.counters, strict=True):
-        yield CounterMetricFamily(f"kafka_server_group_coordinator_metrics_{name}", text, value=value)
-    states = dict.fromkeys(STATES, 0)
+        yield CounterMetricFamily(f"{PREFIX}_{name}", text, value=value)
+    states = Counter((group.type, group.state) for group in counted.groups)
     members = GaugeMetricFamily("kafka_consumergroup_members", "Members of a group", labels=["consumergroup"])
     labels = ["consumergroup", "topic", "partition"]
     offsets = GaugeMetricFamily("kafka_consumergroup_current_offset", "What a group has committed", labels=labels)
     lags = GaugeMetricFamily("kafka_consumergroup_lag", "Records that a group has still to consume", labels=labels)
     for group in counted.groups:
-        states[group.state] += 1
         members.add_metric([group.group_id], group.member_count)
         for topic, partitions in group.committed:
             for partition, committed in partitions:
@@ -68,6 +72,14 @@ def describe_groups(counted: Counted) -> Iterator[Metric]:
     manager = "kafka_coordinator_group_groupmetadatamanager"
     yield GaugeMetricFamily(f"{manager}_numgroups", "Groups", value=len(counted.groups))
     yield GaugeMetricFamily(f"{manager}_numoffsets", "Offsets that are kept", value=len(offsets.samples))
-    for state, count in states.items():
-        yield GaugeMetricFamily(f"{manager}_numgroups{state.lower()}", f"Groups in the state {state}", value=count)
-    yield from (members, offsets, lags)
+    for state in STATES:
+        text = f"Classic groups in the state {state}"
+        yield GaugeMetricFamily(f"{manager}_numgroups{state.lower()}", text, value=states[CLASSIC, state])
+    consumer_groups = GaugeMetricFamily(
+        f"{PREFIX}_consumer_group_count",
+        "Groups of the consumer protocol",
+        labels=["state"],
+    )
+    for state in CONSUMER_STATES:
+        consumer_groups.add_metric([state.lower()], states[CONSUMER, state])
+    yield from (consumer_groups, members, offsets, lags)

@@ -2,13 +2,13 @@
 
 metadata.version can be raised up to the level that both Kafka 3.9 and 4.3 start on. A log that a newer Kafka wrote
 keeps its level. No level is lowered, because a lower one has no room for what was written. A cluster with ZooKeeper has
-no features, as with Kafka. Features that kstore does not have, such as group.version, are not listed, even if a Kafka
+no features, as with Kafka. Features that kstore does not have, such as share.version, are not listed, even if a Kafka
 has finalized them in this directory.
 """
 
 from typing import NamedTuple
 
-from kstore.cluster.image import METADATA_VERSION, TRANSACTION_VERSION
+from kstore.cluster.image import GROUP_VERSION, METADATA_VERSION, TRANSACTION_VERSION
 from kstore.cluster.records import METADATA_VERSION_39
 from kstore.coordinator.transaction.metadata import EPOCH_PER_TRANSACTION
 from kstore.server.context import Context
@@ -31,6 +31,7 @@ def supported(context: Context) -> dict[str, Levels]:
         return {}
     level = context.metadata.image.metadata_version
     return {
+        GROUP_VERSION: Levels(0, 1),
         KRAFT_VERSION: Levels(0, NEWEST_KRAFT_VERSION),
         METADATA_VERSION: Levels(min(OLDEST_METADATA_VERSION, level), max(METADATA_VERSION_39, level)),
         TRANSACTION_VERSION: Levels(0, EPOCH_PER_TRANSACTION),
@@ -42,6 +43,7 @@ def finalized(context: Context) -> dict[str, int]:
     if context.metadata is None:
         return {}
     levels = {
+        GROUP_VERSION: context.metadata.image.features.get(GROUP_VERSION, 0),
         KRAFT_VERSION: context.metadata.kraft_version,
         METADATA_VERSION: context.metadata.image.metadata_version,
         TRANSACTION_VERSION: context.metadata.image.features.get(TRANSACTION_VERSION, 0),

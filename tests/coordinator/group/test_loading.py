@@ -4,15 +4,9 @@ from struct import pack
 
 import pytest
 
+from kstore.coordinator.group.classic.records import group_record, read_group_value
 from kstore.coordinator.group.config import GroupConfig
-from kstore.coordinator.group.records import (
-    OffsetAndMetadata,
-    group_record,
-    group_tombstone,
-    offset_record,
-    offset_tombstone,
-    read_group_value,
-)
+from kstore.coordinator.group.records import OffsetAndMetadata, group_tombstone, offset_record, offset_tombstone
 from kstore.coordinator.group.requests import OffsetToCommit
 from kstore.coordinator.group.results import FetchedOffset
 from kstore.coordinator.group.shard import GroupShard

@@ -6,19 +6,17 @@ from struct import pack
 
 import pytest
 
-from kstore.coordinator.group.member import Member
+from kstore.coordinator.group.classic.member import Member
+from kstore.coordinator.group.classic.records import StoredGroup, group_record, read_group_value
 from kstore.coordinator.group.records import (
     GroupKey,
     NewerKey,
     OffsetAndMetadata,
     OffsetKey,
-    StoredGroup,
     UnknownKey,
-    group_record,
     group_tombstone,
     offset_record,
     offset_tombstone,
-    read_group_value,
     read_key,
     read_offset_value,
 )

@@ -16,6 +16,8 @@ error. (GroupCoordinator.scala: prepareRebalance, onCompleteJoin, onExpireHeartb
 import logging
 from collections.abc import Sequence
 
+from kstore.coordinator.group.classic.group import ClassicGroup
+from kstore.coordinator.group.classic.member import NO_ASSIGNMENT, Member
 from kstore.coordinator.group.decision_context import (
     JOIN,
     SESSION,
@@ -24,8 +26,6 @@ from kstore.coordinator.group.decision_context import (
     GroupWrite,
     group_append_error,
 )
-from kstore.coordinator.group.group import Group
-from kstore.coordinator.group.member import NO_ASSIGNMENT, Member
 from kstore.coordinator.group.results import JoinResult, SyncResult
 from kstore.coordinator.group.state import COMPLETING_REBALANCE, EMPTY, PREPARING_REBALANCE, STABLE
 from kstore.coordinator.writes import Ticket
@@ -56,7 +56,7 @@ def list_members(member_ids: Sequence[str]) -> str:
     return f"{names} and {more} more" if more > 0 else names
 
 
-class EmptyGenerationWrite(GroupWrite):
+class EmptyGenerationWrite(GroupWrite[ClassicGroup]):
     """The record of a group without members. If it is not written, a restart brings back the last members until their
     sessions time out, which does no harm."""
 
@@ -67,12 +67,12 @@ class EmptyGenerationWrite(GroupWrite):
 # --- sessions ---
 
 
-def renew_session(group: Group, member: Member, context: DecisionContext) -> None:
+def renew_session(group: ClassicGroup, member: Member, context: DecisionContext) -> None:
     timeout_ms = NEW_MEMBER_JOIN_TIMEOUT_MS if member.is_new else member.session_timeout_ms
     context.timers.set((SESSION, group.group_id, member.member_id), context.monotonic_ms + timeout_ms)
 
 
-def on_session_timeout(group: Group, member_id: str, context: DecisionContext) -> None:
+def on_session_timeout(group: ClassicGroup, member_id: str, context: DecisionContext) -> None:
     if member_id in group.pending_members:
         group.remove(member_id)
         maybe_complete_join(group, context)
@@ -86,7 +86,7 @@ def on_session_timeout(group: Group, member_id: str, context: DecisionContext) -
         on_members_left(group, context, f"session timeout of {quote(member_id)}")
 
 
-def remove_member(group: Group, member: Member, context: DecisionContext) -> None:
+def remove_member(group: ClassicGroup, member: Member, context: DecisionContext) -> None:
     """Removes a member. The caller then calls `on_members_left`."""
     error = UnknownMemberIdError(f"{member.member_id!r} is no longer a member of {group.group_id!r}")
     fail_waiting_requests(group, member, context, error)
@@ -94,14 +94,14 @@ def remove_member(group: Group, member: Member, context: DecisionContext) -> Non
     group.remove(member.member_id)
 
 
-def on_members_left(group: Group, context: DecisionContext, reason: str) -> None:
+def on_members_left(group: ClassicGroup, context: DecisionContext, reason: str) -> None:
     if group.state is STABLE or group.state is COMPLETING_REBALANCE:
         prepare_rebalance(group, context, reason)
     else:
         maybe_complete_join(group, context)
 
 
-def fail_waiting_requests(group: Group, member: Member, context: DecisionContext, error: KafkaError) -> None:
+def fail_waiting_requests(group: ClassicGroup, member: Member, context: DecisionContext, error: KafkaError) -> None:
     """Sends `error` to the waiting requests of the member."""
     context.respond(group.take_join_ticket(member), error)
     context.respond(take_sync_ticket(member), error)
@@ -112,10 +112,30 @@ def take_sync_ticket(member: Member) -> Ticket | None:
     return ticket
 
 
+def suspend(group: ClassicGroup, context: DecisionContext, error: KafkaError) -> None:
+    """Ends all waits of a group that is replaced by another one. Its writes in flight have no effect any more."""
+    for member in group.members.values():
+        fail_waiting_requests(group, member, context, error)
+    group.assignment_write = None
+    context.cancel_timers(group)
+
+
+def resume(group: ClassicGroup, context: DecisionContext) -> None:
+    """Starts the timers of a group that was loaded or suspended."""
+    for member_id in list(group.pending_members):
+        group.remove(member_id)
+    for member in group.members.values():
+        renew_session(group, member, context)
+    if group.state is PREPARING_REBALANCE:
+        _wait_for_joins(group, context, max(group.rebalance_timeout_ms, 0))
+    elif group.state is COMPLETING_REBALANCE:
+        prepare_rebalance(group, context, "the wait for the assignment was interrupted")
+
+
 # --- joining ---
 
 
-def prepare_rebalance(group: Group, context: DecisionContext, reason: str) -> None:
+def prepare_rebalance(group: ClassicGroup, context: DecisionContext, reason: str) -> None:
     """Starts a rebalance, in which all members must join again.
 
     If none is missing, the next generation begins at once.
@@ -139,17 +159,17 @@ def prepare_rebalance(group: Group, context: DecisionContext, reason: str) -> No
     maybe_complete_join(group, context)
 
 
-def _wait_for_joins(group: Group, context: DecisionContext, delay_ms: int) -> None:
+def _wait_for_joins(group: ClassicGroup, context: DecisionContext, delay_ms: int) -> None:
     context.timers.set((JOIN, group.group_id), context.monotonic_ms + delay_ms)
 
 
-def maybe_complete_join(group: Group, context: DecisionContext) -> None:
+def maybe_complete_join(group: ClassicGroup, context: DecisionContext) -> None:
     """Begins the next generation if all members have joined, but not before the end of the initial rebalance delay."""
     if group.state is PREPARING_REBALANCE and group.initial_remaining_ms is None and group.all_have_joined:
         complete_join(group, context)
 
 
-def on_join_timeout(group: Group, context: DecisionContext) -> None:
+def on_join_timeout(group: ClassicGroup, context: DecisionContext) -> None:
     if group.state is not PREPARING_REBALANCE:
         return
     remaining_ms = group.initial_remaining_ms
@@ -162,7 +182,7 @@ def on_join_timeout(group: Group, context: DecisionContext) -> None:
     complete_join(group, context)
 
 
-def complete_join(group: Group, context: DecisionContext) -> None:
+def complete_join(group: ClassicGroup, context: DecisionContext) -> None:
     """Begins the next generation with the members that have joined."""
     context.timers.cancel((JOIN, group.group_id))
     group.initial_remaining_ms = None
@@ -191,7 +211,7 @@ def complete_join(group: Group, context: DecisionContext) -> None:
     context.timers.set((SYNC, group.group_id), context.monotonic_ms + max(group.rebalance_timeout_ms, 0))
 
 
-def join_result(group: Group, member: Member) -> JoinResult:
+def join_result(group: ClassicGroup, member: Member) -> JoinResult:
     """The current generation, for the response to `member`. Only the leader gets the list of members."""
     is_leader = group.leader_id == member.member_id
     return JoinResult(
@@ -208,13 +228,13 @@ def join_result(group: Group, member: Member) -> JoinResult:
 # --- assignments ---
 
 
-def mark_synced(group: Group, member: Member, context: DecisionContext) -> None:
+def mark_synced(group: ClassicGroup, member: Member, context: DecisionContext) -> None:
     group.pending_sync.discard(member.member_id)
     if not group.pending_sync:
         context.timers.cancel((SYNC, group.group_id))
 
 
-def on_sync_timeout(group: Group, context: DecisionContext) -> None:
+def on_sync_timeout(group: ClassicGroup, context: DecisionContext) -> None:
     """Removes the members that have not sent SyncGroup in this generation."""
     if group.state not in (COMPLETING_REBALANCE, STABLE) or not group.pending_sync:
         return
@@ -224,7 +244,7 @@ def on_sync_timeout(group: Group, context: DecisionContext) -> None:
     prepare_rebalance(group, context, f"no SyncGroup from {list_members(missing)}")
 
 
-def propagate_assignment(group: Group, assignments: dict[str, bytes], context: DecisionContext) -> None:
+def propagate_assignment(group: ClassicGroup, assignments: dict[str, bytes], context: DecisionContext) -> None:
     """Makes the group stable and sends the leader's committed assignment to the waiting members."""
     assert group.state is COMPLETING_REBALANCE
     for member in group.members.values():
@@ -239,7 +259,7 @@ def propagate_assignment(group: Group, assignments: dict[str, bytes], context: D
     context.state.completed_rebalances += 1
 
 
-def reset_assignments(group: Group, context: DecisionContext, error: KafkaError) -> None:
+def reset_assignments(group: ClassicGroup, context: DecisionContext, error: KafkaError) -> None:
     assert group.state is COMPLETING_REBALANCE
     for member in group.members.values():
         member.assignment = NO_ASSIGNMENT
@@ -249,12 +269,12 @@ def reset_assignments(group: Group, context: DecisionContext, error: KafkaError)
             renew_session(group, member, context)
 
 
-class AssignmentWrite(GroupWrite):
+class AssignmentWrite(GroupWrite[ClassicGroup]):
     """The record of a generation with its leader's assignment. The outcome is ignored if a new rebalance has begun."""
 
     __slots__ = ("assignments",)
 
-    def __init__(self, group: Group, assignments: dict[str, bytes]) -> None:
+    def __init__(self, group: ClassicGroup, assignments: dict[str, bytes]) -> None:
         super().__init__(group, [group.record(assignments)])
         self.assignments = assignments
 

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from kstore.coordinator.group.subscription import subscribed_topics
+from kstore.coordinator.group.classic.subscription import subscribed_topics
 from tests.fix_groups import subscription
 
 

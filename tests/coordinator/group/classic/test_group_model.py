@@ -18,9 +18,9 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
+from kstore.coordinator.group.classic.group import ClassicGroup
 from kstore.coordinator.group.config import GroupConfig
 from kstore.coordinator.group.decision_context import JOIN, SESSION, SYNC
-from kstore.coordinator.group.group import Group
 from kstore.coordinator.group.requests import LeavingMember, OffsetToCommit
 from kstore.coordinator.group.results import JoinResult, SyncResult
 from kstore.coordinator.group.shard import GroupShard
@@ -321,7 +321,7 @@ class GroupMachine(RuleBasedStateMachine):
         self.replay_restores_the_same_state()
 
     @property
-    def group(self) -> Group | None:
+    def group(self) -> ClassicGroup | None:
         return self.coordinator.shard._state.groups.get("g")
 
     def notice_deleted_group(self) -> None:

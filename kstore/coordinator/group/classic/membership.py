@@ -12,10 +12,9 @@ import logging
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from kstore.coordinator.group.decision_context import SESSION, DecisionContext
-from kstore.coordinator.group.group import Group
-from kstore.coordinator.group.member import NO_ASSIGNMENT, Member
-from kstore.coordinator.group.rebalance import (
+from kstore.coordinator.group.classic.group import ClassicGroup
+from kstore.coordinator.group.classic.member import NO_ASSIGNMENT, Member
+from kstore.coordinator.group.classic.rebalance import (
     AssignmentWrite,
     client_reason,
     mark_synced,
@@ -26,13 +25,13 @@ from kstore.coordinator.group.rebalance import (
     renew_session,
     take_sync_ticket,
 )
+from kstore.coordinator.group.decision_context import SESSION, DecisionContext
 from kstore.coordinator.group.requests import UNKNOWN_MEMBER_ID, LeavingMember, SyncRequest
 from kstore.coordinator.group.results import LeaveResult, LeftMember, SyncResult
-from kstore.coordinator.group.state import COMPLETING_REBALANCE, DEAD, EMPTY, PREPARING_REBALANCE, STABLE
+from kstore.coordinator.group.state import COMPLETING_REBALANCE, EMPTY, PREPARING_REBALANCE, STABLE
 from kstore.coordinator.writes import Ticket
 from kstore.errors import (
     NONE,
-    CoordinatorNotAvailableError,
     IllegalGenerationError,
     InconsistentGroupProtocolError,
     KafkaError,
@@ -43,19 +42,14 @@ from kstore.errors import (
 logger = logging.getLogger(__name__)
 
 
-def validate_generation(group: Group, generation_id: int) -> None:
+def validate_generation(group: ClassicGroup, generation_id: int) -> None:
     if generation_id != group.generation_id:
         raise IllegalGenerationError(f"{group.group_id!r} is at generation {group.generation_id}, not {generation_id}")
 
 
-def check_not_dead(group: Group) -> None:
-    if group.state is DEAD:
-        raise CoordinatorNotAvailableError(f"{group.group_id!r} is being deleted")
-
-
-def sync(group: Group, request: SyncRequest, context: DecisionContext, ticket: Ticket) -> None:
+def sync(group: ClassicGroup, request: SyncRequest, context: DecisionContext, ticket: Ticket) -> None:
     """Handles a SyncGroup request. Raises KafkaError."""
-    check_not_dead(group)
+    group.check_not_dead()
     member = group.validate_member(request.member_id, request.group_instance_id)
     validate_generation(group, request.generation_id)
     # Check the protocol that newer clients send, so that no member gets an assignment of another one (KIP-559).
@@ -85,7 +79,7 @@ def sync(group: Group, request: SyncRequest, context: DecisionContext, ticket: T
 class Session(NamedTuple):
     """The session of a member in a stable group."""
 
-    group: Group
+    group: ClassicGroup
     member: Member
     member_id: str
     generation_id: int
@@ -102,10 +96,10 @@ class Session(NamedTuple):
 
 
 def heartbeat(
-    group: Group, member_id: str, generation_id: int, group_instance_id: str | None, context: DecisionContext
+    group: ClassicGroup, member_id: str, generation_id: int, group_instance_id: str | None, context: DecisionContext
 ) -> Session:
     """Renews the session, even if a rebalance is in progress. Raises KafkaError."""
-    check_not_dead(group)
+    group.check_not_dead()
     member = group.validate_member(member_id, group_instance_id)
     validate_generation(group, generation_id)
     if group.state is EMPTY:
@@ -116,12 +110,12 @@ def heartbeat(
     return Session(group, member, member_id, generation_id)
 
 
-def leave(group: Group, leaving: Sequence[LeavingMember], context: DecisionContext, ticket: Ticket) -> None:
+def leave(group: ClassicGroup, leaving: Sequence[LeavingMember], context: DecisionContext, ticket: Ticket) -> None:
     """Handles LeaveGroup.
 
     The response has an error code for each member. Raises KafkaError if the whole request fails.
     """
-    check_not_dead(group)
+    group.check_not_dead()
     count = len(group.members)
     left = [
         LeftMember(member.member_id, member.group_instance_id, _leave(group, member, context)) for member in leaving
@@ -135,7 +129,7 @@ def leave(group: Group, leaving: Sequence[LeavingMember], context: DecisionConte
     context.respond(ticket, LeaveResult(left))
 
 
-def _leave(group: Group, leaving: LeavingMember, context: DecisionContext) -> int:
+def _leave(group: ClassicGroup, leaving: LeavingMember, context: DecisionContext) -> int:
     member_id = leaving.member_id
     if member_id == UNKNOWN_MEMBER_ID and leaving.group_instance_id is not None:
         member_id = group.static_members.get(leaving.group_instance_id, UNKNOWN_MEMBER_ID)

@@ -14,10 +14,9 @@
 
 import logging
 
-from kstore.coordinator.group.decision_context import SESSION, DecisionContext, GroupWrite, group_append_error
-from kstore.coordinator.group.group import Group
-from kstore.coordinator.group.member import Member
-from kstore.coordinator.group.rebalance import (
+from kstore.coordinator.group.classic.group import ClassicGroup
+from kstore.coordinator.group.classic.member import Member
+from kstore.coordinator.group.classic.rebalance import (
     client_reason,
     fail_waiting_requests,
     join_result,
@@ -26,6 +25,7 @@ from kstore.coordinator.group.rebalance import (
     quote,
     renew_session,
 )
+from kstore.coordinator.group.decision_context import SESSION, DecisionContext, GroupWrite, group_append_error
 from kstore.coordinator.group.requests import UNKNOWN_MEMBER_ID, JoinRequest
 from kstore.coordinator.group.state import (
     COMPLETING_REBALANCE,
@@ -36,7 +36,6 @@ from kstore.coordinator.group.state import (
 )
 from kstore.coordinator.writes import Ticket
 from kstore.errors import (
-    CoordinatorNotAvailableError,
     FencedInstanceIdError,
     GroupMaxSizeReachedError,
     InconsistentGroupProtocolError,
@@ -49,14 +48,13 @@ from kstore.errors import (
 logger = logging.getLogger(__name__)
 
 
-def join(group: Group, request: JoinRequest, context: DecisionContext, ticket: Ticket, new_id: str) -> None:
+def join(group: ClassicGroup, request: JoinRequest, context: DecisionContext, ticket: Ticket, new_id: str) -> None:
     """Handles a JoinGroup request. `new_id` is the unique part of a new member id. Raises KafkaError."""
     if not has_room_for(group, request.member_id, context.config.max_size):
         # Above the limit, a known member is removed too, unless it has joined already (KIP-389).
         remove_excess_member(group, request.member_id, context)
         raise GroupMaxSizeReachedError(f"{group.group_id!r} may have {context.config.max_size} members")
-    if group.state is DEAD:
-        raise CoordinatorNotAvailableError(f"{group.group_id!r} is being deleted")
+    group.check_not_dead()
     if not group.supports(request.protocol_type, [name for name, _ in request.protocols]):
         raise InconsistentGroupProtocolError(
             f"{group.group_id!r} is of type {group.protocol_type!r} and has no protocol in common with the member"
@@ -70,7 +68,7 @@ def join(group: Group, request: JoinRequest, context: DecisionContext, ticket: T
     maybe_complete_join(group, context)
 
 
-def has_room_for(group: Group, member_id: str, max_size: int) -> bool:
+def has_room_for(group: ClassicGroup, member_id: str, max_size: int) -> bool:
     """True if group.max.size lets this member join.
 
     During a rebalance only members that have joined count, so a group that is too large loses the members that join
@@ -84,14 +82,14 @@ def has_room_for(group: Group, member_id: str, max_size: int) -> bool:
     return member is not None or len(group.members) < max_size
 
 
-def remove_excess_member(group: Group, member_id: str, context: DecisionContext) -> None:
+def remove_excess_member(group: ClassicGroup, member_id: str, context: DecisionContext) -> None:
     context.timers.cancel((SESSION, group.group_id, member_id))
     group.remove(member_id)
     maybe_complete_join(group, context)
 
 
 def _join_without_member_id(
-    group: Group, request: JoinRequest, context: DecisionContext, ticket: Ticket, new_id: str
+    group: ClassicGroup, request: JoinRequest, context: DecisionContext, ticket: Ticket, new_id: str
 ) -> None:
     instance_id = request.group_instance_id
     if instance_id is None:
@@ -112,7 +110,9 @@ def _join_without_member_id(
         _replace_static_member(group, request, old_member_id, member_id, context, ticket)
 
 
-def _add_member(group: Group, request: JoinRequest, member_id: str, context: DecisionContext, ticket: Ticket) -> None:
+def _add_member(
+    group: ClassicGroup, request: JoinRequest, member_id: str, context: DecisionContext, ticket: Ticket
+) -> None:
     member = Member(
         member_id=member_id,
         group_instance_id=request.group_instance_id,
@@ -132,7 +132,7 @@ def _add_member(group: Group, request: JoinRequest, member_id: str, context: Dec
         prepare_rebalance(group, context, f"{quote(member_id)} joins; {client_reason(request.reason)}")
 
 
-def _rejoin(group: Group, request: JoinRequest, context: DecisionContext, ticket: Ticket) -> None:
+def _rejoin(group: ClassicGroup, request: JoinRequest, context: DecisionContext, ticket: Ticket) -> None:
     member = group.validate_member(request.member_id, request.group_instance_id)
     state = group.state
     if state is EMPTY:
@@ -148,7 +148,7 @@ def _rejoin(group: Group, request: JoinRequest, context: DecisionContext, ticket
 
 
 def _update_member(
-    group: Group, member: Member, request: JoinRequest, context: DecisionContext, ticket: Ticket
+    group: ClassicGroup, member: Member, request: JoinRequest, context: DecisionContext, ticket: Ticket
 ) -> None:
     error = RebalanceInProgressError(f"{member.member_id!r} has sent JoinGroup again")
     context.respond(group.take_join_ticket(member), error)
@@ -159,7 +159,12 @@ def _update_member(
 
 
 def _replace_static_member(
-    group: Group, request: JoinRequest, old_member_id: str, member_id: str, context: DecisionContext, ticket: Ticket
+    group: ClassicGroup,
+    request: JoinRequest,
+    old_member_id: str,
+    member_id: str,
+    context: DecisionContext,
+    ticket: Ticket,
 ) -> None:
     old, new, why = quote(old_member_id), quote(member_id), client_reason(request.reason)
     logger.info("%s: %s replaces static member %s; %s", group, new, old, why)
@@ -184,7 +189,7 @@ class ReplacedMember:
 
     __slots__ = ("leader_id", "member_id", "protocols", "rebalance_timeout_ms", "session_timeout_ms")
 
-    def __init__(self, group: Group, member: Member) -> None:
+    def __init__(self, group: ClassicGroup, member: Member) -> None:
         self.leader_id = group.leader_id
         self.member_id = member.member_id
         self.protocols = member.protocols
@@ -192,15 +197,14 @@ class ReplacedMember:
         self.session_timeout_ms = member.session_timeout_ms
 
 
-class ReplacementWrite(GroupWrite):
+class ReplacementWrite(GroupWrite[ClassicGroup]):
     """The record of a stable group in which a static member has a new id. The member gets its JoinGroup response when
     the record is committed. If the append fails, the replacement is undone."""
 
     __slots__ = ("member", "replaced", "skips_assignment", "ticket")
 
-    def __init__(self, group: Group, member: Member, replaced: ReplacedMember, skips_assignment: bool) -> None:
-        assignments = {known.member_id: known.assignment for known in group.members.values()}
-        super().__init__(group, [group.record(assignments)])
+    def __init__(self, group: ClassicGroup, member: Member, replaced: ReplacedMember, skips_assignment: bool) -> None:
+        super().__init__(group, [group.current_record()])
         self.member = member
         self.replaced = replaced
         self.skips_assignment = skips_assignment

@@ -1,0 +1,35 @@
+"""The topics of the cluster, as far as groups need them to assign partitions."""
+
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+PartitionId = tuple[bytes, int]  # topic id and partition
+
+
+class Topic(NamedTuple):
+    id: bytes
+    partition_count: int
+
+
+class Topics:
+    """Never changes. A group notices a change of the topics by getting another object."""
+
+    __slots__ = ("by_name", "names")
+
+    def __init__(self, by_name: Mapping[str, Topic]) -> None:
+        self.by_name = by_name
+        self.names = {topic.id: name for name, topic in by_name.items()}
+
+    def existing(self, names: Iterable[str]) -> list[Topic]:
+        return [topic for name in names if (topic := self.by_name.get(name)) is not None]
+
+
+NO_TOPICS = Topics({})
+
+
+def by_topic(partitions: Iterable[PartitionId]) -> dict[bytes, list[int]]:
+    """Topic id -> its partitions, in order."""
+    grouped: dict[bytes, list[int]] = {}
+    for topic_id, partition in sorted(partitions):
+        grouped.setdefault(topic_id, []).append(partition)
+    return grouped
