@@ -14,7 +14,7 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/*/*.p[xy][dx]) setup.py pyproject.toml
 
 .DEFAULT_GOAL := build
-.PHONY: help build run test test-fast test-slow stubs docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-figures clean
+.PHONY: help build run test test-fast test-slow stubs docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-figures clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "make %-18s %s\n", $$1, $$2}' Makefile
@@ -185,6 +185,11 @@ bench: $(VENV)/.bench ## measures the parts of kstore: ONLY=peers
 	$(BIN)/pytest benchmarks -o python_files='bench_$(or $(ONLY),*).py' -p no:cacheprovider --benchmark-only --benchmark-autosave \
 	    --benchmark-group-by=group --benchmark-sort=name --benchmark-columns=min,median,iqr,rounds \
 	    $(if $(COMPARE),--benchmark-compare=$(COMPARE)) $(if $(TABLE),--table $(TABLE))
+
+# About ten minutes.
+bench-consumers: $(VENV)/.test ## a large group of the consumer protocol, beside Kafka 4.3
+	@$(PYTHON) tests/setup/prepare.py packages jars
+	$(BIN)/python -m benchmarks.consumer_protocol
 
 # The table of docs/fixtures.md.
 bench-fixtures: $(VENV)/.test ## measures the test fixtures

@@ -10,6 +10,7 @@ from tests.fix_kstore import StartKstore
 from tests.judge.copiers import Copiers, copy_during, expected_copies, fill_input, read_copies
 from tests.judge.features import set_transaction_version
 from tests.judge.java import java_command
+from tests.judge.members import go_program
 from tests.server.access.scene import until_success
 from tests.server.transactions.test_transactions import committed_values
 
@@ -55,8 +56,7 @@ def test_broker_is_killed_after_every_call_of_the_producer(start_kstore: StartKs
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize("level", [0, 2])
 def test_go_client_copies_every_record_exactly_once(start_kstore: StartKstore, tmp_path: Path, level: int) -> None:
-    program = str(tmp_path / "copier")
-    subprocess.run(["go", "build", "-o", program], cwd=Path(__file__).with_name("go_copier"), check=True)
+    program = go_program("copier", tmp_path)
     server = start_kstore()
     set_transaction_version(server.port, level)
 

@@ -1,4 +1,4 @@
-module copier
+module clients
 
 go 1.26.8
 
