@@ -66,12 +66,11 @@ class Mutant(NamedTuple):
         """Installs the broken Python function for the rest of this process."""
         module, owner, name, original = self._place()
         changed = self.made()
-        setattr(owner, name, changed)
         if owner is module:
-            # Modules that imported the function by name still refer to the original.
-            for other in list(sys.modules.values()):
-                if getattr(other, "__name__", "").startswith("kstore.") and getattr(other, name, None) is original:
-                    setattr(other, name, changed)
+            # Change the function itself, because other modules and classes may hold it under their own names.
+            original.__code__ = changed.__code__
+        else:
+            setattr(owner, name, changed)
 
     def _place(self) -> tuple[Any, Any, str, Any]:
         """Returns the module, the owner, the name and the current object of the target."""
