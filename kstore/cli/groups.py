@@ -15,7 +15,7 @@ from kstore.model import JsonObject
 
 if TYPE_CHECKING:
     from confluent_kafka import KafkaError
-    from confluent_kafka.admin import AdminClient, ConsumerGroupDescription, MemberDescription
+    from confluent_kafka.admin import AdminClient, ConsumerGroupDescription, ConsumerGroupListing, MemberDescription
 
 LIST_COLUMNS = (Column("GROUP", "group"), Column("STATE", "state"), Column("TYPE", "type"))
 OFFSET_COLUMNS = (
@@ -109,6 +109,12 @@ def state_name(state: Enum) -> str:
     return "".join(word.capitalize() for word in name.split("_"))
 
 
+def group_state(group: "ConsumerGroupDescription | ConsumerGroupListing") -> str:
+    """librdkafka has no names for the states Assigning and Reconciling of the consumer protocol."""
+    state = state_name(group.state)
+    return "Rebalancing" if state == "Unknown" and state_name(group.type) == "Consumer" else state
+
+
 # --- list, describe ---
 
 
@@ -119,7 +125,7 @@ def run_list(options: argparse.Namespace) -> int:
     if found.errors:
         raise CommandError(connection.explain(found.errors[0].args[0]))
     rows = [
-        {"group": group.group_id, "state": state_name(group.state), "type": state_name(group.type)}
+        {"group": group.group_id, "state": group_state(group), "type": state_name(group.type)}
         for group in sorted(found.valid, key=lambda group: group.group_id)
     ]
     print_table(LIST_COLUMNS, rows, as_json=options.json)
@@ -132,7 +138,7 @@ def run_describe(options: argparse.Namespace) -> int:
         group = describe(connection, admin, name)
         members = [member_row(member) for member in group.members]
         offsets = [] if options.members and not options.json else offset_rows(connection, admin, name, group)
-        state = state_name(group.state)
+        state = group_state(group)
         if state == "Dead" and not offsets:
             raise CommandError(f"{name}: there is no such group; `kstore groups list` shows all groups")
         if options.json:

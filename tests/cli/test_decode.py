@@ -26,13 +26,15 @@ def broker(request: pytest.FixtureRequest) -> KstoreServer | KafkaBroker:
     return found
 
 
-def group_records(kstore: Kstore, broker: KstoreServer | KafkaBroker, group: str) -> list[dict[str, Any]]:
+def group_records(
+    kstore: Kstore, broker: KstoreServer | KafkaBroker, group: str, field: str = "group"
+) -> list[dict[str, Any]]:
     """The decoded records of a group in `__consumer_offsets`."""
     found = []
     for directory in sorted(broker.log_directory.glob("__consumer_offsets-*")):
         ran = kstore("log", "dump", directory, "--records", "--json", "--only", "log")
         assert ran.status == 0
-        found += [row for row in ran.rows_of("record") if row.get("data", {}).get("key", {}).get("group") == group]
+        found += [row for row in ran.rows_of("record") if row.get("data", {}).get("key", {}).get(field) == group]
     return found
 
 
@@ -52,6 +54,17 @@ def test_commits_and_groups_are_decoded(kstore: Kstore, broker: KstoreServer | K
     assert found["client_id"] == "the-client"
     assert found["subscription"]["topics"] == [topic]
     assert found["assignment"]["assigned_partitions"] == [{"topic": topic, "partitions": [0, 1]}]
+
+
+def test_group_of_the_consumer_protocol_is_decoded(kstore: Kstore, kstore_server: KstoreServer, topic: str) -> None:
+    kstore("topics", "create", topic, "-b", kstore_server.bootstrap)
+    group = f"group-of-{topic}"
+    with member(kstore_server.bootstrap, group, topic, "consumer"):
+        values = {
+            row["record"]: row["data"]["value"] for row in group_records(kstore, kstore_server, group, "group_id")
+        }
+    assert values["ConsumerGroupMemberMetadata"]["subscribed_topic_names"] == [topic]
+    assert values["ConsumerGroupCurrentMemberAssignment"]["assigned_partitions"][0]["partitions"] == [0]
 
 
 def test_deleted_group_is_a_tombstone(kstore: Kstore, broker: KstoreServer | KafkaBroker, topic: str) -> None:

@@ -9,6 +9,7 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from tests.cli.run import Kstore
+from tests.judge.heartbeats import JOIN, GroupClient
 from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker
 from tests.judge.tools import KafkaTools
@@ -32,9 +33,10 @@ def filled(kstore: Kstore, bootstrap: str, topic: str, tmp_path: Any) -> str:
 
 
 @contextmanager
-def member(bootstrap: str, group: str, topic: str) -> Iterator[Consumer]:
+def member(bootstrap: str, group: str, topic: str, protocol: str = "classic") -> Iterator[Consumer]:
     """A consumer that has been assigned its partitions."""
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": group, "client.id": "the-client"})
+    config = {"group.id": group, "client.id": "the-client", "group.protocol": protocol}
+    consumer = Consumer({"bootstrap.servers": bootstrap, **config})
     consumer.subscribe([topic])
 
     def has_partitions() -> bool:
@@ -193,3 +195,37 @@ def test_output_matches_kafkas_tool(
     printed = tools_39.run(main, "--bootstrap-server", kafka_39.bootstrap, "--describe", "--group", group)
     (line,) = [line.split() for line in printed.splitlines() if line.startswith(group)]
     assert line[1:6] == [topic, "0", "1", "3", "2"]
+
+
+def test_all_commands_work_with_a_group_of_the_consumer_protocol(
+    kstore: Kstore, bootstrap: str, filled: str, group: str
+) -> None:
+    commit(bootstrap, group, filled, {0: 4, 1: 10})
+    reset = ("groups", "reset-offsets", group, "--all-topics", "--to", "beginning", "--execute", "-b", bootstrap)
+    with member(bootstrap, group, filled, "consumer"):
+        assert {"group": group, "state": "Stable", "type": "Consumer"} in kstore(
+            "groups", "list", "--json", "-b", bootstrap
+        ).rows
+        (row,) = kstore("groups", "describe", group, "--json", "-b", bootstrap).rows
+        (found,) = row["members"]
+        assert (row["assignor"], found["partitions"]) == ("uniform", [f"{filled}-0", f"{filled}-1"])
+        assert [(each["lag"], each["member"]) for each in row["offsets"]] == [
+            (6, found["member"]),
+            (0, found["member"]),
+        ]
+        assert "has 1 member" in kstore(*reset).err
+        assert "has members" in kstore("groups", "delete", group, "-b", bootstrap).err
+    assert kstore(*reset).status == 0
+    assert committed(kstore, bootstrap, group) == {(filled, 0): 0, (filled, 1): 0}
+    assert kstore("groups", "delete", group, "-b", bootstrap).status == 0
+
+
+def test_consumer_group_whose_partitions_move_is_rebalancing(kstore: Kstore, kstore_broker: Any) -> None:
+    kstore_broker.create_topic("t", partitions=2)
+    address = kstore_broker.bootstrap_servers
+    with GroupClient(kstore_broker.port) as client:
+        client.wait_for_coordinator()
+        for member_id in "ab":
+            client.heartbeat(member_id, 0, **JOIN)
+    assert [row["state"] for row in kstore("groups", "list", "--json", "-b", address).rows] == ["Rebalancing"]
+    assert kstore("groups", "describe", "g", "-b", address).out.startswith("g: Rebalancing, 2 members")

@@ -55,6 +55,7 @@ from kstore.protocol.messages.control_records import decode_control_record
 from kstore.protocol.messages.metadata_records import RECORD_TYPES, decode_record, encode_record
 from kstore.server.config.properties_file import read_properties
 from kstore.server.dispatch import APIS
+from tests.coordinator.group.consumer.members import Member, classic_protocols, with_topics
 from tests.coordinator.group.test_records import GROUP
 from tests.fuzz.authentication_targets import TARGETS as AUTHENTICATION
 from tests.log.memory_directory import MemoryDirectory
@@ -189,12 +190,18 @@ def file_in(path: Path, read: Callable[[str], object], *seeds: bytes) -> Target:
 def group_records() -> Target:
     committed = OffsetAndMetadata(5, 1, "metadata", 1000, -1)
     pairs = [offset_record("group", "topic", 3, committed), group_record("consumer", GROUP, {"m-1": b"assigned"})]
+    coordinator = with_topics()
+    Member(coordinator, "m", pattern="t")
+    coordinator.join(protocols=classic_protocols())
+    pairs += [record for _, record in coordinator.log]
     seeds = [struct.pack(">h", len(key)) + key + (value or b"") for key, value in (pair[:2] for pair in pairs)]
 
     def parse(data: bytes) -> None:
         size = int.from_bytes(data[:2], "big")
         shard = GroupShard(0, GroupConfig())
         shard.replay(data[2 : 2 + size], data[2 + size :] or None, offset=3, producer_id=None)
+        shard.finish_loading(0)
+        shard.tick(2**40)
 
     return Target(seeds, parse, (CorruptRecordError,))
 

@@ -17,7 +17,6 @@ from kstore.protocol.messages.heartbeat import HeartbeatRequest
 from kstore.protocol.messages.join_group import JoinGroupRequest
 from kstore.protocol.messages.leave_group import LeaveGroupRequest
 from kstore.protocol.messages.list_groups import ListGroupsRequest
-from kstore.protocol.messages.offset_commit import OffsetCommitRequest
 from kstore.protocol.messages.offset_fetch import OffsetFetchRequest
 from kstore.protocol.messages.sync_group import SyncGroupRequest
 from tests.coordinator.group.consumer.members import classic_assignment, classic_protocols, partitions, read_assignment
@@ -50,13 +49,6 @@ class Side(GroupClient):
         self._offset = batches[-1].next_offset if batches else self._offset
         records = [record for batch in batches for record in batch.records()]
         return [f"{int.from_bytes(record.key[:2])}{'x' * (record.value is None)}" for record in records]
-
-    def commit(self, group_id, member_id, epoch, partition, version):
-        kind, (name, index) = OffsetCommitRequest, partition
-        offsets = [kind.OffsetCommitRequestPartition(partition_index=index, committed_offset=1)]
-        topics = [kind.OffsetCommitRequestTopic(name=name, partitions=offsets)]
-        request = kind(group_id=group_id, member_id=member_id, generation_id_or_member_epoch=epoch, topics=topics)
-        return self.ask(request, version).topics[0].partitions[0].error_code
 
     def fetch_offsets(self, group_id, member_id, epoch):
         kind = OffsetFetchRequest

@@ -5,6 +5,7 @@ from kstore.protocol.messages.consumer_group_describe import ConsumerGroupDescri
 from kstore.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
 from kstore.protocol.messages.metadata import MetadataRequest
+from kstore.protocol.messages.offset_commit import OffsetCommitRequest
 from tests.fix_broker import Client
 from tests.judge.java import wait_until
 
@@ -41,6 +42,13 @@ class GroupClient(Client):
         request = kind(group_id=group_id, member_id=member_id, member_epoch=epoch, topic_partitions=owned, **fields)
         response = self.ask(request, version)
         return response.error_code, response.member_epoch, response.assignment and self.named(response.assignment)
+
+    def commit(self, group_id, member_id, epoch, partition, version=9, offset=1):
+        kind, (name, index) = OffsetCommitRequest, partition
+        offsets = [kind.OffsetCommitRequestPartition(partition_index=index, committed_offset=offset)]
+        topics = [kind.OffsetCommitRequestTopic(name=name, partitions=offsets)]
+        request = kind(group_id=group_id, member_id=member_id, generation_id_or_member_epoch=epoch, topics=topics)
+        return self.ask(request, version).topics[0].partitions[0].error_code
 
     def named(self, assignment):
         topics = assignment.topic_partitions

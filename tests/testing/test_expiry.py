@@ -3,10 +3,10 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from confluent_kafka import KafkaException
+from confluent_kafka import Consumer, KafkaException
 
 from kstore.testing import TopicRecord
-from tests.testing.helpers import member, new_producer, send, values
+from tests.testing.helpers import member, new_producer, poll_until, send, values
 
 
 def test_retention_deletes_only_old_records_of_one_topic(brokers):
@@ -84,3 +84,23 @@ def test_one_transaction_times_out_and_the_other_commits(brokers):
     brokers.assert_topic("t", ["slow", "quick"], isolation="read_uncommitted")
     with pytest.raises(KafkaException, match="fenced"):
         producers["slow"].commit_transaction(60)
+
+
+def test_helpers_work_with_the_consumer_protocol(brokers):
+    brokers.create_topic("t", partitions=2)
+    brokers.fill("t", ["v"], partition=0)
+    config = {"group.id": "g", "group.protocol": "consumer", "auto.offset.reset": "earliest", "log_level": 0}
+    lost = []
+    with contextlib.closing(Consumer({"bootstrap.servers": brokers.bootstrap_servers, **config})) as consumer:
+        consumer.subscribe(["t"], on_lost=lambda _, partitions: lost.extend(partitions))
+        assert values(consumer, 1) == [b"v"]
+        consumer.commit(asynchronous=False)
+        (member_id,) = brokers.wait_for_group("g", timeout_s=60)
+        assert brokers.committed_offsets("g") == {("t", 0): 1}
+        brokers.faults.rebalance("g", timeout_s=60)
+        fenced = brokers.faults.error("FENCED_MEMBER_EPOCH", api="ConsumerGroupHeartbeat")
+        poll_until(consumer, lambda: len(lost) == 2 and consumer.assignment())
+        assert fenced.count == 1
+        assert brokers.time.expire_member("g", timeout_s=60) == member_id
+        poll_until(consumer, lambda: len(lost) == 4 and consumer.assignment())
+    assert brokers.time.expire_offsets("g") == 1

@@ -95,6 +95,8 @@ def samples(topic_ids):
         "LeaveGroup": [{**member, "members": [member]}],
         "SyncGroup": [{**member, "protocol_type": "consumer", "protocol_name": "range"}],
         "DescribeGroups": [{"groups": ["readers"], "include_authorized_operations": True}],
+        "ConsumerGroupHeartbeat": [{**member, "member_epoch": 7}],
+        "ConsumerGroupDescribe": [{"group_ids": ["readers"]}],
         "ListGroups": [{}],
         "CreateTopics": [
             {

@@ -8,14 +8,14 @@ from kstore.cluster.access.acl import java_address
 from kstore.server.access.authorizer import LOGGER_NAME, SUBJECTS_PER_CLIENT
 from kstore.server.dispatch import APIS
 from tests.fix_broker import batch, fetch_request, produce_request
-from tests.judge.java import free_port
+from tests.judge.java import free_port, wait_until
 from tests.server.access.requests import API_KEYS, DENIED, TOPICS, ask, error_codes, samples, verdict
 from tests.server.access.scene import acl, create_acls, delete_acls, fill, log_in, settings, stored_acls, until_success
 from tests.server.transactions.test_transactions import TransactionalProducer
 
 # These APIs are used before the login, or are refused for every client.
 WITHOUT_AUTHORIZATION = {
-    *("ApiVersions", "SaslHandshake", "SaslAuthenticate", "ConsumerGroupHeartbeat", "ConsumerGroupDescribe"),
+    *("ApiVersions", "SaslHandshake", "SaslAuthenticate"),
     *(f"{verb}DelegationToken" for verb in ("Create", "Renew", "Expire", "Describe")),
 }
 # Their responses may leave out resources instead of having an error.
@@ -191,3 +191,25 @@ def test_open_transaction_takes_no_batch_of_a_client_without_its_id(admin, alice
     assert [producer.produce(0), producer.produce(0)] == [0, 0]
     producer.client = alice
     assert producer.produce(0) == 53
+
+
+def test_member_of_the_consumer_protocol_sees_only_topics_that_it_may_describe(admin, alice):
+    def join(client, member_id, **fields):
+        fields |= {"member_id": member_id, "rebalance_timeout_ms": 60_000, "topic_partitions": []}
+        return ask(client, "ConsumerGroupHeartbeat", 1, group_id="new", **fields)
+
+    def described():
+        return ask(alice, "ConsumerGroupDescribe", 1, group_ids=["new"]).groups[0]
+
+    ids = fill(admin)
+    create_acls(admin, [acl("alice", "Read Group new"), acl("alice", "Describe Topic orders")])
+    assert join(alice, "a", subscribed_topic_names=["orders", "secret"]).error_code == 29
+    assigned = join(alice, "a", subscribed_topic_regex=".*").assignment.topic_partitions
+    assert [each.topic_id for each in assigned] == [ids["orders"]]
+    assert described().error_code == 0
+    wait_until(
+        lambda: join(admin, "b", subscribed_topic_names=["secret"]).assignment.topic_partitions,
+        timeout=30,
+        what="b is assigned",
+    )
+    assert (described().error_code, described().members) == (29, [])

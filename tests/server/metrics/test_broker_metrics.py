@@ -12,6 +12,7 @@ from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.server.metrics.broker_metrics import collect
 from tests.embedded.programs import run_program
 from tests.fix_broker import batch, fetch_request, produce_request
+from tests.judge.heartbeats import JOIN, GroupClient
 from tests.server.handlers.members import Member
 from tests.server.transactions.test_transactions import TransactionalProducer
 from tests.zk.members import eventually
@@ -199,6 +200,20 @@ def test_groups_tell_how_far_they_are_behind(broker, client, ask):
     broker.wait_for(lambda app: not app.context.groups.ask("g", lambda shard, _: shard.offset_count))
     assert ask("kafka_consumergroup_lag", **where, partition="0") is None
     assert ask(f"{counters}_offset_deletion_total") == 2
+
+
+def test_groups_of_the_consumer_protocol_have_states_and_lag(broker, client, ask):
+    client.create_topic("t")
+    client.produce("t", batch(b"x"))
+    with GroupClient(broker.port) as member:
+        member.wait_for_coordinator()
+        _, epoch, _ = member.heartbeat("a", 0, **JOIN)
+        assert member.commit("g", "a", epoch, ("t", 0), offset=0) == 0
+    prefix = "kafka_server_group_coordinator_metrics_consumer_group"
+    assert ask(f"{prefix}_count", state="stable") == ask(f"{prefix}_rebalance_total") == 1
+    assert ask("kafka_coordinator_group_groupmetadatamanager_numgroupsstable") == 0
+    assert ask("kafka_consumergroup_lag", consumergroup="g", topic="t", partition="0") == 1
+    assert ask("kafka_consumergroup_members", consumergroup="g") == 1
 
 
 def test_transactional_ids_are_counted_by_state_with_the_age_of_the_oldest_open_one(start_broker):
