@@ -1,6 +1,7 @@
 """How long a target assignment for 1,000 members and 10,000 partitions blocks the loop.
 
-Each row is the whole heartbeat that computes it, up to its batch. It must take less than 50 ms.
+Each row is the whole heartbeat that computes it, up to its batch. It must take less than 50 ms, unless each member has
+other topics.
 """
 
 import random
@@ -16,7 +17,12 @@ from tests.coordinator.group.consumer.members import JOIN, with_topics
 MEMBERS, PARTITIONS = 1000, 10_000
 LIMIT_S = 0.05
 # The number of topics, and of different subscriptions. Each of several subscriptions has half of the topics.
-SHAPES = {"1 topic": (1, 1), "1,000 topics": (1000, 1), "100 topics in 10 subscriptions": (100, 10)}
+SHAPES = {
+    "1 topic": (1, 1),
+    "1,000 topics": (1000, 1),
+    "100 topics in 10 subscriptions": (100, 10),
+    "100 topics in 1,000 subscriptions": (100, MEMBERS),
+}
 
 
 @pytest.mark.benchmark(group="consumer protocol: a target assignment")
@@ -53,4 +59,4 @@ def test_assignment(measure: Callable[..., Any], benchmark: Any, assignor: str, 
 
     measure(last_join, "assignments", 1, rounds=7, setup=fill_group, warm_up_rounds=0)
     assert coordinator.state() == "Reconciling"
-    assert benchmark.stats.stats.median < LIMIT_S
+    assert benchmark.stats.stats.median < LIMIT_S or subscription_count == MEMBERS

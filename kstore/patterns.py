@@ -1,10 +1,12 @@
 """Regular expressions of clients. They use RE2, as in Kafka, because with Python's `re` a match could take for ever."""
 
+import time
 from collections.abc import Callable
 
 from kstore.errors import InvalidRegularExpressionError
 
 PATTERN_MEMORY_BYTES = 1024 * 1024
+LONGEST_TURN_S = 0.03
 
 
 def compile_pattern(pattern: str) -> Callable[[str], object]:
@@ -20,3 +22,18 @@ def compile_pattern(pattern: str) -> Callable[[str], object]:
     finally:
         re2.purge()  # clears RE2's cache of patterns
     return matches
+
+
+def match_some(pattern: str, untested: list[str]) -> dict[str, bool]:
+    """Takes texts out of `untested` for a short time, and tells for each whether it matches.
+
+    Even a short pattern can need milliseconds for one text.
+    """
+    if not untested:
+        return {}
+    matches, results = compile_pattern(pattern), {}
+    deadline_s = time.monotonic() + LONGEST_TURN_S
+    while untested and (not results or time.monotonic() < deadline_s):
+        text = untested.pop()
+        results[text] = bool(matches(text))
+    return results

@@ -179,7 +179,7 @@ def group_append_error(error: KafkaError) -> KafkaError:
     if isinstance(error, RequestTimedOutError):
         return RebalanceInProgressError(str(error))
     if isinstance(error, _TOO_LARGE):
-        return UnknownServerError(f"the group's record is too large: {error}")
+        return UnknownServerError(f"the group's records exceed max.message.bytes of the offsets topic: {error}")
     return coordinator_error(error)
 
 

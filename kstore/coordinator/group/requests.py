@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from kstore.coordinator.group.topics import PartitionId
 from kstore.coordinator.writes import ProducerEpoch
+from kstore.errors import InvalidRequestError
 
 UNKNOWN_MEMBER_ID = ""
 NO_GENERATION = -1
@@ -15,6 +16,15 @@ NO_TIMEOUT_MS = -1
 JOIN_EPOCH = 0
 LEAVE_EPOCH = -1
 STATIC_LEAVE_EPOCH = -2  # a static member leaves, and its partitions wait for its successor
+
+# The most topics, and the most partitions, in one request of a member. Each takes time on the event loop.
+MAX_LISTED = 100_000
+
+
+def check_counts(topic_count: int, partition_count: int) -> None:
+    if max(topic_count, partition_count) > MAX_LISTED:
+        listed = f"{topic_count} topics and {partition_count} partitions"
+        raise InvalidRequestError(f"a member lists {listed}; at most {MAX_LISTED} of each")
 
 
 class JoinRequest(NamedTuple):

@@ -301,6 +301,8 @@ class GroupShard:
         if isinstance(group, ClassicGroup) or group.member_count:
             return group
         group.check_not_dead()
+        if request.member_id != UNKNOWN_MEMBER_ID:
+            raise UnknownMemberIdError(f"{request.group_id!r} has no members")
         return conversion.end_empty_group(group, context)
 
     def sync_group(self, ticket: Ticket, request: SyncRequest, monotonic_ms: int) -> Decision:

@@ -13,7 +13,7 @@ from functools import partial
 
 from kstore._native.network.connection import PENDING, Request
 from kstore.cluster.image import GROUP_VERSION, ClusterImage
-from kstore.coordinator.group.requests import JOIN_EPOCH, HeartbeatRequest
+from kstore.coordinator.group.requests import JOIN_EPOCH, HeartbeatRequest, check_counts
 from kstore.coordinator.group.results import HeartbeatResult
 from kstore.coordinator.group.topics import by_topic
 from kstore.coordinator.writes import coordinator_error
@@ -49,9 +49,9 @@ def handle(context: Context, request: Request) -> object:
         host, _ = request.connection.peer
         refusals.log(host, logging.WARNING, "%s: ConsumerGroupHeartbeat is refused, %s", host, TURNED_OFF)
         return respond(request, answer(UnsupportedVersionError(TURNED_OFF)))
-    heartbeat = heartbeat_of(context, request, asked)
     try:
         context.authorizer.require(request, READ_GROUP, asked.group_id)
+        heartbeat = heartbeat_of(context, request, asked)
         for topic in asked.subscribed_topic_names or ():
             context.authorizer.require(request, DESCRIBE_TOPIC, topic)
     except KafkaError as error:
@@ -66,6 +66,9 @@ def handle(context: Context, request: Request) -> object:
 
 
 def heartbeat_of(context: Context, request: Request, asked: ConsumerGroupHeartbeatRequest) -> HeartbeatRequest:
+    """Raises InvalidRequestError."""
+    partition_count = sum(len(topic.partitions) for topic in asked.topic_partitions or ())
+    check_counts(len(asked.subscribed_topic_names or ()), partition_count)
     owned = None
     if asked.topic_partitions is not None:
         owned = frozenset((topic.topic_id, each) for topic in asked.topic_partitions for each in topic.partitions)

@@ -4,9 +4,11 @@ import logging
 
 import pytest
 
+from kstore.coordinator.group.requests import MAX_LISTED
 from kstore.errors import (
     InvalidConfigError,
     InvalidRegularExpressionError,
+    InvalidRequestError,
     UnknownServerError,
     UnsupportedVersionError,
 )
@@ -88,6 +90,8 @@ def test_join_that_is_too_large_for_the_log_changes_nothing(new_kstore_broker):
         client.heartbeat("a", 0, **JOIN)
         before = client.describe()
         assert client.heartbeat("b", 0, **JOIN, rack_id="r" * 3000)[0] == UnknownServerError.code
+        too_many = [str(number) for number in range(MAX_LISTED + 1)]
+        assert client.heartbeat("a", 2, subscribed_topic_names=too_many)[0] == InvalidRequestError.code
         assert client.describe() == before
         assert client.heartbeat("a", 2) == (0, 2, None)
 

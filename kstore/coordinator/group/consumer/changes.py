@@ -95,7 +95,9 @@ class ChangeWrite(GroupWrite[ConsumerGroup]):
         self.ticket = changes.ticket
         self.result = changes.result
         self.undos = undos
-        self.group.change_count += bool(self.records)
+        if self.records:
+            self.group.change_count += 1
+            self.group.is_stored = True
         self.change_count = self.group.change_count
 
     def on_committed(self, context: DecisionContext, base_offset: int) -> None:

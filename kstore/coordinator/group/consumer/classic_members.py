@@ -28,7 +28,7 @@ from kstore.errors import (
     RebalanceInProgressError,
     UnknownMemberIdError,
 )
-from kstore.protocol.messages.consumer_protocol import ConsumerProtocolSubscription, decode_versioned
+from kstore.protocol.messages.consumer_protocol import ConsumerProtocolSubscription
 
 NO_LEADER = ""
 
@@ -74,11 +74,9 @@ def _read_subscription(group: ConsumerGroup, request: JoinRequest) -> ConsumerPr
     is_supported = any(group.classic_protocols[name] == group.classic_member_count for name, _ in request.protocols)
     if request.protocol_type != CONSUMER_PROTOCOL_TYPE or not is_supported:
         raise InconsistentGroupProtocolError(f"{group.group_id!r} has no protocol in common with the member")
-    _, metadata = request.protocols[0]
-    asked, _ = decode_versioned(ConsumerProtocolSubscription, metadata)
-    if any(map(is_too_long, (request.member_id, asked.rack_id or "", *asked.topics))):
-        raise InvalidRequestError("a name of the member is too long for a record")
-    return asked
+    if is_too_long(request.member_id):
+        raise InvalidRequestError("the member id is too long for a record")
+    return conversion.read_subscription(request.protocols)
 
 
 def _validate(group: ConsumerGroup, member_id: str, instance_id: str | None, generation_id: int) -> ClassicSettings:

@@ -9,7 +9,7 @@ An empty group changes its protocol with the next member, whatever group.consume
 """
 
 import logging
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 
 from kstore.coordinator.group.classic.group import ClassicGroup
 from kstore.coordinator.group.classic.member import NO_ASSIGNMENT, Member
@@ -17,12 +17,14 @@ from kstore.coordinator.group.classic.rebalance import prepare_rebalance
 from kstore.coordinator.group.classic.subscription import CONSUMER_PROTOCOL_TYPE
 from kstore.coordinator.group.consumer.changes import Changes
 from kstore.coordinator.group.consumer.group import ConsumerGroup
-from kstore.coordinator.group.consumer.member import Assignment, ClassicSettings, MemberState, Subscription
+from kstore.coordinator.group.consumer.member import Assignment, ClassicSettings, Subscription
 from kstore.coordinator.group.consumer.records import WHOLE_GROUP, GroupEpoch, TargetEpoch
 from kstore.coordinator.group.consumer.subscriptions import metadata_hash
 from kstore.coordinator.group.decision_context import DecisionContext
+from kstore.coordinator.group.requests import check_counts
 from kstore.coordinator.group.state import STABLE
 from kstore.coordinator.group.topics import PartitionId, Topics, by_topic
+from kstore.coordinator.writes import is_too_long
 from kstore.errors import GroupIdNotFoundError, InvalidRequestError
 from kstore.protocol.messages.consumer_protocol import (
     ConsumerProtocolAssignment,
@@ -34,6 +36,16 @@ from kstore.protocol.messages.consumer_protocol import (
 logger = logging.getLogger(__name__)
 
 NamedPartitions = ConsumerProtocolAssignment.TopicPartition | ConsumerProtocolSubscription.TopicPartition
+
+
+def read_subscription(protocols: Sequence[tuple[str, bytes]]) -> ConsumerProtocolSubscription:
+    """The subscription in the preferred protocol of a classic member. Raises InvalidRequestError."""
+    _, metadata = protocols[0]
+    asked, _ = decode_versioned(ConsumerProtocolSubscription, metadata)
+    check_counts(len(asked.topics), sum(len(each.partitions) for each in asked.owned_partitions))
+    if any(map(is_too_long, (asked.rack_id or "", *asked.topics))):
+        raise InvalidRequestError("a name in the subscription is too long for a record")
+    return asked
 
 
 def partition_ids(named: Iterable[NamedPartitions], topics: Topics) -> frozenset[PartitionId]:
@@ -74,7 +86,11 @@ def upgraded(classic: ClassicGroup, context: DecisionContext) -> ConsumerGroup:
     topics = context.state.metadata.topics()
     try:
         for member in classic.members.values():
-            _add_classic_member(group, member, classic.generation_id, topics)
+            _add_classic_member(group, member, classic.generation_id)
+        # A rebalance that is interrupted forgets the assignments, but cooperative members keep their partitions.
+        for read_partitions in (_assigned_partitions, _owned_partitions):
+            for member in classic.members.values():
+                _keep(group, member.member_id, partition_ids(read_partitions(member), topics))
     except InvalidRequestError as error:
         raise GroupIdNotFoundError(f"{refusal}: {error}") from error
     group.group_epochs.put(WHOLE_GROUP, GroupEpoch(classic.generation_id, metadata_hash(group, topics)))
@@ -82,16 +98,29 @@ def upgraded(classic: ClassicGroup, context: DecisionContext) -> ConsumerGroup:
     return group
 
 
-def _add_classic_member(group: ConsumerGroup, member: Member, generation_id: int, topics: Topics) -> None:
-    held: frozenset[PartitionId] = frozenset()
-    if member.assignment:
-        assignment, _ = decode_versioned(ConsumerProtocolAssignment, member.assignment)
-        if assignment.user_data:
-            raise InvalidRequestError("its assignments have user data of a custom assignor")
-        # A custom assignor may give a partition to several members. Only the first one keeps it.
-        held = partition_ids(assignment.assigned_partitions, topics).difference(group.owners)
-    _, metadata = member.protocols[0]
-    asked, _ = decode_versioned(ConsumerProtocolSubscription, metadata)
+def _assigned_partitions(member: Member) -> Iterable[NamedPartitions]:
+    if not member.assignment:
+        return ()
+    assignment, _ = decode_versioned(ConsumerProtocolAssignment, member.assignment)
+    if assignment.user_data:
+        raise InvalidRequestError("its assignments have user data of a custom assignor")
+    return assignment.assigned_partitions
+
+
+def _owned_partitions(member: Member) -> Iterable[NamedPartitions]:
+    return read_subscription(member.protocols).owned_partitions
+
+
+def _keep(group: ConsumerGroup, member_id: str, partitions: frozenset[PartitionId]) -> None:
+    """Only the first member keeps a partition that several claim."""
+    assignment = group.assignments[member_id]
+    assigned = dict.fromkeys(partitions.difference(group.owners), assignment.epoch) | dict(assignment.assigned)
+    group.assignments.put(member_id, assignment._replace(assigned=assigned))
+    group.targets.put(member_id, frozenset(assigned))
+
+
+def _add_classic_member(group: ConsumerGroup, member: Member, generation_id: int) -> None:
+    asked = read_subscription(member.protocols)
     subscription = Subscription(
         client_id=member.client_id,
         client_host=member.client_host,
@@ -102,11 +131,7 @@ def _add_classic_member(group: ConsumerGroup, member: Member, generation_id: int
         classic=ClassicSettings(member.session_timeout_ms, member.protocols),
     )
     group.subscriptions.put(member.member_id, subscription)
-    group.targets.put(member.member_id, held)
-    group.assignments.put(
-        member.member_id,
-        Assignment(generation_id, generation_id, MemberState.STABLE, dict.fromkeys(held, generation_id)),
-    )
+    group.assignments.put(member.member_id, Assignment(generation_id, generation_id))
 
 
 def install(changes: Changes) -> None:

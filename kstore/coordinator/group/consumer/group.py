@@ -58,9 +58,10 @@ class Table(dict[str, Value]):
 
 
 class PatternCheck(NamedTuple):
-    """The topics that a pattern was last matched against, and the time at which all are matched again."""
+    """A pattern was matched against `topics`, except for `untested`. All are matched again at `next_refresh_ms`."""
 
     topics: Topics
+    untested: list[str]
     next_refresh_ms: int
 
 

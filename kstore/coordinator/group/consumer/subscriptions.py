@@ -1,14 +1,15 @@
 """Keeps the group epoch and the target assignment up to date with the members' subscriptions and the topics.
 
 - A heartbeat matches the pattern of its own member, with the rights of that member: against new topics at once, and
-  against all topics after group.consumer.regex.refresh.interval.ms, because the rights may have changed.
+  against all topics after group.consumer.regex.refresh.interval.ms, because the rights may have changed. It stops
+  after a short time, and the next heartbeat goes on.
 - The metadata hash shows whether the subscribed topics have changed. It differs from Kafka's, which costs one group
   epoch when the coordinator changes between the two.
 - A target assignment is computed at most once in group.consumer.assignment.interval.ms, so that many joins share one.
 """
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from zlib import crc32
 
 from kstore.coordinator.group.consumer.assignors import ASSIGNORS, Candidate
@@ -17,7 +18,7 @@ from kstore.coordinator.group.consumer.group import ConsumerGroup, PatternCheck
 from kstore.coordinator.group.consumer.member import NO_SUBSCRIPTION, NO_TARGET, Subscription
 from kstore.coordinator.group.consumer.records import WHOLE_GROUP, GroupEpoch, Matches, TargetEpoch
 from kstore.coordinator.group.topics import Topics
-from kstore.patterns import compile_pattern
+from kstore.patterns import match_some
 
 logger = logging.getLogger(__name__)
 
@@ -45,17 +46,18 @@ def match_pattern(changes: Changes, pattern: str, topics: Topics, may_describe: 
     """Finds the topics of a pattern, if they may have changed. True if they have."""
     group, context = changes.group, changes.context
     check, known = group.pattern_checks.get(pattern), group.matches.get(pattern)
-    untested: Iterable[str]
-    if check is None or known is None or context.monotonic_ms >= check.next_refresh_ms:
-        kept, untested = set(), topics.by_name
+    if check is None or (not check.untested and context.monotonic_ms >= check.next_refresh_ms):
         next_refresh_ms = context.monotonic_ms + context.config.pattern_refresh_interval_ms
-    elif check.topics is topics:
+        check = PatternCheck(topics, list(topics.by_name), next_refresh_ms)
+    elif check.topics is not topics:
+        new = topics.by_name.keys() - check.topics.by_name.keys()
+        check = check._replace(topics=topics, untested=[*check.untested, *new])
+    elif not check.untested:
         return False
-    else:
-        kept, untested = topics.by_name.keys() & known.topics, topics.by_name.keys() - check.topics.by_name.keys()
-        next_refresh_ms = check.next_refresh_ms
-    found = frozenset(kept).union(filter(may_describe, filter(compile_pattern(pattern), untested)))
-    group.pattern_checks[pattern] = PatternCheck(topics, next_refresh_ms)
+    group.pattern_checks[pattern] = check
+    results = dict.fromkeys(() if known is None else known.topics, True)
+    results |= {name: is_match and may_describe(name) for name, is_match in match_some(pattern, check.untested).items()}
+    found = frozenset(name for name, is_match in results.items() if is_match and name in topics.by_name)
     if known is not None and known.topics == found:
         return False
     changes.put(group.matches, pattern, Matches(found, context.wall_ms))

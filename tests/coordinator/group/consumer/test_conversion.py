@@ -10,6 +10,7 @@ from kstore.errors import (
     InvalidRequestError,
     NotEnoughReplicasError,
     RebalanceInProgressError,
+    UnknownMemberIdError,
 )
 from tests.coordinator.group.consumer.members import (
     JOIN,
@@ -136,3 +137,18 @@ def test_classic_member_that_does_not_fit_is_refused(options, error):
     coordinator, _ = classic_group()
     Member(coordinator, "new")
     assert coordinator.error(coordinator.join(**options)) is error
+
+
+def test_cooperative_member_keeps_its_partitions_in_an_upgrade_during_an_interrupted_rebalance():
+    coordinator, classic_id = classic_group()
+    coordinator.join(protocols=classic_protocols())
+    coordinator.join(member_id=classic_id, protocols=classic_protocols(owned=ALL))
+    coordinator.join(protocols=classic_protocols())
+    assert Member(coordinator, "new").owned == frozenset()
+
+
+def test_join_with_a_stale_member_id_leaves_an_empty_consumer_group_alone():
+    coordinator = with_topics()
+    Member(coordinator, "new").beat(-1)
+    assert coordinator.error(coordinator.join(member_id="stale")) is UnknownMemberIdError
+    assert group_type(coordinator) == "consumer"

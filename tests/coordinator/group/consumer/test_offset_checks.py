@@ -82,3 +82,17 @@ def test_members_protect_the_group_and_their_offsets_from_deletion():
     assert coordinator.error(coordinator.consumer_heartbeat("b", 0, **JOIN)) is CoordinatorNotAvailableError
     coordinator.commit_held_writes()
     assert (coordinator.response(deletion), coordinator.shard.list_groups()) == ([0], [])
+
+
+def test_group_that_survived_half_of_its_deletion_gets_tombstones_at_the_next_one(monkeypatch):
+    monkeypatch.setattr("kstore.coordinator.group.cleanup.BATCH_BYTES", 1)
+    coordinator, member = with_offsets()
+    member.beat(-1)
+    coordinator.hold_writes = True
+    coordinator.delete_groups("g")
+    coordinator.time_out_next_write()
+    coordinator.hold_writes = False
+    coordinator.commit_held_writes()
+    Member(coordinator, "b").beat(-1)
+    coordinator.delete_groups("g")
+    assert coordinator.batches()[-1] == "1x 6x 4x 3x"
