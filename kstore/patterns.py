@@ -31,7 +31,7 @@ def match_some(pattern: str, untested: list[str]) -> dict[str, bool]:
     """
     if not untested:
         return {}
-    matches, results = compile_pattern(pattern), {}
+    matches, results = compile_pattern(pattern), dict[str, bool]()
     deadline_s = time.monotonic() + LONGEST_TURN_S
     while untested and (not results or time.monotonic() < deadline_s):
         text = untested.pop()

@@ -197,6 +197,9 @@ def test_output_matches_kafkas_tool(
     assert line[1:6] == [topic, "0", "1", "3", "2"]
 
 
+@pytest.mark.parametrize(
+    "bootstrap", ["kstore_server", pytest.param("kafka_43", marks=pytest.mark.kafka)], indirect=True
+)
 def test_all_commands_work_with_a_group_of_the_consumer_protocol(
     kstore: Kstore, bootstrap: str, filled: str, group: str
 ) -> None:

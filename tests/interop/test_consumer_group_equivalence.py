@@ -88,7 +88,8 @@ class Side(GroupClient):
         own = SyncGroupRequest.SyncGroupRequestAssignment(
             member_id=member["member_id"], assignment=classic_assignment(partitions(*takes))
         )
-        synced = self.ask(SyncGroupRequest(**member, generation_id=generation_id, assignments=[own]), 5)
+        protocol = {"protocol_type": "consumer", "protocol_name": "range"}
+        synced = self.ask(SyncGroupRequest(**member, **protocol, generation_id=generation_id, assignments=[own]), 5)
         return synced.error_code, sorted(index for _, index in read_assignment(synced.assignment))
 
     def classic_heartbeat(self, group_id, instance_id, generation_id):
@@ -226,7 +227,7 @@ def test_upgrade_and_downgrade(both):
         return step("heartbeat", "new", epoch, server_assignor="range", **fields)
 
     both.same("join", "mixed", "i1")
-    both.same("sync", "mixed", "i1", 1, takes=range(5))
+    assert both.same("sync", "mixed", "i1", 1, takes=range(5)) == (0, [0, 1, 2, 3, 4])
     for side in both.sides:
         side.new_records()  # Kafka 4 also stores a new classic group
     assert heartbeat(0, **JOIN) == (0, 2, [])

@@ -1,5 +1,5 @@
 # Written from the tables by `make stubs`. Do not edit.
-from kstore.protocol.schema import Message, Struct
+from kstore.protocol.schema import Message, MessageKind, Struct
 
 class ConsumerProtocolSubscription(Message):
     class TopicPartition(Struct):

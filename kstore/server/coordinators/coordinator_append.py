@@ -1,6 +1,6 @@
 """Batches that the broker itself appends: records of its coordinators, and markers of transactions."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -107,7 +107,7 @@ class CoordinatorAppend:
         else:
             self._watch(key)
 
-    def _append(self, partition: Partition, batch: bytearray | None) -> Sequence[Effect]:
+    def _append(self, partition: Partition, batch: bytearray | None) -> tuple[Effect, ...]:
         if batch is None:
             self.base_offset = self._end_offset = partition.log.log_end_offset
             return ()

@@ -36,6 +36,8 @@ TOPIC = InternalTopic(
 
 class GroupCoordinator(Coordinator["GroupRunner"]):
     def __init__(self, context: "CoreContext") -> None:
+        self._metadata: GroupMetadata | None = None
+
         def new_runner(topic_partition: TopicPartition, leader_epoch: int) -> "GroupRunner":
             # Most brokers start without a group. The modules for groups are imported with the first one.
             from kstore.server.groups.group_metadata import GroupMetadata
@@ -45,7 +47,6 @@ class GroupCoordinator(Coordinator["GroupRunner"]):
             return GroupRunner(context, topic_partition, leader_epoch, self._metadata)
 
         super().__init__(context, TOPIC, new_runner)
-        self._metadata: GroupMetadata | None = None
         self.known_heartbeats = KnownHeartbeats()
 
     def on_resigned(self, index: int) -> None:
