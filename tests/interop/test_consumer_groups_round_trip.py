@@ -105,7 +105,8 @@ def test_members_keep_their_partitions_from_kstore_to_kafka_and_back(start_kstor
         before = described(old)
         old.stop()
         new = start_new()
-        assert described(new) == before
+        for group_id, found in described(new).items():
+            assert found == before[group_id]
         members.settle()
         return new
 

@@ -23,8 +23,9 @@ def group_type(brokers):
 @pytest.mark.parametrize(
     "clients", [("java", "librdkafka"), pytest.param(("franz-go", "java"), marks=pytest.mark.slow)], ids="+".join
 )
-def test_members_join_leave_and_are_killed_while_the_coordinator_moves(new_kstore_cluster, tmp_path, clients):
-    cluster = new_kstore_cluster(config=PATIENT)
+@pytest.mark.kstore(config=PATIENT)
+def test_members_join_leave_and_are_killed_while_the_coordinator_moves(kstore_cluster, tmp_path, clients):
+    cluster = kstore_cluster
     cluster.create_topic("t", partitions=PARTITIONS)
     with closing(Members(cluster.bootstrap_servers, tmp_path)) as members:
         first = [members.start(client) for client in clients]

@@ -374,7 +374,7 @@ cdef object read_value(Op* op, Kind kind, bint flexible, Cursor* c):
     if kind == ARRAY:
         return read_array(op, flexible, c)
     if kind == STRUCT:
-        if op.nullable and op.kind == STRUCT and read_int8(c) < 0:
+        if op.nullable and op.kind == STRUCT and read_int8(c) <= null_marker(op):
             return None
         return (<Program>op.program).read(c)
     if kind == BYTES:
@@ -452,11 +452,16 @@ cdef int64_t ranged(object value, int64_t low, int64_t high) except? -1:
     return number
 
 
+cdef inline int null_marker(Op* op) noexcept:
+    """The byte for a struct that is null. A tagged one has its own (MessageDataGenerator.java)."""
+    return 0 if op.tag >= 0 else -1
+
+
 cdef int write_null(Op* op, bint flexible, Kind kind, Writer* w) except -1:
     if not op.nullable or kind != op.kind:
         raise ValueError("None where no null is allowed")
     if kind == STRUCT:
-        return write_int8(w, -1)
+        return write_int8(w, null_marker(op))
     if flexible:
         return write_int8(w, 0)
     return write_int16(w, -1) if kind == STRING else write_int32(w, -1)

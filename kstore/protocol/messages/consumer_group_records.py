@@ -55,7 +55,7 @@ class ConsumerGroupMemberMetadataValue(Message, versions="0", flexible="0+"):
         subscribed_topic_regex   string                 0+  null 0+
         rebalance_timeout_ms     int32                  0+  = -1
         server_assignor          string                 0+  null 0+
-        classic_member_metadata  ClassicMemberMetadata  0+  null 0+ = null tag 0 0+
+        classic_member_metadata  ClassicMemberMetadata  0+  null 0+ tag 0 0+
             session_timeout_ms   int32                  0+
             supported_protocols  []ClassicProtocol      0+
                 name             string                 0+

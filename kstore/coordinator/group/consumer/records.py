@@ -91,7 +91,7 @@ def _read_matches(data: bytes) -> Matches:
 
 
 def _subscription_message(subscription: Subscription) -> Message:
-    classic = None
+    classic = None  # is written, because Kafka takes a member without the tag for a classic one
     if subscription.classic is not None:
         classic = SubscriptionValue.ClassicMemberMetadata(
             session_timeout_ms=subscription.classic.session_timeout_ms,
@@ -116,10 +116,8 @@ def _subscription_message(subscription: Subscription) -> Message:
 def _read_subscription(data: bytes) -> Subscription:
     stored = _decode(SubscriptionValue, data)
     classic = None
-    if (metadata := stored.classic_member_metadata) is not None:
+    if (metadata := stored.classic_member_metadata) is not None and metadata.supported_protocols:
         protocols = tuple((each.name, bytes(each.metadata)) for each in metadata.supported_protocols)
-        if not protocols:
-            raise CorruptRecordError("a classic member without a protocol")
         classic = ClassicSettings(metadata.session_timeout_ms, protocols)
     return Subscription(
         client_id=stored.client_id,

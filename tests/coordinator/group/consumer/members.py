@@ -1,5 +1,7 @@
 """Members of the consumer protocol for tests of one shard."""
 
+import itertools
+
 from kstore.coordinator.group.classic.subscription import subscribed_topics
 from kstore.errors import KafkaError
 from kstore.protocol.messages.consumer_protocol import (
@@ -57,7 +59,8 @@ def settle(*members):
 
 
 def named(kind, owned):
-    return [kind.TopicPartition(topic=each.decode().strip(), partitions=[index]) for each, index in sorted(owned)]
+    topics = itertools.groupby(sorted(owned), key=lambda each: each[0].decode().strip())
+    return [kind.TopicPartition(topic=name, partitions=[index for _, index in found]) for name, found in topics]
 
 
 def classic_protocols(topics=("t",), owned=(), name="range"):

@@ -8,6 +8,7 @@ import (
 	"io"
 	"log"
 	"os"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -22,7 +23,7 @@ func report(event string) func(context.Context, *kgo.Client, map[string][]int32)
 
 func main() {
 	client, err := kgo.NewClient(
-		kgo.SeedBrokers(os.Args[1]),
+		kgo.SeedBrokers(strings.Split(os.Args[1], ",")...),
 		kgo.ClientID(os.Args[2]),
 		kgo.ConsumerGroup("g"),
 		kgo.ConsumeTopics("t"),
