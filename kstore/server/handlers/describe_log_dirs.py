@@ -35,13 +35,13 @@ def handle(context: Context, request: Request) -> object:
 async def describe(
     context: Context, wanted: Collection[TopicPartition] | None, *, with_volume: bool
 ) -> DescribeLogDirsResponse:
-    results = []
-    for log_dir in context.replicas.logs.dirs:
+    log_dirs, volumes = context.replicas.logs.dirs, {}
+    for log_dir in log_dirs:
         # A thread asks the volume, because a hanging one must not block others.
-        volume = None
         if with_volume and log_dir.failure is None:
-            volume = await context.loop.run_in_executor(None, volume_of, log_dir.path)
-        results.append(describe_one(context, log_dir, wanted, volume))
+            volumes[log_dir.path] = await context.loop.run_in_executor(None, volume_of, log_dir.path)
+    # All in one turn, or a replica that moves meanwhile could be in no directory.
+    results = [describe_one(context, log_dir, wanted, volumes.get(log_dir.path)) for log_dir in log_dirs]
     return DescribeLogDirsResponse(results=results)
 
 
