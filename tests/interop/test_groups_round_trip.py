@@ -165,6 +165,7 @@ def member_of(broker: Broker, group: str, protocol: str) -> Consumer:
     return consumer
 
 
+@pytest.mark.slow  # waits for the session of a member
 def test_kafka_43_loads_consumer_groups_that_classic_members_have_taken_over(
     start_kafka: StartKafka, start_kstore: StartKstore
 ) -> None:

@@ -4,6 +4,7 @@ import pytest
 
 from kstore.clock import ManualClock
 from kstore.log.topic_keys import BROKER_SYNONYMS
+from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
 from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.server.config.config_keys import broker_key, broker_key_names
@@ -59,6 +60,7 @@ REPLICATION = {
 }
 # These keys have their own tests, here or in test_alter_configs.py.
 OTHERS = {
+    "group.consumer.assignment.interval.ms",
     "max.connections",
     "max.connections.per.ip",
     "max.connections.per.ip.overrides",
@@ -179,3 +181,10 @@ def test_a_value_that_does_not_fit_the_file_any_more_is_left_out(start_broker, c
     second = start_broker()
     second.connect().create_topic("served")
     assert "max.connections.per.ip" in caplog.text
+
+
+def test_assignment_interval_is_the_default_of_groups(client):
+    assert change(client, "", group_consumer_assignment_interval_ms="7") == 0
+    group = DescribeConfigsRequest.DescribeConfigsResource(resource_type=32, resource_name="g", configuration_keys=None)
+    (result,) = client.ask(DescribeConfigsRequest(resources=[group]), 4).results
+    assert {each.name: each.value for each in result.configs}["consumer.assignment.interval.ms"] == "7"

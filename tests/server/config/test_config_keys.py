@@ -123,13 +123,14 @@ def test_every_broker_synonym_of_a_topic_key_is_a_broker_key() -> None:
 
 
 def test_unlimited_defaults_of_kafka_are_finite_here() -> None:
-    assert set(OWN_DEFAULTS) == {
+    limits = set(OWN_DEFAULTS) - {"group.consumer.migration.policy"}
+    assert limits == {
         "log.cleaner.dedupe.buffer.size",
         "max.connections",
         "max.connections.per.ip",
         "queued.max.request.bytes",
     }
-    for name in OWN_DEFAULTS:
+    for name in limits:
         key = broker_key(name)
         assert key is not None
         assert 0 < int(key.default or 0) < 2**31 - 1

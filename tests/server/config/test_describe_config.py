@@ -168,5 +168,5 @@ def test_kafkas_tool_shows_the_same_of_a_broker_and_a_topic(start_kafka: StartKa
     mine = {entry.name: as_shown(entry) for entry in describe_broker(config)}
     assert theirs.keys() <= mine.keys()
     for name, line in theirs.items():
-        if name not in OWN_DEFAULTS:
+        if name not in (*OWN_DEFAULTS, "group.coordinator.rebalance.protocols"):  # that default is Kafka 4's
             assert mine[name] == line

@@ -118,10 +118,14 @@ def test_the_loggers_of_the_broker_have_levels(broker, client):
     assert {each.config_source for each in result.configs} == {6}
 
 
-@pytest.mark.parametrize("kind", [CLIENT_METRICS, GROUP])
-def test_client_metrics_and_groups_have_no_configuration_of_their_own(client, kind):
-    result = describe(client, kind, "whichever")
+def test_client_metrics_have_no_configuration(client):
+    result = describe(client, CLIENT_METRICS, "whichever")
     assert (result.error_code, result.configs) == (0, [])
+
+
+def test_group_has_the_defaults_of_the_broker(client):
+    configs = {each.name: each.value for each in describe(client, GROUP, "whichever").configs}
+    assert configs["consumer.session.timeout.ms"] == "45000"
 
 
 @pytest.mark.parametrize(

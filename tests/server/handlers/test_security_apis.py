@@ -1,6 +1,4 @@
-"""The APIs of logins, access control lists, delegation tokens, quotas and the consumer protocol of groups: each returns
-an error if its feature is disabled or unsupported.
-"""
+"""The APIs of logins, access control lists, delegation tokens and quotas return an error if their feature is off."""
 
 import pytest
 
@@ -24,7 +22,6 @@ EXACT, DEFAULT, SPECIFIED = 0, 1, 2
         (41, NO_TOKENS),
         (48, NONE),
         (50, NONE),
-        (68, UNSUPPORTED),
     ],
 )
 def test_every_version_is_answered(client, api_key, code):
@@ -52,11 +49,6 @@ def test_credentials_without_a_mechanism_are_refused(client):
     assert [(each.user, each.error_code) for each in results] == [
         (name, UnsupportedSaslMechanismError.code) for name in ("ada", "bob")
     ]
-
-
-def test_groups_have_the_classic_protocol_alone(client):
-    answer = client.ask(schema(69)[0](group_ids=["a", "b", "a"]), 0)
-    assert [(group.group_id, group.error_code) for group in answer.groups] == [("a", UNSUPPORTED), ("b", UNSUPPORTED)]
 
 
 def test_users_have_no_credentials(client):
