@@ -17,7 +17,7 @@ from kstore.server.config.broker_keys import REASONS, SECTIONS
 from kstore.server.config.config_check import GONE, REFUSALS
 from kstore.server.config.config_keys import OWN_DEFAULTS, broker_key, broker_key_names
 from kstore.server.config.dynamic_config import ONLY_AT_START
-from kstore.server.dispatch import APIS, CLUSTER_APIS, KRAFT_APIS
+from kstore.server.metadata.apis import APIS, CLUSTER_APIS, KRAFT_APIS
 
 DOCS = Path(__file__).parent
 PAGES = ("compatibility.md", "configuration.md")

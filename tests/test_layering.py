@@ -160,3 +160,20 @@ def test_lower_layers_do_not_use_the_native_packages_of_the_server() -> None:
     users = {module_name(each) for each in SOURCES if any(name.startswith(of_server) for name in imports_of(each))}
     outside = {name.split(".")[1] for name in users if not name.startswith(of_server)}
     assert min(layers()[name] for name in outside) == layers()["server"]
+
+
+BACKENDS = "kstore.server.backends."
+# Code about ZooKeeper outside the broker's back end: its znodes, and the check of its configuration keys.
+KNOWS_ZOOKEEPER = (f"{BACKENDS}zookeeper", "kstore.server.config.")
+
+
+@pytest.mark.parametrize("source", [each for each in SOURCES if KSTORE / "server" in each.parents], ids=module_name)
+def test_only_the_choice_of_the_back_end_knows_a_back_end(source: Path) -> None:
+    own, imported = module_name(source), imports_of(source)
+    if not own.startswith(KNOWS_ZOOKEEPER):
+        assert not [name for name in imported if name.startswith("kstore.cluster.zk")]
+    if own != f"{BACKENDS}choice":
+        packages = {name.removeprefix(BACKENDS).split(".")[0] for name in imported if name.startswith(BACKENDS)}
+        assert packages <= {own.removeprefix(BACKENDS).split(".")[0], "in_cluster", "choice"}
+    if not own.startswith((BACKENDS, "kstore.server.config.", "kstore.server.authentication.")):
+        assert "zookeeper_connect" not in source.read_text(), "ask context.backend instead"

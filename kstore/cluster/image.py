@@ -125,6 +125,10 @@ class ClusterImage(NamedTuple):
         topic = self.topics.get(key.topic)
         return topic is not None and key.partition in topic.partitions
 
+    def partition(self, key: TopicPartition) -> PartitionImage | None:
+        topic = self.topics.get(key.topic)
+        return None if topic is None else topic.partitions.get(key.partition)
+
     def topic_config(self, topic: str) -> Mapping[str, str]:
         return self.configs.get((TOPIC_RESOURCE, topic), {})
 

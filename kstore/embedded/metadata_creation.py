@@ -16,7 +16,7 @@ from kstore.log.storage.directory import PARTITION_METADATA, parse_partition_dir
 from kstore.model import TopicPartition, random_uuid, uuid_to_text
 from kstore.protocol.messages.metadata_records import TopicRecord
 from kstore.protocol.schema import Message
-from kstore.server.topics.metadata_dir import FIRST_NODE_ID
+from kstore.server.backends.standalone.metadata_dir import FIRST_NODE_ID
 
 
 def partitions_without_metadata(directory: str) -> list[TopicPartition]:

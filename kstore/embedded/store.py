@@ -31,11 +31,12 @@ from kstore.log.dirs.manager import LogManager
 from kstore.protocol.schema import Message
 from kstore.replica.manager import ReplicaManager
 from kstore.replica.partition import Partition
+from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_check
+from kstore.server.backends.standalone.topics import Topics
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.metadata.catalog import Decision, log_config
 from kstore.server.requests.effect_dispatcher import EffectDispatcher
 from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
-from kstore.server.topics.catalog import Decision, Topics, log_config
-from kstore.server.topics.metadata_dir import open_metadata, stray_check
 from kstore.times import Time
 
 if TYPE_CHECKING:

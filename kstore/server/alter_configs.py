@@ -121,7 +121,7 @@ def decide_one(context: Context, image: ClusterImage, wish: Wish) -> list[Config
             after = decide_broker(context, stored, wish)
         except ConfigError as error:
             raise InvalidRequestError(str(error)) from None
-    elif wish.resource_type == GROUP_RESOURCE and context.cluster is None:
+    elif wish.resource_type == GROUP_RESOURCE and context.backend.dialect.has_group_configs:
         if not wish.name:
             raise InvalidRequestError("groups have no common configuration; the brokers' keys are their default")
         after = wish.after(stored, GROUP_KEYS.get)

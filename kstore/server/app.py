@@ -22,13 +22,16 @@ from kstore._native.network.connection import Request
 from kstore._native.requests.purgatory import Timers
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
+from kstore.cluster.access.acl import CLUSTER_NAME, ResourceType
+from kstore.cluster.access.rules import AccessRules
 from kstore.cluster.image import BROKER_RESOURCE, ClusterImage
 from kstore.cluster.topic_names import GROUPS_TOPIC, TRANSACTIONS_TOPIC
-from kstore.errors import ConfigError, KafkaStorageError, KstoreError
+from kstore.errors import ConfigError, KafkaStorageError
 from kstore.log.dirs.manager import LogManager
 from kstore.replica.manager import ReplicaManager
 from kstore.replica.throttle import ReplicationQuotas
-from kstore.server.access_setup import load_access
+from kstore.server.access.authorizer import Authorizer
+from kstore.server.backends.choice import choose_backend
 from kstore.server.background_tasks import Tasks, space_checks
 from kstore.server.config.endpoints import Endpoint
 from kstore.server.config.server_config import ServerConfig
@@ -38,8 +41,9 @@ from kstore.server.dispatch import Dispatcher
 from kstore.server.groups.group_coordinator import GroupCoordinator
 from kstore.server.lazy_threads import LazyThreads
 from kstore.server.log_dir_moves.log_dir_moves import LogDirMoves
+from kstore.server.metadata.catalog import cleaner_config, log_config
 from kstore.server.network.listener import Listeners
-from kstore.server.quotas.loading import load_quotas
+from kstore.server.quotas.client_quotas import ClientQuotas
 from kstore.server.requests.cold_reads import ColdReads
 from kstore.server.requests.disk_threads import DiskThreads
 from kstore.server.requests.effect_dispatcher import EffectDispatcher
@@ -48,9 +52,6 @@ from kstore.server.requests.flusher import Flusher
 from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
 from kstore.server.service_manager import notify
 from kstore.server.topic_stats import Traffic
-from kstore.server.topics.catalog import Topics, cleaner_config, log_config
-from kstore.server.topics.metadata_dir import open_metadata, stray_check
-from kstore.server.topics.producer_ids import ProducerIds, claim_from
 from kstore.server.transactions.transaction_coordinator import TransactionCoordinator
 
 if TYPE_CHECKING:
@@ -106,28 +107,18 @@ class App:
         with contextlib.ExitStack() as undo:
             self.logs = open_logs(self.config)
             undo.callback(self.logs.close_handles)
-            context.cluster = None
-            if self.config.zookeeper_connect:
-                # Imported only in a cluster.
-                from kstore.server.cluster.cluster_member import ClusterMember
-
-                context.cluster = ClusterMember(context, self.config, boot_id=self._boot_id, zookeeper=self._zookeeper)
-                undo.callback(context.cluster.session.give_up)
-                await context.cluster.connect(self.logs)
+            context.backend = choose_backend(context, boot_id=self._boot_id, zookeeper=self._zookeeper)
+            image = await context.backend.open(self.logs, undo)
             with loading or contextlib.nullcontext():
-                self._load(context, now_ms, undo)
+                self._load(context, image, now_ms)
             for check in space_checks(context):
                 check.run()
                 check.complete()
-            await load_access(context)
-            context.quotas, context.quota_store = await load_quotas(context, context.cluster)
-            dispatch = self._new_dispatcher(context)
-            if context.cluster is not None:
-                dispatch = context.cluster.first_metadata.before(dispatch)
+            await self._load_stores()
             self.listeners = Listeners(
                 context.config,
                 loop=loop,
-                dispatch=dispatch,
+                dispatch=context.backend.guard(self._new_dispatcher(context)),
                 end_turn=context.deliver.end_turn,
                 readers=context.cold_reads,
             )
@@ -136,29 +127,13 @@ class App:
                 self.listeners.secure(context.secured_listeners, context.users.credential)
             self.listeners.bind()
             context.advertised = self._advertised()
-            if context.cluster is None:
-                await self._lead()
-                self.listeners.accept_all()
-            else:
-                # The controller sends requests to registered brokers. Requests for an earlier registration, which may
-                # still exist, must not reach this one, because its logs may have lost records since. So it registers
-                # before it accepts connections.
-                await context.cluster.session.with_retries(context.cluster.register)
-                self.listeners.accept_all()
-                await context.cluster.session.with_retries(context.cluster.join)
+            await context.backend.join(self.listeners.accept_all)
             undo.pop_all()
         self.tasks = Tasks(context, self.listeners, self.fail)
         self.tasks.start()
 
-    def _load(self, context: Context, now_ms: int, undo: contextlib.ExitStack) -> None:
-        loop, cluster = context.loop, context.cluster
-        if cluster is None:
-            context.metadata = open_metadata(self.config, self.logs, now_ms=now_ms)
-            undo.callback(context.metadata.close_handles)
-            image = context.metadata.image
-        else:
-            context.metadata = None
-            image = cluster.image
+    def _load(self, context: Context, image: ClusterImage, now_ms: int) -> None:
+        loop = context.loop
         context.cluster_id, context.node_id = self.logs.cluster_id or "", self.logs.node_id
         self.config = self.config.with_node_id(context.node_id)
         context.config = self._effective(image)
@@ -171,9 +146,7 @@ class App:
         self.logs.load_all(
             now_ms,
             lambda topic: log_config(context.config, image.topic_config(topic)),
-            # With ZooKeeper there is no check for strays: Kafka 3.9 has it only during the migration to KRaft
-            # (ReplicaManager.becomeLeaderOrFollower, LogManager.startup).
-            stray_check(image) if cluster is None else None,
+            context.backend.stray_check(),
         )
         context.replicas = ReplicaManager(self.logs, broker_id=context.node_id)
         context.replicas.lag_time_max_ms = self.config.replica_lag_time_max_ms
@@ -196,34 +169,21 @@ class App:
         context.flusher = Flusher(loop, self.clock, context.deliver, context.disk_threads)
         context.log_dir_moves = LogDirMoves(context)
         context.traffic = Traffic()
-        if cluster is not None:
-            from kstore.server.cluster.cluster_topics import ClusterTopics
-            from kstore.server.transactions.other_brokers import OtherBrokers
+        context.backend.attach(self._reconfigure)
 
-            context.replicas.alive = set()
-            context.replicas.is_elsewhere = cluster.controller_request_handler.is_known
-            context.deliver.replication = cluster
-            others = context.transactions.other_brokers = OtherBrokers(
-                cluster, context.node_id, context.client_security
-            )
-            cluster.controller_request_handler.on_brokers_failed = others.on_brokers_failed
-            cluster.config_listener.reconfigure_broker = self._reconfigure
-            cluster.controller_request_handler.on_topics_deleted = context.groups.on_topics_deleted
-            context.topics = ClusterTopics(context, cluster, cluster.controller.api)
-            context.producer_ids = ProducerIds(cluster.claim_producer_ids)
-            return
-        assert context.metadata is not None
-        context.topics = self.topics = Topics(
-            metadata=context.metadata,
-            replicas=context.replicas,
-            deliver=context.deliver,
-            config=lambda: context.config,
-            reconfigure_broker=self._reconfigure,
-            on_topics_deleted=context.groups.on_topics_deleted,
-            clock=self.clock,
-            broker_id=context.node_id,
+    async def _load_stores(self) -> None:
+        """Loads ACLs, users and quotas, before the first connection is accepted."""
+        context, config = self.context, self.context.config
+        rules = None
+        if access := config.authorizer:
+            rules = AccessRules(super_users=access.super_users, is_open_without_acls=access.is_open_without_acls)
+        context.quotas = ClientQuotas(
+            self.clock, windows=config.quota_window_num, window_ms=1000 * config.quota_window_size_seconds
         )
-        context.producer_ids = ProducerIds(claim_from(self.topics, context.clock, broker_id=context.node_id))
+        acls, context.users, context.quota_store = await context.backend.load_stores(rules, context.quotas)
+        context.authorizer = Authorizer(acls)
+        if rules is not None and rules.is_open(ResourceType.CLUSTER, CLUSTER_NAME):
+            log.warning("the cluster has no ACL: with allow.everyone.if.no.acl.found, every client may administer it")
 
     def _effective(self, image: ClusterImage) -> ServerConfig:
         """The configuration of the file with the dynamic changes."""
@@ -249,10 +209,6 @@ class App:
         self.logs.reconfigure(log_config(config, {}), producer_id_expiration_ms=config.producer_id_expiration_ms)
         self.logs.cleaner.reconfigure(cleaner_config(config))
 
-    async def _lead(self) -> None:
-        """Becomes the leader of all partitions. A partition that may have lost its tail gets a new leader epoch."""
-        await self.topics.start(self.topics.first_records)
-
     def _advertised(self) -> dict[str, Endpoint]:
         """The advertised endpoints, with the bound ports instead of port 0."""
         bound = {endpoint.listener: endpoint for endpoint in self.listeners.endpoints}
@@ -269,17 +225,11 @@ class App:
         Work in threads is finished first, because a file must not be closed during its fsync. If a directory
         cannot be closed cleanly, `failure` says why.
         """
-        cluster = self.context.cluster
-        if cluster is not None:
-            await cluster.controlled_shutdown()
-            await cluster.finish_controller()
-            cluster.stop()
+        await self.context.backend.hand_over()
         self.listeners.close()
         if self.listeners.authenticator is not None:
             await self.listeners.authenticator.wait_closed()
-        if cluster is not None:
-            # Close the ZooKeeper session before the logs, so that a controller election need not wait for these disks.
-            await cluster.close()
+        await self.context.backend.leave()
         self.context.transactions.stop()
         self.context.groups.stop()
         await self.context.log_dir_moves.stop()
@@ -289,15 +239,7 @@ class App:
             await asyncio.gather(*self._background, return_exceptions=True)
         await self.context.disk_threads.close()
         self.context.cold_reads.close()
-        errors: list[str] = []
-        try:
-            if self.context.metadata is not None:
-                self.context.metadata.close(now_ms=self.clock.now_ms())
-        except (KstoreError, OSError) as error:
-            # Only log the error, so that the partitions' logs are still closed.
-            log.error("the metadata log is not closed cleanly: %s", error)
-            errors.append(str(error))
-        errors += self.logs.close(self.clock.now_ms())
+        errors = self.context.backend.close() + self.logs.close(self.clock.now_ms())
         if errors and self.failure is None:
             self.failure = f"the stop was not clean, and the next start recovers the logs: {'; '.join(errors)}"
 

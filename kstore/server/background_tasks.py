@@ -1,4 +1,4 @@
-"""All periodic tasks of a broker, with their intervals.
+"""The periodic tasks of a broker, with their intervals. The back end adds its own.
 
 Each task is a method that decides on the event loop and uses threads only for disk work. A task that still runs when it
 is due again is not started twice. A failed task is logged once, and runs again at its next time.
@@ -15,33 +15,25 @@ from functools import partial
 from kstore.isolation import isolated
 from kstore.log.cleaner.cleaner import CleaningWork
 from kstore.log.dirs.background_work import FlushWork, RetentionWork, SyncWork, Work
-from kstore.log.dirs.incarnation import end_incarnation
 from kstore.log.dirs.space_check import SpaceCheck
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.storage.disk_space import RESERVE_BYTES
 from kstore.server.context import Context
+from kstore.server.metadata.backend import Periodic
 from kstore.server.network.listener import SWEEP_MS, Listeners
 from kstore.server.requests.disk_threads import DiskWork, resolve
 from kstore.server.time_slices import TimeSlices
-from kstore.server.topics.catalog import Topics
-from kstore.server.topics.metadata_snapshot import write_snapshot
 
 log = logging.getLogger(__name__)
 
 LOG_TICK_MS = 500
 SPACE_CHECK_MS = 500
 MOST_CLEANERS = 64
-METADATA_CHECK_MS = 1000
 CLEANER_CHECK_MS = 250
 
 
 def space_checks(context: Context) -> list[SpaceCheck]:
     """The checks of `log.dirs` and of `metadata.log.dir`."""
-    logs, metadata = context.replicas.logs, context.metadata
-    checks = logs.space_checks()
-    if metadata is not None and metadata.failure is None and metadata.log_dir not in logs.dirs:
-        checks.append(SpaceCheck(metadata.log_dir, RESERVE_BYTES))
-    return checks
+    return [*context.replicas.logs.space_checks(), *context.backend.space_checks()]
 
 
 class Tasks:
@@ -60,18 +52,17 @@ class Tasks:
         self._retaining: asyncio.Task[None] | None = None
         self._stopped = asyncio.Event()
         self._stopping = False
-        self._told_of_metadata = False
 
     def start(self) -> None:
         context = self._context
-        wanted = [(SWEEP_MS, self.sweep_connections), (LOG_TICK_MS, self.tend_logs), (SPACE_CHECK_MS, self.check_space)]
-        if context.metadata is not None:
-            wanted.append((METADATA_CHECK_MS, self.tend_metadata))
+        wanted: list[Periodic] = [
+            (SWEEP_MS, self.sweep_connections),
+            (LOG_TICK_MS, self.tend_logs),
+            (SPACE_CHECK_MS, self.check_space),
+        ]
         if context.config.log_cleaner_enable:  # this key cannot change at run time
             wanted.append((CLEANER_CHECK_MS, self.clean_logs))
-        if context.cluster is not None:
-            # The ISR is checked twice within replica.lag.time.max.ms (ReplicaManager.startup).
-            wanted.append((max(context.config.replica_lag_time_max_ms // 2, 1), self.shrink_isrs))
+        wanted += context.backend.periodic_tasks()
         self._running = [context.loop.create_task(self._repeat(*each)) for each in wanted]
 
     async def stop(self) -> None:
@@ -111,10 +102,7 @@ class Tasks:
             return
         for path, topic_partitions in replicas.logs.take_failed_dirs().items():
             self._context.deliver(replicas.take_offline(topic_partitions, f"log directory {path} has failed"))
-            if self._context.cluster is not None:
-                self._context.cluster.on_log_dir_failure()
-                # End the incarnation in a thread and do not wait for it, because a failed disk may hang.
-                self._context.loop.run_in_executor(None, end_incarnation, list(replicas.logs.dirs))
+            self._context.backend.on_log_dir_failure()
         self._context.log_dir_moves.resume()
         self._context.deliver.end_turn()
         if not replicas.logs.live_dirs:
@@ -127,10 +115,7 @@ class Tasks:
         for check in space_checks(context):
             await context.loop.run_in_executor(None, check.run)
             has_space_again |= check.complete()
-        if isinstance(context.topics, Topics):
-            await context.topics.resume(has_space_again=has_space_again)
-        else:
-            context.require_cluster().full_disk_handover.check(has_space_again=has_space_again)
+        await context.backend.on_space_checked(has_space_again=has_space_again)
 
     def _start_work(self, groups: list[list[Work]]) -> "asyncio.Future[None]":
         """Runs each group in a disk thread, after all work that requests wait for. The future ends with the last."""
@@ -215,30 +200,6 @@ class Tasks:
         except Exception as error:
             self._context.replicas.logs.cleaner.give_up(work, error)
         await self.clean_logs()
-
-    async def tend_metadata(self) -> None:
-        """Reports a failed metadata log, and writes a snapshot if enough has been written since the last one."""
-        metadata, clock = self._context.metadata, self._context.clock
-        if metadata is None:
-            return
-        if metadata.failure is not None and not self._told_of_metadata:
-            self._told_of_metadata = True
-            log.error(
-                "the metadata log in %s has failed: partitions are served as they are, and no topic, configuration or"
-                " producer id block can be changed until a start with a whole disk",
-                metadata.directory,
-            )
-        if metadata.is_snapshot_due(now_ms=clock.now_ms()):
-            await write_snapshot(metadata, clock)
-
-    async def shrink_isrs(self) -> None:
-        """Proposes to remove lagging replicas from the ISR."""
-        for partition in list(self._context.replicas):
-            with isolated("%s: checking the ISR", partition.topic_partition):
-                self._context.deliver(partition.maybe_shrink_isr(self._context.clock.monotonic_ms()))
-        if self._context.cluster is not None:
-            self._context.cluster.fetchers.match_config()
-        self._context.deliver.end_turn()
 
     async def _repeat(self, interval_ms: int, task: Callable[[], Awaitable[None]]) -> None:
         this = asyncio.current_task()

@@ -9,27 +9,18 @@ from kstore.server.quotas.client_quotas import ClientQuotas
 from kstore.server.quotas.store import QuotaStore
 
 if TYPE_CHECKING:
-    # A single broker never loads the modules of a cluster.
-    from kstore.server.cluster.cluster_member import ClusterMember
     from kstore.server.groups.group_coordinator import GroupCoordinator
     from kstore.server.log_dir_moves.log_dir_moves import LogDirMoves
     from kstore.server.transactions.transaction_coordinator import TransactionCoordinator
 
 
 class Context(CoreContext):
-    __slots__ = ("authorizer", "cluster", "groups", "log_dir_moves", "quota_store", "quotas", "transactions", "users")
+    __slots__ = ("authorizer", "groups", "log_dir_moves", "quota_store", "quotas", "transactions", "users")
 
     authorizer: Authorizer
-    # None for a single broker.
-    cluster: "ClusterMember | None"
     groups: "GroupCoordinator"
     log_dir_moves: "LogDirMoves"
     quota_store: QuotaStore
     quotas: ClientQuotas
     transactions: "TransactionCoordinator"
     users: UserStore
-
-    def require_cluster(self) -> "ClusterMember":
-        """Returns the cluster member. Only for code that never runs on a single broker."""
-        assert self.cluster is not None
-        return self.cluster

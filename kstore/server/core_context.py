@@ -5,19 +5,19 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING
 
 from kstore.clock import Clock
-from kstore.cluster.metadata_log import MetadataLog
 from kstore.replica.manager import ReplicaManager
 from kstore.server.config.endpoints import Endpoint
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.lazy_threads import LazyThreads
+from kstore.server.metadata.backend import MetadataBackend
+from kstore.server.metadata.catalog import Catalog
+from kstore.server.metadata.producer_ids import ProducerIds
 from kstore.server.requests.cold_reads import ColdReads
 from kstore.server.requests.disk_threads import DiskThreads
 from kstore.server.requests.effect_dispatcher import EffectDispatcher
 from kstore.server.requests.fetch_session import FetchSessionCache
 from kstore.server.requests.flusher import Flusher
 from kstore.server.topic_stats import Traffic
-from kstore.server.topics.catalog import Catalog
-from kstore.server.topics.producer_ids import ProducerIds
 
 if TYPE_CHECKING:
     from kstore.security.client_security import ClientSecurity
@@ -29,6 +29,7 @@ class CoreContext:
 
     __slots__ = (
         "advertised",
+        "backend",
         "batch_checks",
         "clock",
         "cluster_id",
@@ -39,7 +40,6 @@ class CoreContext:
         "fetch_sessions",
         "flusher",
         "loop",
-        "metadata",
         "node_id",
         "producer_ids",
         "replicas",
@@ -51,6 +51,7 @@ class CoreContext:
 
     # Listener name -> the advertised endpoint.
     advertised: dict[str, Endpoint]
+    backend: MetadataBackend
     # The threads that check batches with slow decompression.
     batch_checks: LazyThreads
     clock: Clock
@@ -62,8 +63,6 @@ class CoreContext:
     fetch_sessions: FetchSessionCache
     flusher: Flusher
     loop: asyncio.AbstractEventLoop
-    # None in a cluster, whose metadata is in ZooKeeper.
-    metadata: MetadataLog | None
     node_id: int
     producer_ids: ProducerIds
     replicas: ReplicaManager

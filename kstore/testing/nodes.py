@@ -127,7 +127,7 @@ class Nodes:
         leader = followers[0] if to is None else to
         controller = self.controller
         replicas = (leader, *(each for each in state.replicas if each != leader))
-        error = controller.host.run(controller.context.require_cluster().controller.api.reassign({key: replicas}))[key]
+        error = controller.host.run(controller.context.backend.reassign({key: replicas}))[key]
         if error is not None:
             raise error
         self._elect_first_replicas([key])
@@ -139,7 +139,7 @@ class Nodes:
         from kstore.cluster.controller_decisions import PREFERRED
 
         controller = self.controller
-        controller.host.run(controller.context.require_cluster().controller.api.elect_leaders(PREFERRED, keys))
+        controller.host.run(controller.context.backend.elect_leaders(PREFERRED, keys))
         self.settle()
 
     # --- agreement ---
@@ -191,5 +191,4 @@ class Nodes:
 
 
 def _is_controller(node: Node) -> bool:
-    cluster = node.context.cluster
-    return cluster is None or cluster.controller.is_active
+    return node.context.backend.is_controller

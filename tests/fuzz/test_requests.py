@@ -12,7 +12,7 @@ import pytest
 
 from kstore.protocol.headers import encode_request_header
 from kstore.protocol.messages import schema
-from kstore.server.dispatch import APIS
+from kstore.server.metadata.apis import APIS
 from tests.fuzz.target import ask, receive_frame, send_and_leave
 from tests.protocol.slow_codec import SlowEncoder
 from tests.protocol.test_hostile import bombs, crowds, mutate

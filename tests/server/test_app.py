@@ -8,7 +8,8 @@ from kstore.errors import KafkaStorageError
 from kstore.log.partition.flush_job import FlushJob
 from kstore.model import TopicPartition
 from kstore.protocol.messages.create_topics import CreateTopicsRequest
-from kstore.server.app import App, open_logs
+from kstore.server.app import open_logs
+from kstore.server.backends.standalone.backend import StandaloneBackend
 from kstore.server.config import server_config as config_module
 from kstore.server.config.server_config import ServerConfig
 from tests.fix_broker import Client, batch
@@ -18,12 +19,12 @@ def test_failed_start_releases_everything(start_broker, tmp_path, monkeypatch):
     overrides = {"metadata.log.dir": str(tmp_path / "metadata")}
     begun = []
 
-    async def fail(app):
-        begun.append(app.listeners)
+    async def fail(_backend, accept_connections):
+        begun.append(accept_connections.__self__)
         raise KafkaStorageError("the disk is full")
 
     with monkeypatch.context() as full:
-        full.setattr(App, "_lead", fail)
+        full.setattr(StandaloneBackend, "join", fail)
         with pytest.raises(KafkaStorageError):
             start_broker(overrides=overrides)
     (listeners,) = begun
@@ -70,7 +71,7 @@ def test_partitions_are_closed_cleanly_although_the_metadata_log_is_not(start_br
     def fail(*_arguments, **_options):
         raise KafkaStorageError("the disk is full")
 
-    monkeypatch.setattr(type(broker.app.context.metadata), "close", fail)
+    monkeypatch.setattr(type(broker.app.context.backend.metadata), "close", fail)
     broker.stop()
     assert (tmp_path / "data" / ".kafka_cleanshutdown").exists()
 

@@ -2,11 +2,11 @@
 
 import logging
 import threading
-from types import SimpleNamespace
+from pathlib import Path
 
 from kstore.clock import ManualClock
 from kstore.log.dirs.background_work import RetentionWork
-from kstore.log.dirs.incarnation import INCARNATION_FILE, start_incarnation
+from kstore.log.dirs.incarnation import INCARNATION_FILE
 from kstore.protocol.messages.create_partitions import CreatePartitionsRequest
 from kstore.protocol.messages.create_topics import CreateTopicsRequest
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
@@ -15,9 +15,10 @@ from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.background_tasks import Tasks
+from kstore.server.metadata import catalog
 from kstore.server.responses import new_producer_id
-from kstore.server.topics import catalog
 from tests.fix_broker import batch
+from tests.judge.java import wait_until
 
 NONE, UNKNOWN_TOPIC, COORDINATOR_LOADING, STORAGE = 0, 3, 14, 56
 TOPIC, BROKER = 2, 4
@@ -49,9 +50,9 @@ def test_failed_metadata_directory_is_explained_to_clients_and_logged_once(start
     caplog.clear()
 
     def fail(app):
-        log_dir = app.context.metadata._log.log_dir
+        log_dir = app.context.backend.metadata._log.log_dir
         log_dir.fail("testing", OSError(5, "Input/output error"))
-        app.context.metadata._snapshot_bytes = 0  # makes a snapshot due
+        app.context.backend.metadata._snapshot_bytes = 0  # makes a snapshot due
 
     broker.call(fail)
     for _ in range(2):
@@ -68,7 +69,7 @@ def test_failed_metadata_directory_is_explained_to_clients_and_logged_once(start
     assert client.produce("t", batch(b"x")).error_code == NONE
     assert client.values("t") == [b"x"]
     for _ in range(3):
-        broker.run(lambda app: app.tasks.tend_metadata())
+        broker.run(lambda app: app.context.backend.tend_metadata())
     assert [record.levelno for record in caplog.records if "metadata log" in record.getMessage()] == [logging.ERROR]
     assert len([record for record in caplog.records if record.levelno >= logging.WARNING]) == 3, caplog.text
 
@@ -132,25 +133,28 @@ def test_a_broker_stops_while_a_disk_is_asked_for_the_age_of_old_records(start_b
     assert is_told.is_set()
 
 
-def test_failed_directory_ends_the_incarnation_and_is_reported(start_broker, tmp_path):
-    """The unflushed writes of that disk may be lost, so the broker must not lead as if its logs were complete."""
-    directories = [tmp_path / "a", tmp_path / "b"]
-    broker = start_broker(overrides={"log.dirs": ",".join(map(str, directories))})
+def test_failed_directory_ends_the_incarnation_and_is_reported(kstore_cluster):
+    node = kstore_cluster._nodes.controller
+    told = []
+    backend, (log_dir,) = node.context.backend, node.context.replicas.logs.dirs
+    backend.member.on_log_dir_failure = lambda: told.append(True)
+    incarnation = Path(log_dir.path) / INCARNATION_FILE
+    assert incarnation.exists()
+    node.host.do(backend.on_log_dir_failure)
+    wait_until(lambda: not incarnation.exists(), timeout=30, what="the incarnation ends")
+    assert told == [True]
+
+
+def test_back_end_learns_of_a_failed_directory(start_broker, tmp_path):
+    broker = start_broker(overrides={"log.dirs": f"{tmp_path / 'a'},{tmp_path / 'b'}"})
     told = []
 
     def fail(app):
-        dirs = app.logs.dirs
-        start_incarnation(dirs, "boot 1")
-        assert all((path / INCARNATION_FILE).exists() for path in directories)
-        app.context.cluster = SimpleNamespace(on_log_dir_failure=lambda: told.append(True))
-        dirs[1].fail("testing", OSError(5, "Input/output error"))
+        app.context.backend.on_log_dir_failure = lambda: told.append(True)
+        app.logs.dirs[1].fail("testing", OSError(5, "Input/output error"))
 
     broker.call(fail)
-    try:
-        broker.wait_for(lambda app: not any((path / INCARNATION_FILE).exists() for path in directories))
-        assert told == [True]
-    finally:
-        broker.call(lambda app: setattr(app.context, "cluster", None))
+    broker.wait_for(lambda _: told)
 
 
 def test_work_other_than_flushes_keeps_its_order_in_one_thread(broker, monkeypatch):

@@ -67,7 +67,7 @@ OTHERS = {
     "producer.id.expiration.ms",
     # Tested in tests/server/transactions.
     "transaction.partition.verification.enable",
-    # Tested in tests/replica/test_throttle.py, tests/zk, tests/server/log_dir_moves and tests/server/cluster.
+    # Tested in tests/replica/test_throttle.py, tests/zk, tests/server/log_dir_moves and tests/server/backends.
     *REPLICATION,
 }
 

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from kstore.protocol.messages import schema
-from kstore.server.dispatch import APIS
+from kstore.server.metadata.apis import APIS
 from tests.fix_broker import Broker
 from tests.protocol.values import random_message
 

@@ -13,8 +13,8 @@ from kstore.protocol.messages.create_topics import CreateTopicsRequest
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
-from kstore.server.dispatch import APIS
 from kstore.server.handlers import create_topics, init_producer_id, metadata, produce, write_txn_markers
+from kstore.server.metadata.apis import APIS
 from tests.fix_broker import batch, produce_request
 from tests.protocol.values import random_message
 

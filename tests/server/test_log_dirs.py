@@ -96,7 +96,7 @@ def told_directories(broker, topic, partitions):
 
     def ask(app):
         paths = {directory_id: path for path, directory_id in app.logs.directory_ids.items()}
-        found = app.context.metadata.image.topics[topic].partitions
+        found = app.context.backend.metadata.image.topics[topic].partitions
         return [paths.get(found[index].directory_of(app.context.node_id)) for index in range(partitions)]
 
     return broker.call(ask)
@@ -133,8 +133,8 @@ def test_metadata_log_has_the_new_directory_of_a_moved_partition(start, tmp_path
     (tmp_path / "b" / f"t-{moved}").rename(tmp_path / "a" / f"t-{moved}")
     broker = start()
     assert told_directories(broker, "t", 2) == [str(tmp_path / "a")] * 2
-    offset = broker.call(lambda app: app.context.metadata.image.offset)
+    offset = broker.call(lambda app: app.context.backend.metadata.image.offset)
     assert broker.connect().values("t", partition=moved) == [b"x"]
     broker.stop()
     # The directory is recorded only once: a start that finds no change writes nothing.
-    assert start().call(lambda app: app.context.metadata.image.offset) == offset
+    assert start().call(lambda app: app.context.backend.metadata.image.offset) == offset

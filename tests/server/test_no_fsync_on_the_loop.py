@@ -102,7 +102,7 @@ def test_cluster_with_elections_and_a_truncation() -> None:
             for _ in range(6):
                 data = bytearray(batch(bytes(100)))
                 partition.log.append_as_leader(data, 0, len(data), leader_epoch=partition.leader_epoch, now_ms=0)
-            follower.context.require_cluster().fetchers.add(key, leader)
+            follower.context.backend.member.fetchers.add(key, leader)
 
         log = follower.context.replicas.get(*key).log
         asyncio.run_coroutine_threadsafe(diverge(), follower.context.loop).result()

@@ -179,7 +179,9 @@ class SimBroker:
 
     @property
     def controls(self) -> bool:
-        cluster = self.app.context.cluster if self.app is not None and self.is_alive and self.has_started else None
+        cluster = (
+            self.app.context.backend.member if self.app is not None and self.is_alive and self.has_started else None
+        )
         return cluster is not None and cluster.controller.is_active
 
 

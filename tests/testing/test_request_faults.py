@@ -14,7 +14,7 @@ from kstore.protocol.messages import schema
 from kstore.protocol.messages.fetch import FetchRequest
 from kstore.protocol.messages.produce import ProduceRequest
 from kstore.protocol.schema import parse_table, within
-from kstore.server.dispatch import APIS
+from kstore.server.metadata.apis import APIS
 from tests.fix_broker import batch
 from tests.judge.java import wait_until
 from tests.testing.helpers import RawClient, member, new_producer, send, values
@@ -227,7 +227,8 @@ def filled_request(api_key, version, topic_id):
 def test_every_version_of_every_api_can_get_an_error(kstore_broker, raw, api_key):
     kstore_broker.create_topic("t")
     topic_id = kstore_broker._nodes.image.topics["t"].id
-    name, lowest, highest = APIS[api_key]
+    module, lowest, highest = APIS[api_key]
+    name = module.rpartition(".")[2]
     if name == "describe_log_dirs":
         lowest = 3  # the first version with an error code for the request
     for version in range(lowest, highest + 1):

@@ -69,7 +69,7 @@ def test_all_acls_are_read_again_after_a_new_connection(start, znodes):
     create_acls(admin, [acl("alice", "Read Topic old")])
     znodes.delete("/kafka-acl/Topic/old")
     znodes.create("/kafka-acl/Topic/orders", acls_json([READ]))
-    broker.app.context.cluster.session._client._connection._socket.shutdown(2)
+    broker.app.context.backend.member.session._client._connection._socket.shutdown(2)
     wait_for_acls(admin, {READ})
 
 
@@ -123,7 +123,7 @@ def test_unreadable_user_stops_no_other_and_reads_add_no_watchers(start, znodes)
     znodes.create("/config/users/hidden", acl=[make_digest_acl("other", "password", all=True)])
     broker = start(1)
     admin = broker.connect()
-    watchers = broker.app.context.cluster.session._client._child_watchers
+    watchers = broker.app.context.backend.member.session._client._child_watchers
     for _ in range(20):
         assert ask(admin, "DescribeUserScramCredentials", 0).error_code == 0
     assert max(map(len, list(watchers.values()))) < 10

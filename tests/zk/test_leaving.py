@@ -54,7 +54,10 @@ def test_broker_registers_after_its_id_becomes_free(zookeeper_of_its_own: ZooKee
         one.signal(signal.SIGCONT)
         # This takes longer than a start waits for the id.
         eventually(
-            lambda: "level=ERROR logger=kstore.server.cluster.cluster_member registration failed" in one.log_text(),
+            lambda: (
+                "level=ERROR logger=kstore.server.backends.zookeeper.cluster_member registration failed"
+                in one.log_text()
+            ),
             wanted=bool,
         )
         zk.delete("/brokers/ids/1")

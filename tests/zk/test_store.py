@@ -19,9 +19,9 @@ from kstore.cluster.zk.store import ClusterStore, new_partition
 from kstore.cluster.zk.znodes import ControllerEpoch
 from kstore.errors import SessionLostError, UnknownTopicOrPartitionError
 from kstore.model import TopicPartition
+from kstore.server.backends.zookeeper.controller.controller_election import ControllerElection
 from kstore.server.config.properties_file import Property
 from kstore.server.config.server_config import ServerConfig
-from kstore.server.controller.controller_election import ControllerElection
 from tests.judge.kafka import ZooKeeper
 
 pytestmark = pytest.mark.kafka

@@ -101,7 +101,7 @@ cdef class ProduceHandler:
     cpdef bint has_lost_session(self, int acks) except -1:
         """True if the ZooKeeper session has expired, so that another broker may be the leader. With acks=all the append
         is allowed, because it still needs the followers (rule session-expiry)."""
-        return acks != -1 and self.context.cluster is not None and not self.context.cluster.is_confirmed
+        return acks != -1 and not self.context.backend.may_lead
 
 
 @cython.final

@@ -13,8 +13,8 @@ from kstore.cluster.zk.session import Session
 from kstore.cluster.zk.user_znodes import UserZnodes
 from kstore.errors import DirectoryInUseError, KstoreError
 from kstore.server.app import open_logs
+from kstore.server.backends.standalone.metadata_dir import open_metadata
 from kstore.server.config.server_config import ServerConfig
-from kstore.server.topics.metadata_dir import open_metadata
 
 
 def store_user(options: argparse.Namespace, changes: CredentialChanges) -> None:

@@ -1,4 +1,4 @@
-"""Authorization of requests, and the stores of ACLs and users.
+"""Authorization of requests, and the interface of the stores of ACLs and users.
 
-Files in dependency order: actions, stores, authorizer, metadata_stores, znode_mirror, zookeeper_stores.
+Files in dependency order: actions, stores, authorizer.
 """

@@ -53,6 +53,6 @@ def _replication_factor(context: "CoreContext", topic: InternalTopic) -> int:
     set. A cluster waits until it has enough brokers (KIP-115), because a topic created by the first one alone would
     keep one replica."""
     factor = topic.replication_factor(context.config)
-    if context.metadata is None or context.config.is_set(topic.replication_factor_key):
+    if context.backend.has_other_brokers or context.config.is_set(topic.replication_factor_key):
         return factor
     return min(factor, len(context.topics.placement().brokers))

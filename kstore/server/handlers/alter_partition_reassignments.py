@@ -9,7 +9,6 @@ Kafka: KafkaController.processApiPartitionReassignment, AlterPartitionReassignme
 from collections.abc import Mapping
 
 from kstore._native.network.connection import Request
-from kstore.cluster.reassignment import standalone_refusal
 from kstore.errors import NONE, InvalidReplicationFactorError, KafkaError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.alter_partition_reassignments import (
@@ -30,26 +29,12 @@ def handle(context: Context, request: Request) -> object:
     return respond_later(context, request, alter(context, asked))
 
 
-async def reassign(
-    context: Context, targets: Mapping[TopicPartition, tuple[int, ...] | None]
-) -> dict[TopicPartition, KafkaError | None]:
-    """Starts or cancels reassignments, and returns each partition's error or None. Raises NotControllerError."""
-    if context.cluster is not None:
-        results: dict[TopicPartition, KafkaError | None] = await context.cluster.controller.api.reassign(targets)
-        return results
-    partitions = {
-        key: topic.partitions.get(key.partition) if (topic := context.topics.image.topics.get(key.topic)) else None
-        for key in targets
-    }
-    return {key: standalone_refusal(key, partitions[key], target) for key, target in targets.items()}
-
-
 def refuse_other_counts(
     context: Context, targets: Mapping[TopicPartition, tuple[int, ...] | None]
 ) -> dict[TopicPartition, KafkaError]:
     """Errors for partitions whose replication factor would change. During a reassignment, that of its target counts."""
     refusals: dict[TopicPartition, KafkaError] = {}
-    brokers = {context.node_id} if context.cluster is None else context.topics.image.brokers.keys()
+    brokers = context.backend.live_brokers.keys()
     for key, target in targets.items():
         topic = context.topics.image.topics.get(key.topic)
         partition = topic.partitions.get(key.partition) if topic is not None else None
@@ -71,13 +56,15 @@ async def alter(context: Context, asked: AlterPartitionReassignmentsRequest) -> 
     }
     refusals = {} if asked.allow_replication_factor_change else refuse_other_counts(context, targets)
     try:
-        results = await reassign(context, {key: target for key, target in targets.items() if key not in refusals})
+        results = await context.backend.reassign(
+            {key: target for key, target in targets.items() if key not in refusals}
+        )
     except KafkaError as error:
         return AlterPartitionReassignmentsResponse(error_code=error.code, error_message=str(error))
     return AlterPartitionReassignmentsResponse(
         allow_replication_factor_change=asked.allow_replication_factor_change,
         error_message=None,
-        responses=topic_responses(results | refusals),
+        responses=topic_responses({**results, **refusals}),
     )
 
 

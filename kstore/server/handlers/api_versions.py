@@ -13,8 +13,7 @@ from kstore.errors import InvalidRequestError, UnsupportedVersionError
 from kstore.protocol.api_keys import API_VERSIONS, CONSUMER_GROUP_HEARTBEAT
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kstore.server.context import Context
-from kstore.server.dispatch import APIS, supported_apis
-from kstore.server.responses.features import finalized, finalized_epoch, supported
+from kstore.server.metadata.apis import APIS
 from kstore.server.responses.respond import respond
 
 # librdkafka uses compression only if version 0 of Produce is in the range (KAFKA-18659).
@@ -37,21 +36,22 @@ def handle(context: Context, request: Request) -> object:
         SOFTWARE.fullmatch(asked.client_software_name) and SOFTWARE.fullmatch(asked.client_software_version)
     ):
         return respond(request, ApiVersionsResponse(error_code=InvalidRequestError.code))
-    ranges = [range_of(key, lowest, highest) for key, (_, lowest, highest) in sorted(supported_apis(context).items())]
+    ranges = [range_of(key, lowest, highest) for key, (_, lowest, highest) in sorted(context.backend.apis.items())]
     if not context.config.has_consumer_protocol:
         # As Kafka 3.9 does. With version 1 listed, franz-go does not fall back to the classic protocol.
         next(each for each in ranges if each.api_key == CONSUMER_GROUP_HEARTBEAT).max_version = 0
+    features = context.backend.features()
     answer = ApiVersionsResponse(
         api_keys=ranges,
         supported_features=[
             ApiVersionsResponse.SupportedFeatureKey(name=name, min_version=levels.lowest, max_version=levels.highest)
-            for name, levels in supported(context).items()
+            for name, levels in features.supported.items()
             if levels.lowest > 0 or request.api_version >= LEVEL_0_FROM
         ],
-        finalized_features_epoch=finalized_epoch(context),
+        finalized_features_epoch=features.epoch,
         finalized_features=[
             ApiVersionsResponse.FinalizedFeatureKey(name=name, max_version_level=level, min_version_level=level)
-            for name, level in finalized(context).items()
+            for name, level in features.finalized.items()
         ],
     )
     return respond(request, answer)

@@ -3,16 +3,13 @@
 API 68, versions 0-1
 KIP-848; patterns and member ids of the client (1)
 Kafka: KafkaApis.handleConsumerGroupHeartbeat, ConsumerGroupHeartbeatRequest.json
-
-A broker on its own sets the feature group.version with its first group of this protocol. Kafka 4 needs the feature to
-serve the group, but Kafka 3.9 does not open a directory that has it.
 """
 
 import logging
+from collections.abc import Awaitable
 from functools import partial
 
-from kstore._native.network.connection import PENDING, Request
-from kstore.cluster.image import GROUP_VERSION, ClusterImage
+from kstore._native.network.connection import Request
 from kstore.coordinator.group.requests import JOIN_EPOCH, HeartbeatRequest, check_counts
 from kstore.coordinator.group.results import HeartbeatResult
 from kstore.coordinator.group.topics import by_topic
@@ -22,8 +19,6 @@ from kstore.protocol.messages.consumer_group_heartbeat import (
     ConsumerGroupHeartbeatRequest,
     ConsumerGroupHeartbeatResponse,
 )
-from kstore.protocol.messages.metadata_records import FeatureLevelRecord
-from kstore.protocol.schema import Message
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.access.actions import DESCRIBE_TOPIC, READ_GROUP
 from kstore.server.context import Context
@@ -57,11 +52,13 @@ def handle(context: Context, request: Request) -> object:
     except KafkaError as error:
         return respond(request, answer(error))
     pending = PendingResponse(request, answer)
-    if context.cluster is None and asked.member_epoch == JOIN_EPOCH and missing_feature(context.topics.image):
-        run_for(context, request, form_first_group(context, heartbeat, pending))
-        pending.response_or_pending()
-        return PENDING
-    decide(context, heartbeat, pending)
+    preparation = None
+    if asked.member_epoch == JOIN_EPOCH:
+        preparation = context.backend.prepare_consumer_group(partial(check_join, context, heartbeat))
+    if preparation is None:
+        decide(context, heartbeat, pending)
+    else:
+        run_for(context, request, decide_after(preparation, context, heartbeat, pending))
     return pending.response_or_pending()
 
 
@@ -98,19 +95,15 @@ def decide(context: Context, heartbeat: HeartbeatRequest, pending: PendingRespon
     )
 
 
-def missing_feature(image: ClusterImage) -> list[Message]:
-    return [] if image.features.get(GROUP_VERSION) else [FeatureLevelRecord(name=GROUP_VERSION, feature_level=1)]
+def check_join(context: Context, heartbeat: HeartbeatRequest) -> None:
+    context.groups.ask(heartbeat.group_id, lambda shard, now_ms: shard.check_consumer_heartbeat(heartbeat, now_ms))
 
 
-async def form_first_group(context: Context, heartbeat: HeartbeatRequest, pending: PendingResponse) -> None:
-    def add_feature(image: ClusterImage) -> list[Message]:
-        context.groups.ask(heartbeat.group_id, lambda shard, now_ms: shard.check_consumer_heartbeat(heartbeat, now_ms))
-        if records := missing_feature(image):
-            log.warning("setting %s=1: Apache Kafka 3.9 does not start on this directory any more", GROUP_VERSION)
-        return records
-
+async def decide_after(
+    preparation: Awaitable[object], context: Context, heartbeat: HeartbeatRequest, pending: PendingResponse
+) -> None:
     try:
-        await context.topics.change(add_feature)
+        await preparation
     except KafkaError as error:
         pending.complete(coordinator_error(error))
         return

@@ -66,8 +66,9 @@ async def create(context: Context, request: Request, asked: CreateTopicsRequest)
             results.append(refused(name, InvalidRequestError(f"{name!r} is {count} times in the request")))
         elif name == METADATA_TOPIC:
             results.append(refused(name, InvalidRequestError(f"{name!r} is the metadata log itself")))
-    # With ZooKeeper, Kafka also tells the client of a denied topic that it may not see its configuration.
-    described = (NONE,) if context.cluster is None else (NONE, TopicAuthorizationError.code)
+    described = (
+        [NONE, TopicAuthorizationError.code] if context.backend.dialect.denies_configs_of_denied_topics else [NONE]
+    )
     for result in results:
         if result.error_code in described and not context.authorizer.allows(
             request, DESCRIBE_TOPIC_CONFIGS, result.name

@@ -33,8 +33,7 @@ async def delete(context: Context, request: Request, asked: DeleteAclsRequest) -
         matches = []
         for each in filters:
             found = store.rules.matching(each)
-            # With ZooKeeper, Kafka reports an ACL only for the first filter that matches it.
-            matches.append(found if context.cluster is None else found - deleted)
+            matches.append(found - deleted if context.backend.dialect.reports_deleted_acl_once else found)
             deleted |= found
             await sleep(0)  # let other requests run, because a filter may have to visit all ACLs
         failures = await store.remove(deleted)

@@ -92,25 +92,25 @@ def denied(
     context: Context, request: Request, image: ClusterImage, mention: Mention
 ) -> DeleteTopicsResponse.DeletableTopicResult | None:
     """The result for a topic that the client may not delete."""
-    authorizer = context.authorizer
+    authorizer, is_on_broker = context.authorizer, context.backend.dialect.checks_deletion_on_the_broker
     name = image.topic_names.get(mention.topic_id) if mention.name is None else mention.name
-    if name is None or (context.cluster is None and authorizer.allows(request, DELETE_ANY_TOPIC)):
+    if name is None or (not is_on_broker and authorizer.allows(request, DELETE_ANY_TOPIC)):
         return None
-    for action in needed_actions(image, mention, is_in_cluster=context.cluster is not None):
+    for action in needed_actions(image, mention, is_on_broker=is_on_broker):
         if denial := authorizer.denial(request, action, name):
             may_know_name = authorizer.allows(request, DESCRIBE_TOPIC, name)
             return refused(mention._replace(name=name) if may_know_name else mention, denial)
     return None
 
 
-def needed_actions(image: ClusterImage, mention: Mention, *, is_in_cluster: bool) -> list[Action]:
+def needed_actions(image: ClusterImage, mention: Mention, *, is_on_broker: bool) -> list[Action]:
     """The rights that a client needs to delete a topic.
 
     Kafka differs with ZooKeeper (KafkaApis.handleDeleteTopicsRequest) and without (ControllerApis.deleteTopics).
     """
     if mention.name is None:
-        return [DESCRIBE_TOPIC, DELETE_TOPIC] if is_in_cluster else [DELETE_TOPIC]
-    if is_in_cluster:
+        return [DESCRIBE_TOPIC, DELETE_TOPIC] if is_on_broker else [DELETE_TOPIC]
+    if is_on_broker:
         return [DELETE_TOPIC]
     return [DESCRIBE_TOPIC, DELETE_TOPIC] if mention.name in image.topics else [DESCRIBE_TOPIC]
 

@@ -9,7 +9,7 @@ from kstore._native.network.connection import Request
 from kstore.errors import MismatchedEndpointTypeError, UnsupportedEndpointTypeError
 from kstore.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from kstore.server.context import Context
-from kstore.server.responses.live_brokers import brokers, controller_id
+from kstore.server.responses.live_brokers import brokers
 from kstore.server.responses.respond import respond
 
 BROKERS = 1
@@ -28,7 +28,7 @@ def handle(context: Context, request: Request) -> object:
         answer = DescribeClusterResponse(
             endpoint_type=BROKERS,
             cluster_id=context.cluster_id,
-            controller_id=controller_id(context),
+            controller_id=context.backend.controller_id,
             brokers=[
                 DescribeClusterResponse.DescribeClusterBroker(broker_id=id, host=host, port=port, rack=rack)
                 for id, host, port, rack in brokers(context, request)

@@ -32,13 +32,13 @@ CLIENT_METRICS_RESOURCE = 16
 
 def handle(context: Context, request: Request) -> object:
     asked = DescribeConfigsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    if context.cluster is not None:
+    if context.topics.has_stale_configs:
         return respond_later(context, request, as_stored(context, request, asked))
     return respond(request, answer(context, request, context.topics.image, asked))
 
 
 async def as_stored(context: Context, request: Request, asked: DescribeConfigsRequest) -> DescribeConfigsResponse:
-    """Describes the configurations as ZooKeeper has them now, because this broker's copy may be out of date."""
+    """Describes the configurations as they are stored now, because this broker's copy may be out of date."""
     try:
         resources = [
             (resource.resource_type, resource.resource_name)
@@ -125,9 +125,9 @@ def entries(
             raise InvalidRequestError("the loggers of a broker are asked for by its id")
         check_broker_name(name, context.node_id)
         return describe_loggers(keys)
-    if resource.resource_type == GROUP_RESOURCE and name and context.cluster is None:
+    if resource.resource_type == GROUP_RESOURCE and name and context.backend.dialect.has_group_configs:
         return describe_group(image.configs.get((GROUP_RESOURCE, name), {}), context.config, keys)
-    if resource.resource_type == CLIENT_METRICS_RESOURCE and name and context.cluster is None:
+    if resource.resource_type == CLIENT_METRICS_RESOURCE and name and context.backend.dialect.has_group_configs:
         # Return no entries, as Kafka does if none is set. kstore cannot configure client metrics.
         return []
     raise InvalidRequestError(

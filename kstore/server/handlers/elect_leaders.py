@@ -4,22 +4,15 @@ API 43, versions 0-2
 KIP-183 preferred leaders, KIP-460 unclean ones (1)
 Kafka: KafkaApis.handleElectLeaders, KafkaController.processReplicaLeaderElection,
 ReplicationControlManager.electLeaders, ElectLeadersRequest.json
-
-A broker on its own leads every partition whose log directory is there, so that no election is ever needed.
 """
-
-from collections.abc import Collection
 
 from kstore._native.network.connection import Request
 from kstore.cluster.controller_decisions import PREFERRED, UNCLEAN
 from kstore.errors import (
     NONE,
     ElectionNotNeededError,
-    EligibleLeadersNotAvailableError,
     InvalidRequestError,
     KafkaError,
-    PreferredLeaderNotAvailableError,
-    UnknownTopicOrPartitionError,
 )
 from kstore.model import TopicPartition
 from kstore.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
@@ -43,10 +36,7 @@ async def elect(context: Context, request: Request, asked: ElectLeadersRequest) 
         context.authorizer.require(request, ALTER_CLUSTER)
         if asked.election_type not in (PREFERRED, UNCLEAN):
             raise InvalidRequestError(f"elections are preferred (0) or unclean (1), not {asked.election_type}")
-        if context.cluster is None:
-            results = dict(elect_alone(context, asked.election_type, keys))
-        else:
-            results = await context.cluster.controller.api.elect_leaders(asked.election_type, keys)
+        results = dict(await context.backend.elect_leaders(asked.election_type, keys))
     except KafkaError as error:
         # Give each partition the error, because Kafka's clients read it there. Version 0 has no other error field.
         results = dict.fromkeys(keys or (), error)
@@ -70,24 +60,3 @@ async def elect(context: Context, request: Request, asked: ElectLeadersRequest) 
             for name, found in by_topic.items()
         ],
     )
-
-
-def elect_alone(
-    context: Context, election_type: int, keys: Collection[TopicPartition] | None
-) -> dict[TopicPartition, KafkaError]:
-    """The errors with which a single broker refuses elections of these partitions, or of all if `keys` is None."""
-    topics = context.topics.image.topics
-    if keys is None:
-        keys = [TopicPartition(topic.name, index) for topic in topics.values() for index in topic.partitions]
-    return {key: why_not_elected(context, election_type, key) for key in keys}
-
-
-def why_not_elected(context: Context, election_type: int, key: TopicPartition) -> KafkaError:
-    topic = context.topics.image.topics.get(key.topic)
-    if topic is None or key.partition not in topic.partitions:
-        return UnknownTopicOrPartitionError(f"there is no partition {key}")
-    if key in context.replicas.partitions:
-        return ElectionNotNeededError(f"{key} has the only leader that it can have")
-    if election_type == PREFERRED:
-        return PreferredLeaderNotAvailableError(f"the log directory of {key} is offline")
-    return EligibleLeadersNotAvailableError(f"the log directory of {key} is offline")

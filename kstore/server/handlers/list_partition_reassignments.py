@@ -28,8 +28,7 @@ def handle(context: Context, request: Request) -> object:
 
 async def answer(context: Context, asked: ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse:
     try:
-        # A single broker has no reassignments.
-        found = {} if context.cluster is None else await context.cluster.controller.api.reassignments()
+        found = await context.backend.reassignments()
     except KafkaError as error:
         return ListPartitionReassignmentsResponse(error_code=error.code, error_message=str(error))
     wanted = None

@@ -31,7 +31,6 @@ from kstore.server.access.actions import DESCRIBE_TOPIC, TOPIC_ACTIONS
 from kstore.server.context import Context
 from kstore.server.responses.live_brokers import (
     brokers,
-    controller_id,
     partition_state,
 )
 from kstore.server.responses.respond import respond
@@ -111,7 +110,7 @@ def missing_topics(context: Context, asked: MetadataRequest) -> list[str]:
 
 def creation_codes(context: Context, names: Sequence[str]) -> dict[str, int]:
     """The error code for each topic that is to be created. Clients must not wait for one that cannot be."""
-    if context.metadata is not None and context.metadata.failure is not None:
+    if not context.topics.can_change:
         return dict.fromkeys(names, UnknownTopicOrPartitionError.code)
     config = context.config
     creation, placement = context.topics.creation(context.topics.image), context.topics.placement()
@@ -127,8 +126,8 @@ def creation_codes(context: Context, names: Sequence[str]) -> dict[str, int]:
                 raise InvalidReplicationFactorError("too few brokers are alive")
             placement.budget.take(config.num_partitions)
         except KafkaError as error:
-            # Only Kafka with ZooKeeper tells the reason (AutoTopicCreationManager.createTopicsInZk).
-            codes[name] = UnknownTopicOrPartitionError.code if context.cluster is None else error.code
+            is_explained = context.backend.dialect.explains_refused_creation
+            codes[name] = error.code if is_explained else UnknownTopicOrPartitionError.code
     return codes
 
 
@@ -156,7 +155,7 @@ def answer(context: Context, request: Request, asked: MetadataRequest, missing: 
             for id, host, port, rack in brokers(context, request)
         ],
         cluster_id=context.cluster_id,
-        controller_id=controller_id(context),
+        controller_id=context.backend.controller_id,
         topics=topics,
         cluster_authorized_operations=context.authorizer.cluster_operations(
             request, is_asked=asked.include_cluster_authorized_operations

@@ -11,20 +11,22 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 
 from kstore.cluster.image import ClusterImage
 from kstore.server.context import Context
+from kstore.server.metadata.backend import Status
 
 # The client id of Kafka's fetcher manager, and the form of its fetchers'.
 MANAGER = "Replica"
 
 
 def replication_metrics(context: Context) -> Iterator[Metric]:
-    yield from _partitions(context)
+    status = context.backend.status()
+    yield from _partitions(context, status)
     yield from _in_sync_replicas(context)
-    yield from _lags(context)
+    yield from _lags(status)
     yield from _controller(context)
-    yield from _session(context)
+    yield from _session(status)
 
 
-def _partitions(context: Context) -> Iterator[Metric]:
+def _partitions(context: Context, status: Status) -> Iterator[Metric]:
     replicas = context.replicas
     led = [partition.leader for partition in replicas if partition.leader is not None]
     type_name = "kafka_server_replicamanager"
@@ -49,13 +51,7 @@ def _partitions(context: Context) -> Iterator[Metric]:
     yield gauge(
         f"{type_name}_reassigningpartitions",
         "Led partitions whose replicas are being changed",
-        0
-        if context.cluster is None
-        else sum(
-            partition.topic_partition in context.cluster.controller_request_handler.reassigning
-            for partition in replicas
-            if partition.leader
-        ),
+        sum(leader.log.topic_partition in status.reassigning for leader in led),
     )
 
 
@@ -69,23 +65,21 @@ def _in_sync_replicas(context: Context) -> Iterator[Metric]:
         yield CounterMetricFamily(f"kafka_server_replicamanager_{name}", text, value=count)
 
 
-def _lags(context: Context) -> Iterator[Metric]:
+def _lags(status: Status) -> Iterator[Metric]:
     family = GaugeMetricFamily(
         "kafka_server_fetcherlagmetrics_consumerlag",
         "Records that a followed partition is behind its leader's high watermark",
         labels=["clientid", "topic", "partition"],
     )
-    most = failed = 0
-    if context.cluster is not None:
-        fetchers = context.cluster.fetchers
-        most, failed = fetchers.max_lag, fetchers.failed_partitions
-        for where, key, lag in fetchers.lags():
-            client_id = f"ReplicaFetcherThread-{key.number}-{key.leader_id}"
-            family.add_metric([client_id, where.topic, str(where.partition)], lag)
+    for lag in status.lags:
+        topic, index = lag.topic_partition
+        family.add_metric(
+            [f"ReplicaFetcherThread-{lag.fetcher_number}-{lag.leader_id}", topic, str(index)], lag.records
+        )
     yield family
     for name, text, value in (
-        ("maxlag", "The largest of those", most),
-        ("failedpartitionscount", "Partitions that are fetched no more because of damage", failed),
+        ("maxlag", "The largest of those", status.max_lag),
+        ("failedpartitionscount", "Partitions that are fetched no more because of damage", status.failed_partitions),
     ):
         manager = GaugeMetricFamily(f"kafka_server_replicafetchermanager_{name}", text, labels=["clientid"])
         manager.add_metric([MANAGER], value)
@@ -93,9 +87,9 @@ def _lags(context: Context) -> Iterator[Metric]:
 
 
 def _controller(context: Context) -> Iterator[Metric]:
-    controls = context.cluster is None or context.cluster.controller.is_active
+    controls = context.backend.is_controller
     image: ClusterImage = context.topics.image if controls else ClusterImage()
-    brokers = len(image.brokers) if context.cluster is not None else 1
+    brokers = len(context.backend.live_brokers)
     partitions = [partition for topic in image.topics.values() for partition in topic.partitions.values()]
     offline = sum(partition.leader < 0 for partition in partitions)
     imbalanced = sum(partition.leader != partition.replicas[0] for partition in partitions if partition.replicas)
@@ -114,9 +108,9 @@ def _controller(context: Context) -> Iterator[Metric]:
         yield gauge(f"kafka_controller_kafkacontroller_{name}", text, value)
 
 
-def _session(context: Context) -> Iterator[Metric]:
+def _session(status: Status) -> Iterator[Metric]:
     """Metrics of the ZooKeeper session. Without ZooKeeper they have names but no samples."""
-    session = None if context.cluster is None else context.cluster.session
+    session = status.zookeeper_session
     type_name = "kafka_server_sessionexpirelistener"
     yield GaugeMetricFamily(
         f"{type_name}_sessionstate",

@@ -15,7 +15,7 @@ from kstore.server.context import Context
 
 def may_be_from_broker(context: Context, request: Request) -> bool:
     """True if the sender may act as a broker. Always False without a cluster."""
-    if context.cluster is None:
+    if not context.backend.has_other_brokers:
         return False
     if context.authorizer.is_enabled:
         return context.authorizer.allows(request, CLUSTER_ACTION)

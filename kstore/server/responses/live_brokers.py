@@ -28,28 +28,19 @@ class PartitionState(NamedTuple):
 def brokers(context: Context, request: Request) -> list[Broker]:
     """The cluster's brokers as clients of the request's listener reach them."""
     listener = request.connection.listener_name
-    if context.cluster is not None:
-        found = [(broker, broker.endpoint_of(listener)) for broker in context.topics.image.brokers.values()]
-        return [Broker(each.id, there.host, there.port, each.rack) for each, there in found if there is not None]
-    endpoint = context.advertised[listener]
-    return [Broker(context.node_id, endpoint.host, endpoint.port, context.config.broker_rack)]
+    found = [(broker, broker.endpoint_of(listener)) for broker in context.backend.live_brokers.values()]
+    return [Broker(each.id, there.host, there.port, each.rack) for each, there in found if there is not None]
 
 
 def partition_state(context: Context, topic: str, index: int, partition: PartitionImage) -> PartitionState:
-    is_ours = context.cluster is None or partition.leader == context.node_id
-    if is_ours and (topic, index) in context.replicas.offline:
+    backend = context.backend
+    if (topic, index) in context.replicas.offline and (
+        partition.leader == context.node_id or not backend.has_other_brokers
+    ):
         return PartitionState(LeaderNotAvailableError.code, NO_LEADER, [context.node_id])
-    offline = list(partition.offline_replicas)
-    if partition.leader == NO_LEADER:
-        return PartitionState(LeaderNotAvailableError.code, NO_LEADER, offline)
-    if context.cluster is not None and partition.leader not in context.topics.image.brokers:
-        return PartitionState(LeaderNotAvailableError.code, NO_LEADER, offline)
-    return PartitionState(NONE, partition.leader, offline)
-
-
-def controller_id(context: Context) -> int:
-    """The id of the controller: this broker if it is alone, else the one that the cluster has elected."""
-    return context.node_id if context.cluster is None else context.topics.image.controller_id
+    leader = backend.leader_of(partition)
+    error_code = LeaderNotAvailableError.code if leader == NO_LEADER else NONE
+    return PartitionState(error_code, leader, list(partition.offline_replicas))
 
 
 def client_host(request: Request) -> str:

@@ -12,7 +12,7 @@ from kstore.errors import NONE, BrokerUnreachableError, CoordinatorNotAvailableE
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
 from kstore.protocol.schema import RequestMessage, ResponseType
-from kstore.server.interfaces import ClusterBroker
+from kstore.server.replication.member import Member
 from kstore.server.transactions.marker_connections import client_id_of
 
 # A connection can break without notice, and consumers wait for the markers on it. So the first time-out is short. It
@@ -33,7 +33,7 @@ class Link(NamedTuple):
 
 
 class OtherBrokers:
-    def __init__(self, cluster: ClusterBroker, node_id: int, security: FindSecurity) -> None:
+    def __init__(self, cluster: Member, node_id: int, security: FindSecurity) -> None:
         self._security = security
         self._cluster = cluster
         self._node_id = node_id
@@ -50,18 +50,8 @@ class OtherBrokers:
         return NO_LEADER if partition is None else partition.leader
 
     async def deleted(self, partitions: Collection[TopicPartition]) -> set[TopicPartition]:
-        """The partitions that do not exist, according to ZooKeeper, because this broker may not know a new topic yet.
-
-        The znodes of a deleted topic stay while one of its replicas is down. Raises SessionLostError.
-        """
-        store, known = self._cluster.store, self._cluster.image.topics
-        names = {key.topic for key in partitions}
-        # A deletion counts when the controller has removed the topic from the metadata, because it may refuse it.
-        if known and not names <= known.keys():
-            names -= set(await store.topics_to_delete()) - known.keys()
-        topics = await store.topics(sorted(names))
-        existing = {TopicPartition(topic.name, index) for topic in topics.values() for index in topic.partitions}
-        return set(partitions) - existing
+        """Raises SessionLostError."""
+        return await self._cluster.deleted_partitions(partitions)
 
     async def add_partitions(
         self,

@@ -7,7 +7,7 @@ from kstore.errors import InvalidRequestError, UnsupportedVersionError
 from kstore.protocol.api_keys import API_VERSIONS, DESCRIBE_QUORUM, PRODUCE, api_name
 from kstore.protocol.messages.api_versions import ApiVersionsResponse
 from kstore.server.context import Context
-from kstore.server.dispatch import Dispatcher, supported_apis
+from kstore.server.dispatch import Dispatcher
 from kstore.server.responses.respond import respond
 from kstore.testing.faults.exchange import Exchange
 from kstore.testing.faults.fault import FaultList
@@ -23,9 +23,7 @@ class FaultDispatcher:
         self._faults = faults
         self._release = release
         self._broker = Dispatcher(context)
-        self._versions = {
-            key: range(lowest, highest + 1) for key, (_, lowest, highest) in supported_apis(context).items()
-        }
+        self._versions = {key: range(lowest, highest + 1) for key, (_, lowest, highest) in context.backend.apis.items()}
 
     def __call__(self, request: Request) -> Frame:
         if request.connection.listener_name == BROKER_LISTENER:

@@ -9,7 +9,7 @@ from kstore.error_names import ERROR_CODES, error_name
 from kstore.errors import NONE
 from kstore.protocol.api_keys import API_VERSIONS, METADATA, api_name
 from kstore.protocol.error_responses.layouts import PARTITION, TOPIC, WITHOUT_ERRORS, has_level
-from kstore.server.dispatch import APIS
+from kstore.server.metadata.apis import APIS
 from kstore.testing.faults.targets import DecodedRequest
 from kstore.testing.waiting import CLIENT_TIMEOUT_S, poll
 

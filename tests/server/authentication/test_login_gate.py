@@ -16,7 +16,7 @@ from kstore.protocol.messages.sasl_authenticate import SaslAuthenticateRequest
 from kstore.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from kstore.security.jaas import Login
 from kstore.security.sasl import SaslClient
-from kstore.server.dispatch import APIS, CLUSTER_APIS
+from kstore.server.metadata.apis import APIS, CLUSTER_APIS
 from kstore.server.metrics.broker_metrics import collect
 from tests.fix_broker import batch, frame
 from tests.fix_tls import StartSecured, connect, is_served, log_in, principal

@@ -35,7 +35,9 @@ def test_another_number_of_replicas_can_be_refused() -> None:
     moved = still._replace(replicas=(1, 2, 3), adding_replicas=(3,), removing_replicas=(1,))
     topic = TopicImage("orders", bytes(16), {0: still, 1: moved})
     image = SimpleNamespace(topics={"orders": topic}, brokers={1: None, 2: None, 3: None})
-    context: Any = SimpleNamespace(cluster=True, topics=SimpleNamespace(image=image))
+    context: Any = SimpleNamespace(
+        backend=SimpleNamespace(live_brokers=image.brokers), topics=SimpleNamespace(image=image)
+    )
 
     def refused(index: int, *replicas: int) -> bool:
         key = TopicPartition("orders", index)

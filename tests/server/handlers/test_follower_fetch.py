@@ -26,7 +26,7 @@ from kstore.replica.manager import ReplicaManager
 from kstore.replica.partition import Partition
 from kstore.replica.read_replica import RACK_AWARE_SELECTOR
 from kstore.server.access.authorizer import Authorizer
-from kstore.server.background_tasks import Tasks
+from kstore.server.backends.in_cluster import ClusterBackend
 from kstore.server.handlers import fetch
 from kstore.server.quotas.client_quotas import ClientQuotas
 from kstore.server.requests.effect_dispatcher import EffectDispatcher
@@ -80,7 +80,7 @@ class Leader:
         self.deliver = EffectDispatcher(ProducePurgatory(self.timers), self.fetches, deletes, {})
         self.context: Any = SimpleNamespace(
             clock=self.clock,
-            cluster=self,
+            backend=SimpleNamespace(has_other_brokers=True),
             config=SimpleNamespace(
                 fetch_max_bytes=1 << 20,
                 inter_broker_listener="BROKERS",
@@ -128,8 +128,8 @@ class Leader:
 
     def lagging(self) -> set[int]:
         """Runs the ISR check, and returns the replicas that it proposes to remove from any ISR."""
-        self.fetchers = SimpleNamespace(match_config=lambda: None)
-        asyncio.run(Tasks(self.context, None, None).shrink_isrs())  # type: ignore[arg-type]
+        backend: Any = SimpleNamespace(_context=self.context, _fetchers=SimpleNamespace(match_config=lambda: None))
+        asyncio.run(ClusterBackend.shrink_isrs(backend))
         states = [partition.leader.isr_state for partition in self.replicas if partition.leader is not None]
         return {replica for each in states if each.proposed is not None for replica in each.isr - each.proposed}
 

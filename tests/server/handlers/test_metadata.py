@@ -7,7 +7,7 @@ import pytest
 from kstore.model import ZERO_UUID
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.protocol.messages.metadata_records import TopicRecord
-from kstore.server.topics.catalog import Topics
+from kstore.server.backends.standalone.topics import Topics
 from kstore.testing import EphemeralCluster
 from tests.fix_broker import Client, batch
 

@@ -2,7 +2,6 @@
 
 import errno
 from contextlib import contextmanager
-from types import SimpleNamespace
 
 import pytest
 
@@ -68,7 +67,7 @@ def not_leader(producer, _patch):
 
 
 def expired_session(producer, patch):
-    producer.broker.call(lambda app: patch.setattr(app.context, "cluster", SimpleNamespace(is_confirmed=False)))
+    patch.setattr(type(producer.broker.app.context.backend), "may_lead", False)
     yield errors.NotLeaderOrFollowerError
 
 

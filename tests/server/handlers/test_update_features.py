@@ -67,7 +67,7 @@ def test_transaction_version_changes_in_both_directions(start_broker):
     assert finalized(client)[TRANSACTION_VERSION] == 2
     assert update(client, (TRANSACTION_VERSION, 0), kind=SAFE_DOWNGRADE).error_code == NONE
     assert TRANSACTION_VERSION not in finalized(client)
-    assert broker.call(lambda app: find_snapshots(app.context.metadata.directory))
+    assert broker.call(lambda app: find_snapshots(app.context.backend.metadata.directory))
 
 
 def test_version_0_of_the_request_allows_a_downgrade_in_its_own_way(start_broker):

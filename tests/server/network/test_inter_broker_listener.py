@@ -7,7 +7,7 @@ import pytest
 
 from kstore.protocol.messages import schema
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
-from kstore.server.dispatch import CLUSTER_APIS
+from kstore.server.metadata.apis import APIS, CLUSTER_APIS
 from kstore.server.network.inter_broker_listener import follower_or_consumer
 from tests.fix_broker import Broker, Client, StartBroker, batch, fetch_request
 
@@ -33,10 +33,11 @@ def broker(start_broker: StartBroker) -> Broker:
 @pytest.fixture
 def client(broker: Broker) -> Iterator[Client]:
     """A client of a member of a cluster, on the listener for clients."""
-    broker.call(lambda app: setattr(app.context, "cluster", SimpleNamespace(is_confirmed=True)))
-    with broker.connect() as connected:
-        yield connected
-    broker.call(lambda app: setattr(app.context, "cluster", None))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(broker.app.context.backend, "has_other_brokers", True)
+        patch.setattr(type(broker.app.context.backend), "apis", APIS | CLUSTER_APIS)
+        with broker.connect() as connected:
+            yield connected
 
 
 def test_requests_between_brokers_are_refused_on_the_listener_for_clients(client: Client) -> None:

@@ -97,7 +97,7 @@ def test_names_without_a_znode_are_refused(cluster: EphemeralCluster, admin: Cli
 def test_damaged_znode_keeps_its_last_quotas_and_stops_no_start(cluster: EphemeralCluster, admin: Client) -> None:
     set_quota(admin, "client-id=app", producer_byte_rate=1000)
     node = cluster._nodes.get(1)
-    session = node.context.cluster.session
+    session = node.context.backend.member.session
     node.host.run(session.set("/config/clients/app", znodes.config_json({"producer_byte_rate": "fast"}), -1))
     for path in ("clients/app", "clients/..", "users/a/b"):
         node.host.run(session.create(znodes.CHANGE_PREFIX, znodes.config_change_json(path), sequential=True))

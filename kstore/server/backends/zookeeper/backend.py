@@ -1,0 +1,162 @@
+"""The back end of a cluster with ZooKeeper: it connects the parts of `ClusterMember` with the broker."""
+
+import logging
+from collections.abc import Callable, Collection, Mapping
+from contextlib import ExitStack
+from typing import TYPE_CHECKING
+
+from kstore.cluster.access.rules import AccessRules
+from kstore.cluster.image import ClusterImage, PartitionImage
+from kstore.cluster.zk.open_znodes import find_open_znode
+from kstore.cluster.zk.session import Session
+from kstore.errors import SessionLostError
+from kstore.log.dirs.incarnation import end_incarnation
+from kstore.log.dirs.manager import LogManager
+from kstore.model import TopicPartition
+from kstore.protocol.api_keys import UPDATE_FEATURES
+from kstore.server.backends.in_cluster import ClusterBackend
+from kstore.server.backends.zookeeper.cluster_member import ClusterMember
+from kstore.server.backends.zookeeper.cluster_topics import ClusterTopics
+from kstore.server.backends.zookeeper.stores.access import ZooKeeperAcls, ZooKeeperUsers
+from kstore.server.backends.zookeeper.stores.quotas import ZooKeeperQuotas
+from kstore.server.context import Context
+from kstore.server.metadata.apis import APIS, CLUSTER_APIS, KRAFT_APIS
+from kstore.server.metadata.backend import Dispatch, Reconfigure, Results, Status, Stores, Targets
+from kstore.server.metadata.dialect import ZOOKEEPER
+from kstore.server.metadata.producer_ids import ProducerIds
+from kstore.server.quotas.client_quotas import ClientQuotas
+
+if TYPE_CHECKING:
+    from kazoo.client import KazooClient
+
+log = logging.getLogger(__name__)
+
+
+class ZooKeeperBackend(ClusterBackend):
+    """It has no check for stray logs, because Kafka 3.9 has that only during the migration to KRaft."""
+
+    dialect = ZOOKEEPER
+
+    def __init__(self, context: Context, *, boot_id: str | None, zookeeper: "KazooClient | None") -> None:
+        self.member = ClusterMember(context, context.config, boot_id=boot_id, zookeeper=zookeeper)
+        super().__init__(context, self.member, self.member.fetchers)
+        self.apis = {key: api for key, api in APIS.items() if key not in KRAFT_APIS} | CLUSTER_APIS
+        _, lowest, highest = APIS[UPDATE_FEATURES]
+        self.apis[UPDATE_FEATURES] = ("backends.zookeeper.handlers.update_features", lowest, highest)
+
+    # --- start and end ---
+
+    async def open(self, logs: LogManager, undo: ExitStack) -> ClusterImage:
+        undo.callback(self.member.session.give_up)
+        await self.member.connect(logs)
+        return self.member.image
+
+    def attach(self, reconfigure: Reconfigure) -> None:
+        context, member = self._context, self.member
+        member.controller_request_handler.on_brokers_failed = self.attach_replication(member).on_brokers_failed
+        member.controller_request_handler.on_topics_deleted = context.groups.on_topics_deleted
+        member.config_listener.reconfigure_broker = reconfigure
+        context.topics = ClusterTopics(context, member, member.controller.api)
+        context.producer_ids = ProducerIds(member.claim_producer_ids)
+
+    async def load_stores(self, rules: AccessRules | None, quotas: ClientQuotas) -> Stores:
+        context, session, on_connected = self._context, self.member.session, self.member.on_connected
+        acls = None
+        if rules is not None:
+            acls = ZooKeeperAcls(session, rules, context.clock, context.start_task)
+            await session.with_retries(acls.start)
+            on_connected.append(acls.update_soon)
+        users = ZooKeeperUsers(session, context.clock, context.start_task)
+        if any(protocol.startswith("SASL") for protocol in context.config.protocols.values()):
+            await session.with_retries(users.update)
+            on_connected.append(users.update_soon)
+        if context.config.zookeeper_security.set_acl:
+            context.start_task(_warn_of_open_znodes(session))
+        quota_store = ZooKeeperQuotas(session, quotas, context.clock, context.start_task)
+        await session.with_retries(quota_store.update)
+        on_connected.append(quota_store.update_soon)
+        return Stores(acls, users, quota_store)
+
+    def guard(self, dispatch: Dispatch) -> Dispatch:
+        return self.member.first_metadata.before(dispatch)
+
+    async def join(self, accept_connections: Callable[[], None]) -> None:
+        """Registers before it accepts connections. Requests of the controller for an earlier registration, which may
+        still exist, must not reach this broker, because its logs may have lost records since."""
+        await self.member.session.with_retries(self.member.register)
+        accept_connections()
+        await self.member.session.with_retries(self.member.join)
+
+    async def hand_over(self) -> None:
+        await self.member.controlled_shutdown()
+        await self.member.finish_controller()
+        self.member.stop()
+
+    async def leave(self) -> None:
+        await self.member.close()
+
+    # --- events ---
+
+    async def on_space_checked(self, *, has_space_again: bool) -> None:
+        self.member.full_disk_handover.check(has_space_again=has_space_again)
+
+    def on_log_dir_failure(self) -> None:
+        self.member.on_log_dir_failure()
+        # End the incarnation in a thread and do not wait for it, because a failed disk may hang.
+        self._context.loop.run_in_executor(None, end_incarnation, list(self._context.replicas.logs.dirs))
+
+    # --- requests ---
+
+    @property
+    def may_lead(self) -> bool:
+        return self.member.is_confirmed
+
+    @property
+    def is_controller(self) -> bool:
+        return self.member.controller.is_active
+
+    @property
+    def controller_id(self) -> int:
+        return self.member.image.controller_id
+
+    async def elect_leaders(self, election_type: int, keys: Collection[TopicPartition] | None) -> Results:
+        return await self.member.controller.api.elect_leaders(election_type, keys)
+
+    async def reassign(self, targets: Targets) -> Results:
+        return await self.member.controller.api.reassign(targets)
+
+    async def reassignments(self) -> Mapping[TopicPartition, PartitionImage]:
+        return await self.member.controller.api.reassignments()
+
+    def status(self) -> Status:
+        member = self.member
+        return (
+            super()
+            .status()
+            ._replace(
+                reassigning=member.controller_request_handler.reassigning,
+                zookeeper_session=member.session,
+            )
+        )
+
+
+def member_of(context: Context) -> ClusterMember:
+    """For the handlers of this back end."""
+    assert isinstance(context.backend, ZooKeeperBackend)
+    return context.backend.member
+
+
+async def _warn_of_open_znodes(session: Session) -> None:
+    """Runs beside the start, because it reads some znodes for each topic, user and ACL."""
+    try:
+        path = await find_open_znode(session)
+    except SessionLostError as error:
+        if not session.is_closed:
+            log.warning("the ACLs of the znodes were not checked: %s", error)
+        return
+    if path is not None:
+        log.warning(
+            "zookeeper.set.acl protects only new znodes, and %r is open to every client of ZooKeeper. When all brokers"
+            " have that key, run: kstore cluster close-zookeeper --server-config FILE",
+            path,
+        )

@@ -1,0 +1,395 @@
+"""This broker as a member of a cluster: its registration in ZooKeeper, and its requests to other brokers.
+
+The parts of a member are here too: the controller, the fetchers, and the handler of the controller's requests.
+"""
+
+import logging
+from asyncio.tasks import sleep
+from collections.abc import Callable, Collection
+from typing import TYPE_CHECKING, NamedTuple
+
+from kstore.client.broker_client import BrokerClient
+from kstore.cluster.image import BROKER_RESOURCE, BrokerEndpoint, BrokerImage, ClusterImage
+from kstore.cluster.zk.admin_znodes import AdminZnodes
+from kstore.cluster.zk.configs import ConfigStore
+from kstore.cluster.zk.log_dir_events import EVENT_PREFIX, log_dir_event_json
+from kstore.cluster.zk.session import CONNECTED, LOST, SUSPENDED, Session
+from kstore.cluster.zk.store import ClusterStore
+from kstore.error_names import error_name
+from kstore.errors import (
+    NONE,
+    BrokerUnreachableError,
+    ConfigError,
+    CoordinatorNotAvailableError,
+    CorruptMetadataError,
+    InvalidRequestError,
+    SessionLostError,
+)
+from kstore.log.dirs.incarnation import continue_incarnation, end_incarnation, read_boot_id, start_incarnation
+from kstore.log.dirs.manager import LogManager
+from kstore.log.dirs.meta_properties import read_meta_properties
+from kstore.model import TopicPartition
+from kstore.protocol.messages.controlled_shutdown import ControlledShutdownRequest
+from kstore.protocol.schema import RequestMessage, ResponseType
+from kstore.replica.effects import IsrProposed
+from kstore.server.backends.zookeeper.config_listener import ConfigListener
+from kstore.server.backends.zookeeper.controller.controller_election import ControllerElection
+from kstore.server.backends.zookeeper.controller_request_handler import ControllerRequestHandler
+from kstore.server.backends.zookeeper.first_metadata import FirstMetadata
+from kstore.server.backends.zookeeper.full_disk_handover import FullDiskHandover
+from kstore.server.backends.zookeeper.peer_check import check_peers
+from kstore.server.config.control_plane import control_plane_endpoint, inter_broker_endpoint
+from kstore.server.config.server_config import ServerConfig
+from kstore.server.config.stored_passwords import with_new_secret
+from kstore.server.replication.alter_partition_manager import AlterPartitionManager
+from kstore.server.replication.replica_fetchers import ReplicaFetchers
+
+if TYPE_CHECKING:
+    from kazoo.client import KazooClient
+
+    from kstore.server.core_context import CoreContext
+
+log = logging.getLogger(__name__)
+
+CONTROLLED_SHUTDOWN_VERSION = 3
+SHUTDOWN_TIMEOUT_MS = 10_000
+REGISTER_RETRY_S = 0.5
+
+
+class ControllerAddress(NamedTuple):
+    broker_id: int
+    host: str
+    port: int
+
+
+class ClusterMember:
+    def __init__(
+        self,
+        context: "CoreContext",
+        config: ServerConfig,
+        *,
+        boot_id: str | None = None,
+        zookeeper: "KazooClient | None" = None,
+    ) -> None:
+        assert config.zookeeper_connect is not None
+        self._boot_id = boot_id or read_boot_id()
+        # Id of the data on the disks: it changes when unflushed records may have been lost.
+        self._incarnation = ""
+        # Ids of the locks of the log directories, which no other process has while this one lives.
+        self._lock_ids: list[str] = []
+        self._context = context
+        self._config = config
+        self.image = ClusterImage()
+        self.broker_epoch = -1
+        self.is_stopping = False
+        self._is_handing_over = False
+        self.is_registered = False
+        # True after the first LeaderAndIsr for the current registration. Until then another broker may lead the
+        # partitions that this one led before its session expired (rule session-expiry).
+        self.is_confirmed = False
+        self._is_connected = False
+        # Called after each new connection to ZooKeeper.
+        self.on_connected: list[Callable[[], None]] = []
+        # Connections to controllers.
+        self._clients: dict[ControllerAddress, BrokerClient] = {}
+        self.session = Session(
+            config.zookeeper_connect,
+            loop=context.loop,
+            timeout_ms=config.zookeeper_session_timeout_ms,
+            connection_timeout_ms=config.zookeeper_connection_timeout_ms,
+            changed=self._on_session_state,
+            security=config.zookeeper_security,
+            client=zookeeper,
+        )
+        self.store = ClusterStore(self.session)
+        self.configs = ConfigStore(self.session)
+        self.admin_znodes = AdminZnodes(self.session)
+        self.controller = ControllerElection(context, self)
+        self.first_metadata = FirstMetadata(context.loop, lambda: context.deliver.end_turn())
+        self.controller_request_handler = ControllerRequestHandler(context, self)
+        self.config_listener = ConfigListener(context, self, self.controller.watches.on_configs_changed)
+        self.fetchers = ReplicaFetchers(context, self)
+        self.full_disk_handover = FullDiskHandover(context, self, self.session, self.fetchers)
+        self.alter_partitions = AlterPartitionManager(context, self)
+
+    # --- registration ---
+
+    async def connect(self, logs: LogManager) -> None:
+        """Reads the metadata that loading the logs needs. Raises ConfigError, CorruptMetadataError."""
+        await self.session.start()
+        await self.session.with_retries(self.store.prepare)
+        cluster_id = await self.session.with_retries(self.store.cluster_id)
+        for live in logs.live_dirs:
+            refuse_kraft_mode(live.path)
+        if logs.cluster_id not in (None, "", cluster_id):
+            raise ConfigError(
+                f"{logs.live_dirs[0].path} belongs to cluster {logs.cluster_id}, and zookeeper.connect leads to"
+                f" {cluster_id}"
+            )
+        if any(read_meta_properties(live.path) is None for live in logs.live_dirs):
+            end_incarnation(logs.dirs)  # `rm -r *` leaves the files whose names begin with a dot
+        logs.write_owner(cluster_id, await self.session.with_retries(lambda: self._find_broker_id(logs)), version=0)
+        self._lock_ids = logs.lock_ids(self._boot_id)
+        self._incarnation = continue_incarnation(logs.dirs, self._boot_id)
+        if self._config.value("password.encoder.old.secret"):
+            await self.session.with_retries(lambda: self._encrypt_with_new_secret(logs.node_id))
+        await self.session.with_retries(lambda: self.config_listener.read_all(logs.node_id))
+
+    async def _encrypt_with_new_secret(self, broker_id: int) -> None:
+        resource = (BROKER_RESOURCE, str(broker_id))
+        while True:
+            stored = (await self.configs.read([resource]))[resource]
+            configs = with_new_secret(stored.configs, self._config)
+            if configs == stored.configs or await self.configs.write(resource, configs, stored.version):
+                return
+
+    async def _find_broker_id(self, logs: LogManager) -> int:
+        """The id from the configuration or the log directories, else a new one (KafkaServer.getOrGenerateBrokerId)."""
+        config = self._config
+        if logs.node_id >= 0:
+            return logs.node_id
+        if not config.broker_id_generation_enable:
+            raise ConfigError("broker.id: none is given, and broker.id.generation.enable is false")
+        broker_id = await self.store.generate_broker_id(config.reserved_broker_max_id)
+        log.info("generated a broker id, broker=%d", broker_id)
+        return broker_id
+
+    async def register(self) -> None:
+        """Registers the broker. The controller may send requests from then on. Raises ConfigError."""
+        dirs = self._context.replicas.logs.dirs
+        if any(log_dir.has_lost_batches for log_dir in dirs):
+            self._incarnation = start_incarnation(dirs, self._boot_id)
+        brokers = await self.store.brokers()
+        await check_peers(brokers.values(), self._context.config, self._context.client_security)
+        self.first_metadata.has_topics = bool(await self.store.topic_names())
+        await self._register()
+
+    async def join(self) -> None:
+        """Watches the cluster, and becomes the controller if there is none. The broker has to be registered."""
+        await self.config_listener.update()
+        await self.controller.check()
+
+    async def _register(self) -> None:
+        endpoints = [
+            BrokerEndpoint(each.listener, each.host, each.port, self._config.protocols[each.listener])
+            for each in self._context.advertised.values()
+        ]
+        # Retry for two session timeouts, because the znode of a process whose death cannot be proven, for example
+        # after a reboot, stays until its session expires.
+        loop = self._context.loop
+        deadline = loop.time() + 2 * self._config.zookeeper_session_timeout_ms / 1000
+        while True:
+            expirations = self.session.expirations
+            try:
+                epoch = await self.store.register(
+                    self._context.node_id,
+                    endpoints,
+                    rack=self._config.broker_rack,
+                    incarnation=self._incarnation,
+                    lock_ids=self._lock_ids,
+                    now_ms=self._context.clock.now_ms(),
+                )
+            except ConfigError as error:
+                if loop.time() > deadline:
+                    raise
+                log.warning("registration failed, retrying: %s", error)
+                await sleep(REGISTER_RETRY_S)
+            else:
+                if self.session.expirations != expirations:
+                    # The registration expired with its session, and the next session has none.
+                    raise SessionLostError("the ZooKeeper session expired during the registration")
+                self.broker_epoch, self.is_registered = epoch, True
+                log.info("registered, broker=%d broker_epoch=%d", self._context.node_id, self.broker_epoch)
+                return
+
+    async def controlled_shutdown(self) -> None:
+        """Asks the controller to move leadership to other in-sync replicas. After some failures the broker stops
+        without it (KafkaServer.controlledShutdown)."""
+        config = self._config
+        self.full_disk_handover.stop()
+        if not config.controlled_shutdown_enable:
+            return
+        self._is_handing_over = True
+        for left in reversed(range(config.controlled_shutdown_max_retries)):
+            if await self._request_shutdown():
+                return
+            if left:
+                await sleep(config.controlled_shutdown_retry_backoff_ms / 1000)
+        log.warning("controlled shutdown: given up, some partitions may be without a leader for a while")
+
+    async def _request_shutdown(self) -> bool:
+        """Sends ControlledShutdown. True if no partition is left that another broker could lead."""
+        if not self._is_connected:
+            log.warning("controlled shutdown: no connection to ZooKeeper, so no other leader can be elected")
+            return False
+        request = ControlledShutdownRequest(broker_id=self._context.node_id, broker_epoch=self.broker_epoch)
+        try:
+            response = await self.ask_controller(request, CONTROLLED_SHUTDOWN_VERSION, timeout_ms=SHUTDOWN_TIMEOUT_MS)
+        except (BrokerUnreachableError, InvalidRequestError) as error:
+            log.warning("controlled shutdown: %s", error)
+            return False
+        if response.error_code == NONE and not response.remaining_partitions:
+            return True
+        left = [f"{each.topic_name}-{each.partition_index}" for each in response.remaining_partitions]
+        log.warning("controlled shutdown: error=%s remaining=%s", error_name(response.error_code), left)
+        return False
+
+    async def finish_controller(self) -> None:
+        """Waits until the other brokers have the requests of this controller."""
+        if self._is_connected:
+            await self.controller.finish()
+
+    def stop(self) -> None:
+        """Stops fetching and closes the connections to other brokers."""
+        self.is_stopping = True
+        self.fetchers.stop()
+        self.controller.stop()
+        for client in self._clients.values():
+            client.close()
+        self._clients.clear()
+
+    async def close(self) -> None:
+        """Closes the session, and with it the registration."""
+        await self.session.close()
+
+    # --- ZooKeeper session ---
+
+    def _on_session_state(self, state: str) -> None:
+        log.info("ZooKeeper session: %s", state)
+        self._is_connected = state == CONNECTED
+        if state == SUSPENDED or self.is_stopping:
+            return
+        if state == LOST:
+            self.is_registered = self.is_confirmed = False
+            self.config_listener.on_session_lost()
+            self.controller.resign("the ZooKeeper session has expired")
+        elif state == CONNECTED and self._context.loop.is_running():
+            self._context.start_task(self._reconnected())
+            for callback in self.on_connected:
+                callback()
+
+    async def _reconnected(self) -> None:
+        """Sets watches again, and registers again if the session had expired (rule session-expiry)."""
+        if self.broker_epoch < 0:
+            return  # the first connection
+        while self._is_connected and not self.is_stopping:
+            try:
+                if not self.is_registered:
+                    await self._register_again()
+                await self.config_listener.update()
+                await self.controller.check(reconnected=True)
+            except (SessionLostError, CorruptMetadataError) as error:
+                # Retry here, because no other event would register this broker while the connection lasts.
+                log.warning("rejoining the cluster failed, retrying: %s", error)
+                await sleep(REGISTER_RETRY_S)
+            else:
+                return
+
+    async def _register_again(self) -> None:
+        """Registers the broker in a new session.
+
+        Retries until it succeeds: another broker may have the id or the address for a while. Raises SessionLostError.
+        """
+        while not self.is_registered and not self.is_stopping:
+            try:
+                await self._register()
+            except ConfigError as error:
+                log.error("registration failed, retrying: %s", error)
+                await sleep(REGISTER_RETRY_S)
+
+    # --- other brokers ---
+
+    def endpoint_of(self, broker_id: int) -> BrokerEndpoint:
+        """The address of a broker. Raises BrokerUnreachableError if it is not known to be alive."""
+        return self._find_endpoint(broker_id, inter_broker_endpoint)
+
+    def _find_endpoint(
+        self, broker_id: int, find: Callable[[ServerConfig, BrokerImage], BrokerEndpoint | None]
+    ) -> BrokerEndpoint:
+        broker = self.image.brokers.get(broker_id)
+        endpoint = None if broker is None else find(self._config, broker)
+        if endpoint is None:
+            raise BrokerUnreachableError(f"broker {broker_id} is not alive, according to the controller")
+        return endpoint
+
+    async def ask_controller(
+        self, request: RequestMessage[ResponseType], version: int, *, timeout_ms: int
+    ) -> ResponseType:
+        """Sends a request to the controller and returns its response. Raises BrokerUnreachableError."""
+        controller_id = self.controller.known_id
+        if controller_id is None:
+            controller_id = self.image.controller_id
+        endpoint = self._find_endpoint(controller_id, control_plane_endpoint)
+        key = ControllerAddress(controller_id, endpoint.host, endpoint.port)
+        client = self._clients.get(key)
+        if client is None:
+            name = f"broker-{self._context.node_id}-to-controller"
+            client = self._clients[key] = BrokerClient.to(endpoint, self._context.client_security, client_id=name)
+        return await client.ask(request, version, timeout_ms=timeout_ms)
+
+    def on_controller_changed(self, controller_id: int) -> None:
+        """Closes the connections to earlier controllers, because they may be paused, and their responses no longer
+        count."""
+        for key in [key for key in self._clients if key.broker_id != controller_id]:
+            self._clients.pop(key).close()
+
+    async def claim_producer_ids(self) -> int:
+        """The first id of a new block, directly from ZooKeeper, as the controller would do it. Raises KafkaError."""
+        try:
+            return await self.store.claim_producer_ids(self._context.node_id, now_ms=self._context.clock.now_ms())
+        except (SessionLostError, CorruptMetadataError) as error:
+            raise CoordinatorNotAvailableError(str(error)) from None
+
+    async def deleted_partitions(self, partitions: Collection[TopicPartition]) -> set[TopicPartition]:
+        """The partitions that do not exist, according to ZooKeeper, because this broker may not know a new topic yet.
+
+        The znodes of a deleted topic stay while one of its replicas is down. Raises SessionLostError.
+        """
+        store, known = self.store, self.image.topics
+        names = {key.topic for key in partitions}
+        # A deletion counts when the controller has removed the topic from the metadata, because it may refuse it.
+        if known and not names <= known.keys():
+            names -= set(await store.topics_to_delete()) - known.keys()
+        topics = await store.topics(sorted(names))
+        existing = {TopicPartition(topic.name, index) for topic in topics.values() for index in topic.partitions}
+        return set(partitions) - existing
+
+    # --- effects of the replica layer ---
+
+    def start_fetching(self, topic_partition: TopicPartition, leader_id: int) -> None:
+        if self._is_handing_over:
+            # Do not fetch, or the new leader would wait for this broker to join the ISR again.
+            self.fetchers.remove(topic_partition)
+        else:
+            self.fetchers.add(topic_partition, leader_id)
+
+    def stop_fetching(self, topic_partition: TopicPartition) -> None:
+        self.fetchers.remove(topic_partition)
+
+    def propose_isr(self, proposal: IsrProposed) -> None:
+        self.alter_partitions.add(proposal)
+
+    def on_log_dir_failure(self) -> None:
+        """Notifies the controller, and retries until ZooKeeper has the event."""
+
+        async def notify() -> None:
+            while not self.is_stopping:
+                try:
+                    await self.session.create(EVENT_PREFIX, log_dir_event_json(self._context.node_id), sequential=True)
+                except SessionLostError as error:
+                    log.warning("log directory failure not reported to the controller yet: %s", error)
+                    await sleep(REGISTER_RETRY_S)
+                else:
+                    return
+
+        self._context.start_task(notify())
+
+
+def refuse_kraft_mode(path: str) -> None:
+    """Raises ConfigError for a directory that contains its own metadata log."""
+    found = read_meta_properties(path)
+    if found is not None and found.version != 0:
+        raise ConfigError(
+            f"{path} contains the metadata of its own topics (meta.properties version {found.version}), which would be"
+            " lost with zookeeper.connect. Name an empty directory in log.dirs, or remove zookeeper.connect"
+        )

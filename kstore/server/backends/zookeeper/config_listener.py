@@ -1,0 +1,143 @@
+"""Topic and broker configurations of a cluster member, read from ZooKeeper.
+
+They are read at the start, when the broker gets a replica of a new topic, and after every change, which a znode in
+/config/changes announces. A read that fails with the session is retried until it succeeds. Kafka:
+ZkConfigManager.scala, ConfigHandler.scala, DynamicBrokerConfig.scala.
+"""
+
+import asyncio
+import logging
+from asyncio.tasks import sleep
+from collections.abc import Callable, Iterable, Mapping
+from typing import TYPE_CHECKING
+
+from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
+from kstore.cluster.zk.configs import Resource
+from kstore.errors import CorruptMetadataError, SessionLostError
+from kstore.server.backends.zookeeper.interfaces import ClusterBroker
+from kstore.server.config.config_keys import without_secrets
+from kstore.server.metadata.catalog import log_config
+
+if TYPE_CHECKING:
+    from kstore.server.core_context import CoreContext
+
+log = logging.getLogger(__name__)
+
+RETRY_S = 0.5
+
+
+class ConfigListener:
+    """Keeps the configurations in the image up to date. `on_change` is called after each change."""
+
+    def __init__(self, context: "CoreContext", broker: ClusterBroker, on_change: Callable[[], None]) -> None:
+        self._context = context
+        self._broker = broker
+        self._on_change = on_change
+        # Applies a changed configuration of this broker. `app` sets it.
+        self.reconfigure_broker: Callable[[ClusterImage], None] = lambda _image: None
+        # Names of the change znodes that were processed.
+        self._seen: set[str] = set()
+        # True after a session was lost: changes may have been announced and deleted in the meantime.
+        self._is_stale = False
+        # Resources whose last read failed.
+        self._missing: set[Resource] = set()
+        self._reading: asyncio.Task[None] | None = None
+        self._lock = asyncio.Lock()
+
+    async def read_all(self, broker_id: int) -> None:
+        """Reads all configurations into the image.
+
+        To be called before the logs are loaded. Raises CorruptMetadataError, SessionLostError.
+        """
+        image = self._broker.image
+        self._broker.image = image._replace(configs=await self._broker.configs.all(broker_id))
+
+    def on_session_lost(self) -> None:
+        self._is_stale = True
+
+    async def read_topics(self, names: Iterable[str]) -> None:
+        """Reads the configurations of topics that are new to this broker, before their logs are created."""
+        await self._read([(TOPIC_RESOURCE, name) for name in names])
+
+    async def update(self) -> None:
+        """Applies the changes since the last call, and watches for more."""
+        async with self._lock:
+            changes = await self._broker.configs.changes(
+                watcher=self._on_change_znode, seen=self._seen, now_ms=self._context.clock.now_ms()
+            )
+            new = [change.resource for name, change in changes.items() if name not in self._seen]
+            if self._is_stale:
+                new += await self._broker.configs.resources()
+                new += self._broker.image.configs
+            self._seen, self._is_stale = set(changes), False
+            await self._read(each for each in dict.fromkeys(new) if each is not None and self._is_ours(each))
+            await self._broker.configs.delete_notifications(name for name, change in changes.items() if change.is_old)
+
+    def _is_ours(self, resource: Resource) -> bool:
+        kind, name = resource
+        return kind == TOPIC_RESOURCE or name in ("", str(self._context.node_id))
+
+    def _on_change_znode(self) -> None:
+        async def update() -> None:
+            while not self._broker.is_stopping:
+                try:
+                    return await self.update()
+                except SessionLostError as error:
+                    log.info("configuration changes not read yet: %s", error)
+                    await sleep(RETRY_S)
+
+        if not self._broker.is_stopping:
+            self._context.start_task(update())
+
+    async def _read(self, resources: Iterable[Resource]) -> None:
+        wanted = list(resources)
+        if not wanted:
+            return
+        try:
+            for resource, found in (await self._broker.configs.read(wanted)).items():
+                self._set(resource, found.configs)
+            self._missing.difference_update(wanted)
+        except SessionLostError as error:
+            if not self._missing.issuperset(wanted):
+                log.warning("configuration not read yet, resources=%s: %s", [name for _, name in wanted], error)
+            self._missing.update(wanted)
+            if self._reading is None:
+                self._reading = self._context.start_task(self._read_missing())
+        except CorruptMetadataError as error:
+            if len(wanted) == 1:
+                log.error("%s", error)
+            else:
+                # Read the znodes one by one, so that a damaged one does not keep the others from being read.
+                for resource in wanted:
+                    await self._read([resource])
+
+    async def _read_missing(self) -> None:
+        try:
+            while self._missing and not self._broker.is_stopping:
+                await sleep(RETRY_S)
+                await self._read(list(self._missing))
+        finally:
+            self._reading = None
+
+    def _set(self, resource: Resource, config: Mapping[str, str]) -> None:
+        image = self._broker.image
+        if image.configs.get(resource, {}) == config:
+            return
+        configs = {other: found for other, found in image.configs.items() if other != resource}
+        if config:
+            configs[resource] = config
+        image = self._broker.image = image._replace(configs=configs)
+        kind, name = resource
+        if kind == BROKER_RESOURCE:
+            self.reconfigure_broker(image)
+        for partition in list(self._context.replicas):
+            topic = partition.topic_partition.topic
+            if kind == BROKER_RESOURCE or topic == name:
+                wanted = log_config(self._context.config, image.topic_config(topic))
+                if partition.log.config != wanted:
+                    partition.log.update_config(wanted)
+                    # Advance the high watermark, which no longer waits for a flush if flush.messages was removed.
+                    self._context.deliver(partition.on_flush())
+        shown = without_secrets(config) if kind == BROKER_RESOURCE else dict(config)
+        log.info("configuration changed, resource=%s config=%s", name or "all brokers", shown)
+        self._on_change()

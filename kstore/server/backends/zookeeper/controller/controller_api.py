@@ -1,0 +1,252 @@
+"""Requests of brokers and administrators to the controller. All raise NotControllerError on other brokers."""
+
+import asyncio
+import logging
+from collections.abc import Collection, Iterable, Mapping
+from typing import TYPE_CHECKING
+
+from kstore.cluster.alter_partition import IsrProposal
+from kstore.cluster.controller_decisions import UNCLEAN, ControllerDecisions, Refusals
+from kstore.cluster.image import TOPIC_RESOURCE, BrokerImage, PartitionImage, TopicImage
+from kstore.cluster.plan import Plan
+from kstore.cluster.zk.znodes import TopicAssignment
+from kstore.errors import (
+    CorruptMetadataError,
+    InvalidPartitionsError,
+    InvalidTopicError,
+    InvalidUpdateVersionError,
+    KafkaError,
+    NotControllerError,
+    PartlyRefusedError,
+    SessionLostError,
+    TopicAlreadyExistsError,
+    UnknownServerError,
+)
+from kstore.model import TopicPartition
+from kstore.server.backends.zookeeper.controller.executor import PlanExecutor, Responses
+from kstore.server.backends.zookeeper.controller.term import ControllerTerm
+from kstore.server.backends.zookeeper.controller.topic_change_set import TopicChangeSet
+from kstore.server.backends.zookeeper.controller.watches import ControllerWatches, keys_of
+from kstore.server.backends.zookeeper.interfaces import ClusterBroker
+from kstore.server.metadata.catalog import Decision
+
+if TYPE_CHECKING:
+    from kstore.server.core_context import CoreContext
+
+log = logging.getLogger(__name__)
+
+# How long a request waits until the brokers have confirmed its changes.
+BROKERS_TIMEOUT_S = 5
+
+# Partition -> the error of its change, or None if it succeeded.
+Results = dict[TopicPartition, KafkaError | None]
+
+
+class ControllerApi:
+    def __init__(
+        self,
+        context: "CoreContext",
+        broker: ClusterBroker,
+        term: ControllerTerm,
+        executor: PlanExecutor,
+        watches: ControllerWatches,
+    ) -> None:
+        self._context = context
+        self._broker = broker
+        self._term = term
+        self._executor = executor
+        self._watches = watches
+
+    @property
+    def is_active(self) -> bool:
+        return self._term.is_active
+
+    @property
+    def brokers(self) -> Mapping[int, BrokerImage]:
+        """The live brokers."""
+        return self._term.decisions().image.brokers
+
+    # --- topics ---
+
+    async def change_topics(self, decide: Decision) -> None:
+        """Executes the records that `decide` returns, and waits until the brokers know the changes.
+
+        Raises KafkaError, and PartlyRefusedError if some topics were changed by another writer first.
+        """
+        refusals: dict[str, KafkaError] = {}
+        async with self._term.event() as decisions:
+            image = decisions.image
+            changes = TopicChangeSet(image, decide(image))
+            responses = await self._create_topics(decisions, changes, refusals)
+            responses += await self._expand_topics(decisions, changes, refusals)
+            responses += await self._delete_topics(decisions, changes)
+        await wait_for_brokers(responses)
+        if refusals:
+            raise PartlyRefusedError(refusals)
+
+    async def _create_topics(
+        self, decisions: ControllerDecisions, changes: TopicChangeSet, refusals: dict[str, KafkaError]
+    ) -> Responses:
+        created: dict[str, TopicImage] = {}
+        for name, topic in changes.created.items():
+            configs = changes.configs.get((TOPIC_RESOURCE, name), {})
+            if await self._broker.store.create_topic(topic, configs, self._term.controller_epoch):
+                created[name] = topic
+            else:
+                refusals[name] = TopicAlreadyExistsError(f"topic {name!r} already exists or is being deleted")
+        if not created:
+            return []
+        await self._watches.watch_topics(decisions, created)
+        return await self._executor.execute(decisions.on_topics_created(created))
+
+    async def _expand_topics(
+        self, decisions: ControllerDecisions, changes: TopicChangeSet, refusals: dict[str, KafkaError]
+    ) -> Responses:
+        expanded: dict[str, TopicImage] = {}
+        for name, topic in changes.expanded.items():
+            if name in decisions.deleting:
+                # Add no partitions to a topic that is being deleted, because the deletion would wait for replicas that
+                # do not exist (KafkaApis.handleCreatePartitionsRequest).
+                refusals[name] = InvalidTopicError(f"topic {name!r} is being deleted")
+                continue
+            new = {
+                index: partition.replicas
+                for index, partition in topic.partitions.items()
+                if partition.partition_epoch < 0
+            }
+
+            def with_new(known: TopicAssignment, new: Mapping[int, tuple[int, ...]] = new) -> TopicAssignment:
+                if known.partitions.keys() & new.keys():
+                    raise InvalidPartitionsError(f"the topic already has {len(known.partitions)} partitions")
+                return known._replace(partitions={**known.partitions, **new})
+
+            try:
+                await self._broker.store.change_assignment(name, with_new, self._term.controller_epoch)
+            except NotControllerError:
+                raise
+            except KafkaError as error:
+                refusals[name] = error
+            else:
+                expanded[name] = topic
+        return await self._executor.execute(decisions.on_topics_created(expanded)) if expanded else []
+
+    async def _delete_topics(self, decisions: ControllerDecisions, changes: TopicChangeSet) -> Responses:
+        responses: Responses = []
+        for name in changes.deleted:
+            await self._broker.store.request_deletion(name)
+            responses += self._executor.send(decisions.delete_topic(name))
+            await self._broker.admin_znodes.remove_reassignment(
+                keys_of(decisions.image.topics[name]), self._term.controller_epoch
+            )
+        return responses
+
+    # --- ISR and shutdown ---
+
+    async def alter_partitions(self, proposals: Mapping[TopicPartition, IsrProposal], *, broker_epoch: int) -> Results:
+        """Decides on the ISRs that a leader proposes. Raises KafkaError if all are refused."""
+        async with self._term.event() as decisions:
+            results: Results = {}
+            writes: dict[TopicPartition, PartitionImage] = {}
+            for key, proposal in proposals.items():
+                try:
+                    plan = decisions.alter_partition(key, proposal, broker_epoch=broker_epoch)
+                except KafkaError as error:
+                    results[key] = error
+                else:
+                    results[key] = None
+                    writes.update(plan.writes)
+            if writes:
+                plan = Plan(writes, sends_leader_and_isr=False, reason="proposed by the leader")
+                await self._executor.execute(plan)
+            for key in writes:
+                state = decisions.state(key)
+                if state is None or state.isr != writes[key].isr:
+                    results[key] = conflict(key)
+            reassigning = [key for key in writes if key in decisions.reassignments()] if writes else []
+            if reassigning:
+                # Complete the reassignments in a later event, because that raises the leader epoch, and the leader
+                # first needs this AlterPartition response.
+                self._context.start_task(self._complete_reassignments(reassigning, term=decisions))
+            return results
+
+    async def _complete_reassignments(self, keys: Iterable[TopicPartition], *, term: ControllerDecisions) -> None:
+        async def complete(decisions: ControllerDecisions) -> None:
+            await self._executor.execute(decisions.complete_reassignments(keys))
+
+        await self._term.run(complete, only_for=term)
+
+    def state(self, key: TopicPartition) -> PartitionImage | None:
+        return self._term.decisions().state(key) if self.is_active else None
+
+    def name_of(self, topic_id: bytes) -> str | None:
+        return self._term.decisions().image.topic_names.get(topic_id)
+
+    async def controlled_shutdown(self, broker_id: int, broker_epoch: int) -> list[TopicPartition]:
+        """Moves the leadership of a broker that stops. Returns the partitions that it still leads.
+
+        Raises KafkaError.
+        """
+        async with self._term.event() as decisions:
+            log.info("broker %d: controlled shutdown requested", broker_id)
+            await self._executor.execute(decisions.controlled_shutdown(broker_id, broker_epoch))
+            return decisions.led_by(broker_id)
+
+    async def claim_producer_ids(self, broker_id: int, *, now_ms: int) -> int:
+        """Reserves a block of producer ids, and returns the first."""
+        self._term.decisions()
+        try:
+            return await self._broker.store.claim_producer_ids(broker_id, now_ms=now_ms)
+        except SessionLostError as error:
+            raise NotControllerError(str(error)) from None
+        except CorruptMetadataError as error:
+            raise UnknownServerError(str(error)) from None
+
+    # --- elections and reassignments ---
+
+    async def elect_leaders(self, kind: int, keys: Collection[TopicPartition] | None) -> Results:
+        """Handles ElectLeaders.
+
+        An unclean election first asks the replicas for their log ends, so that the longest log leads.
+        """
+        replies = None
+        if kind == UNCLEAN and (queries := self._term.decisions().unclean_candidates(keys)):
+            replies = await self._executor.query_log_ends(queries)
+        async with self._term.event() as decisions:
+            if replies is not None:
+                decisions.record_log_ends(replies.queries, replies.from_registered(decisions.image.brokers))
+            plan, refusals = decisions.elect_leaders(kind, keys)
+            responses = await self._executor.execute(plan)
+            results = results_of(decisions, plan, refusals)
+        await wait_for_brokers(responses)
+        return results
+
+    async def reassign(self, targets: Mapping[TopicPartition, tuple[int, ...] | None]) -> Results:
+        """Starts or cancels reassignments. They replace entries of /admin/reassign_partitions."""
+        async with self._term.event() as decisions:
+            plan, refusals = decisions.alter_reassignments(targets)
+            accepted = [key for key in targets if key not in refusals]
+            await self._broker.admin_znodes.remove_reassignment(accepted, self._term.controller_epoch)
+            await self._executor.execute(plan)
+            results = results_of(decisions, plan, refusals)
+            return {key: results.get(key) for key in targets}
+
+    async def reassignments(self) -> dict[TopicPartition, PartitionImage]:
+        return self._term.decisions().reassignments()
+
+
+def results_of(decisions: ControllerDecisions, plan: Plan, refusals: Refusals) -> Results:
+    results: Results = dict(refusals)
+    for key, planned in plan.writes.items():
+        state = decisions.state(key)
+        is_done = state is not None and (state.leader, state.replicas) == (planned.leader, planned.replicas)
+        results[key] = None if is_done else conflict(key)
+    return results
+
+
+def conflict(key: TopicPartition) -> KafkaError:
+    return InvalidUpdateVersionError(f"another writer changed the state of {key} first")
+
+
+async def wait_for_brokers(responses: Responses) -> None:
+    if responses:
+        await asyncio.wait(responses, timeout=BROKERS_TIMEOUT_S)

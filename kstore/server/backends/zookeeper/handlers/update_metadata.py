@@ -1,0 +1,25 @@
+"""UpdateMetadata
+
+API 6, version 8: what a controller at inter.broker.protocol.version 3.9 sends
+KIP-380 broker epochs, KIP-516 topic ids
+Kafka: KafkaApis.handleUpdateMetadataRequest, ZkMetadataCache.updateMetadata, UpdateMetadataRequest.json
+"""
+
+from kstore._native.network.connection import Request
+from kstore.errors import StaleBrokerEpochError, StaleControllerEpochError
+from kstore.protocol.messages.update_metadata import UpdateMetadataRequest, UpdateMetadataResponse
+from kstore.server.backends.zookeeper.backend import member_of
+from kstore.server.context import Context
+from kstore.server.responses.respond import respond
+
+
+def handle(context: Context, request: Request) -> object:
+    asked = UpdateMetadataRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    try:
+        member_of(context).controller_request_handler.check_sender(asked)
+    except (StaleControllerEpochError, StaleBrokerEpochError) as error:
+        return respond(request, UpdateMetadataResponse(error_code=error.code))
+    cluster = member_of(context)
+    cluster.controller_request_handler.apply_update_metadata(asked)
+    cluster.first_metadata.on_update(has_topics=bool(cluster.image.topics))
+    return respond(request, UpdateMetadataResponse())

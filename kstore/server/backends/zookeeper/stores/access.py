@@ -1,0 +1,118 @@
+"""ACLs and users of a cluster, in ZooKeeper. Each broker has a copy in memory for its decisions and logins."""
+
+import logging
+import operator
+from collections.abc import Callable, Collection, Iterable, Mapping
+
+from kstore.clock import Clock
+from kstore.cluster.access.acl import Acl, Pattern, Permission
+from kstore.cluster.access.rules import AccessRules, group_by_pattern
+from kstore.cluster.access.users import CredentialChanges, Credentials
+from kstore.cluster.zk import acl_znodes, user_znodes, znodes
+from kstore.cluster.zk.request_errors import zookeeper_call
+from kstore.cluster.zk.session import Session
+from kstore.errors import CorruptMetadataError, KafkaError, RequestTimedOutError
+from kstore.security.scram_credential import ScramCredential
+from kstore.server.access.stores import Failures
+from kstore.server.backends.zookeeper.stores.znode_mirror import StartTask, ZnodeMirror
+
+log = logging.getLogger(__name__)
+
+
+# The stored ACLs of a pattern and those of a request -> the ACLs to store.
+Combine = Callable[[frozenset[Acl], set[Acl]], frozenset[Acl]]
+
+
+class ZooKeeperAcls(ZnodeMirror[Pattern, frozenset[Acl]]):
+    def __init__(self, session: Session, rules: AccessRules, clock: Clock, start_task: StartTask) -> None:
+        super().__init__(session, acl_znodes.CHANGES.values(), clock, start_task)
+        self.rules = rules
+        self._znodes = acl_znodes.AclZnodes(session)
+
+    async def start(self) -> None:
+        """Creates the parent znodes and reads all ACLs. Raises SessionLostError, CorruptMetadataError."""
+        await self._znodes.prepare()
+        await self.update()
+
+    async def refresh(self) -> None:
+        async with zookeeper_call():
+            await self.update()
+
+    async def add(self, acls: Collection[Acl]) -> Failures:
+        return await self._change_in_order(acls, operator.or_, first=Permission.DENY)
+
+    async def remove(self, acls: Collection[Acl]) -> Failures:
+        return await self._change_in_order(acls, operator.sub, first=Permission.ALLOW)
+
+    async def _change_in_order(self, acls: Collection[Acl], combine: Combine, *, first: Permission) -> Failures:
+        """Takes rights away before it gives any, so that a time-out in between leaves no right without its denial."""
+        restricting = await self._change([acl for acl in acls if acl.permission is first], combine)
+        granting = await self._change([acl for acl in acls if acl.permission is not first], combine)
+        return {**restricting, **granting}
+
+    async def _change(self, acls: Collection[Acl], combine: Combine) -> Failures:
+        failures = {}
+        for pattern, changed in group_by_pattern(acls).items():
+            try:
+                await self._change_pattern(pattern, changed, combine)
+            except RequestTimedOutError:
+                raise  # give up, because each further pattern would wait as long
+            except KafkaError as error:
+                failures[pattern] = error
+        await self.refresh()
+        return failures
+
+    async def _change_pattern(self, pattern: Pattern, acls: set[Acl], combine: Combine) -> None:
+        async with zookeeper_call():
+            await self._znodes.update(pattern, lambda stored: combine(stored, acls))
+
+    async def _all_keys(self) -> Iterable[Pattern]:
+        return [*await self._znodes.patterns(), *self.rules.patterns]
+
+    def _changed_key(self, path: str, data: bytes) -> Pattern:
+        return acl_znodes.parse_change(path, data)
+
+    async def _read(self, key: Pattern) -> frozenset[Acl]:
+        return await self._znodes.read(key)
+
+    def _apply(self, key: Pattern, value: frozenset[Acl]) -> None:
+        self.rules.replace(key, value)
+
+
+class ZooKeeperUsers(ZnodeMirror[str, Credentials]):
+    def __init__(self, session: Session, clock: Clock, start_task: StartTask) -> None:
+        super().__init__(session, [znodes.CONFIG_CHANGES], clock, start_task)
+        self._znodes = user_znodes.UserZnodes(session)
+        self._users: dict[str, Credentials] = {}
+
+    def credential(self, user: str, mechanism: str) -> ScramCredential | None:
+        return self._users.get(user, {}).get(mechanism)
+
+    async def read_all(self) -> Mapping[str, Credentials]:
+        async with zookeeper_call():
+            await self.update()
+        return self._users
+
+    async def change(self, user: str, changes: CredentialChanges) -> None:
+        async with zookeeper_call():
+            await self._znodes.change(user, changes)
+            await self.update()
+
+    async def _all_keys(self) -> Iterable[str]:
+        return [*await self._znodes.names(), *self._users]
+
+    def _changed_key(self, path: str, data: bytes) -> str | None:
+        return user_znodes.parse_change(path, data)
+
+    async def _read(self, key: str) -> Credentials:
+        try:
+            return await self._znodes.read(key)
+        except CorruptMetadataError as error:
+            log.error("%s; this user cannot log in", error)
+            return {}
+
+    def _apply(self, key: str, value: Credentials) -> None:
+        if value:
+            self._users[key] = value
+        else:
+            self._users.pop(key, None)

@@ -1,0 +1,194 @@
+"""The one interface to the place of the cluster's metadata. `app.py` chooses a back end at the start.
+
+No other code asks which one it is. It asks whether there are other brokers, reads a flag of the dialect, or lets the
+back end do the work.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import ExitStack
+from typing import NamedTuple, Protocol
+
+from kstore._native.network.connection import Request
+from kstore.cluster.access.rules import AccessRules
+from kstore.cluster.image import BrokerImage, ClusterImage, PartitionImage
+from kstore.errors import KafkaError
+from kstore.log.dirs.manager import IsStray, LogManager
+from kstore.log.dirs.space_check import SpaceCheck
+from kstore.model import NO_LEADER, TopicPartition
+from kstore.server.access.stores import AclStore, UserStore
+from kstore.server.metadata.apis import Apis
+from kstore.server.metadata.dialect import Dialect
+from kstore.server.quotas.client_quotas import ClientQuotas
+from kstore.server.quotas.store import QuotaStore
+
+Dispatch = Callable[[Request], object]
+# Applies the broker's part of a changed configuration.
+Reconfigure = Callable[[ClusterImage], None]
+# An interval in milliseconds, and the task.
+Periodic = tuple[int, Callable[[], Awaitable[None]]]
+# The error of each partition, or None.
+Results = Mapping[TopicPartition, KafkaError | None]
+# The new replicas of each partition. None cancels its reassignment.
+Targets = Mapping[TopicPartition, tuple[int, ...] | None]
+
+
+class Levels(NamedTuple):
+    lowest: int
+    highest: int
+
+
+class Features(NamedTuple):
+    """Features and their levels (KIP-584). A feature that is not finalized is at 0."""
+
+    supported: Mapping[str, Levels] = {}
+    finalized: Mapping[str, int] = {}
+    epoch: int = 0  # rises with every change of a level
+
+
+class Stores(NamedTuple):
+    acls: AclStore | None  # None without an authorizer
+    users: UserStore
+    quotas: QuotaStore
+
+
+class FollowerLag(NamedTuple):
+    topic_partition: TopicPartition
+    leader_id: int
+    fetcher_number: int
+    records: int
+
+
+class SessionCounts(Protocol):
+    @property
+    def is_connected(self) -> bool: ...
+    @property
+    def connects(self) -> int: ...
+    @property
+    def disconnects(self) -> int: ...
+    @property
+    def expirations(self) -> int: ...
+
+
+class Status(NamedTuple):
+    """The figures of a back end for the metrics."""
+
+    reassigning: Collection[TopicPartition] = ()
+    lags: Sequence[FollowerLag] = ()
+    max_lag: int = 0
+    failed_partitions: int = 0
+    zookeeper_session: SessionCounts | None = None
+
+
+class MetadataBackend(ABC):
+    """`App.start` calls the steps of the start in the order below, and `App.stop` those of the end."""
+
+    dialect: Dialect
+    has_other_brokers: bool
+    apis: Apis
+
+    # --- start ---
+
+    @abstractmethod
+    async def open(self, logs: LogManager, undo: ExitStack) -> ClusterImage:
+        """Marks the directories as this broker's, and returns the metadata that loading the logs needs.
+
+        `undo` is closed if the start fails. Raises KstoreError, OSError.
+        """
+
+    def stray_check(self) -> IsStray | None:
+        """Finds the logs that belong to no partition of this broker."""
+        return None
+
+    @abstractmethod
+    def attach(self, reconfigure: Reconfigure) -> None:
+        """Sets `topics` and `producer_ids` of the context, and connects to its replicas and coordinators."""
+
+    @abstractmethod
+    async def load_stores(self, rules: AccessRules | None, quotas: ClientQuotas) -> Stores:
+        """Fills `rules` and `quotas`, and keeps them up to date."""
+
+    def guard(self, dispatch: Dispatch) -> Dispatch:
+        """A dispatcher that may hold requests back."""
+        return dispatch
+
+    @abstractmethod
+    async def join(self, accept_connections: Callable[[], None]) -> None:
+        """Takes up the roles of this broker. The listeners are bound, and accept after `accept_connections`."""
+
+    # --- end ---
+
+    async def hand_over(self) -> None:  # noqa: B027
+        """Passes the roles of this broker on to others, while its connections are open."""
+
+    async def leave(self) -> None:  # noqa: B027
+        """Leaves the cluster, before the logs are closed, so that the others need not wait for these disks."""
+
+    def close(self) -> list[str]:
+        """Closes the files of the metadata. Returns the errors."""
+        return []
+
+    # --- events of a running broker ---
+
+    @abstractmethod
+    def periodic_tasks(self) -> Iterable[Periodic]: ...
+
+    def space_checks(self) -> Iterable[SpaceCheck]:
+        """The checks of disks beside those of `log.dirs`."""
+        return ()
+
+    @abstractmethod
+    async def on_space_checked(self, *, has_space_again: bool) -> None: ...
+
+    def on_log_dir_failure(self) -> None:  # noqa: B027
+        """Called after the partitions of the directory were taken offline."""
+
+    # --- requests ---
+
+    @property
+    def may_lead(self) -> bool:
+        """False while other brokers may have taken over the partitions of this one (rule session-expiry)."""
+        return True
+
+    @property
+    @abstractmethod
+    def live_brokers(self) -> Mapping[int, BrokerImage]: ...
+
+    @property
+    @abstractmethod
+    def is_controller(self) -> bool:
+        """True if this broker writes the metadata."""
+
+    @property
+    @abstractmethod
+    def controller_id(self) -> int:
+        """The broker to which clients send changes of the cluster."""
+
+    def leader_of(self, partition: PartitionImage) -> int:
+        """The leader for clients, or NO_LEADER."""
+        return partition.leader if partition.leader in self.live_brokers else NO_LEADER
+
+    def features(self) -> Features:
+        return Features()
+
+    def prepare_consumer_group(self, check: Callable[[], None]) -> Awaitable[object] | None:
+        """The work before a member of the consumer protocol may join, if there is any.
+
+        `check` raises the KafkaError of a join that would be refused.
+        """
+        return None
+
+    @abstractmethod
+    async def elect_leaders(self, election_type: int, keys: Collection[TopicPartition] | None) -> Results:
+        """Elects leaders of these partitions, or of all. Raises KafkaError."""
+
+    @abstractmethod
+    async def reassign(self, targets: Targets) -> Results:
+        """Raises KafkaError."""
+
+    @abstractmethod
+    async def reassignments(self) -> Mapping[TopicPartition, PartitionImage]:
+        """The partitions whose replicas are being changed. Raises KafkaError."""
+
+    def status(self) -> Status:
+        return Status()

@@ -1,0 +1,130 @@
+"""The topics and their configurations, as request handlers see and change them."""
+
+import contextlib
+import logging
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping, Sequence
+from functools import cached_property
+
+from kstore.cluster.image import ClusterImage
+from kstore.cluster.topic_changes import (
+    Placement,
+    TooManyRecordsError,
+    TopicCreation,
+    TopicSize,
+)
+from kstore.config_def import ConfigValue
+from kstore.errors import InvalidConfigError, KafkaError
+from kstore.log.cleaner.config import CleanerConfig
+from kstore.log.config import LogConfig
+from kstore.log.topic_keys import TOPIC_KEYS
+from kstore.protocol.schema import Message
+from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.server.config.server_config import ServerConfig
+
+log = logging.getLogger(__name__)
+refusals = RateLimitedLogger(log)
+
+# Given the image, the records to write. Raises KafkaError to refuse.
+Decision = Callable[[ClusterImage], Sequence[Message]]
+
+
+def log_config(config: ServerConfig, overrides: Mapping[str, str]) -> LogConfig:
+    """The configuration of a topic's logs: the topic's own values override the broker's.
+
+    A stored value that this version cannot read is ignored with a log line, and the broker's value is used.
+    """
+    own: dict[str, ConfigValue] = {}
+    for name, text in overrides.items():
+        if name in TOPIC_KEYS:
+            try:
+                own[name] = TOPIC_KEYS[name].parse(text)
+            except InvalidConfigError as error:
+                log.warning("a topic's value is not used: %s", error)
+    return LogConfig.from_values(config.topic_defaults | own)
+
+
+def cleaner_config(config: ServerConfig) -> CleanerConfig:
+    """The compaction settings in the broker's configuration."""
+    return CleanerConfig(
+        enable=config.log_cleaner_enable,
+        threads=config.log_cleaner_threads,
+        dedupe_buffer_size=config.log_cleaner_dedupe_buffer_size,
+        load_factor=config.log_cleaner_io_buffer_load_factor,
+        io_buffer_size=config.log_cleaner_io_buffer_size,
+        io_max_bytes_per_second=config.log_cleaner_io_max_bytes_per_second,
+        backoff_ms=config.log_cleaner_backoff_ms,
+    )
+
+
+class Catalog(ABC):
+    """The interface of request handlers to the topics, on a single broker and in a cluster."""
+
+    # True if `image_with_configs` may know newer configurations than `image`.
+    has_stale_configs = False
+
+    @property
+    @abstractmethod
+    def image(self) -> ClusterImage:
+        """The metadata, as far as this broker knows it."""
+
+    @abstractmethod
+    async def change(self, decide: Decision) -> ClusterImage:
+        """Executes the metadata records that `decide` returns, and waits until they are applied.
+
+        Raises what `decide` raises.
+        """
+
+    @abstractmethod
+    async def change_configs(self, resources: Sequence[tuple[int, str]], decide: Decision) -> None:
+        """Like `change`, but only for the configurations of `resources` (type, name).
+
+        `decide` may be called repeatedly.
+        """
+
+    @abstractmethod
+    async def image_with_configs(self, resources: Sequence[tuple[int, str]]) -> ClusterImage:
+        """The image with these configurations as they are now. Raises RequestTimedOutError."""
+
+    @abstractmethod
+    def creation(self, image: ClusterImage) -> TopicCreation:
+        """Decides on the new topics of one request."""
+
+    @abstractmethod
+    def placement(self) -> Placement:
+        """The brokers and directories for the new partitions of one request."""
+
+    @property
+    def can_change(self) -> bool:
+        """False if no change can succeed before a restart."""
+        return True
+
+    @cached_property
+    def being_created(self) -> set[str]:
+        """Topics that are being created automatically, because a client asked for them by name."""
+        return set()
+
+    def name_of(self, topic_id: bytes | None) -> str | None:
+        return self.image.topic_names.get(topic_id) if topic_id else None
+
+    async def auto_create(self, names: Sequence[str]) -> None:
+        """Creates topics that a client asked for by name. A topic that cannot be created stays unknown."""
+
+        def decide(image: ClusterImage) -> list[Message]:
+            creation = self.creation(image)
+            for name in dict.fromkeys(names):
+                try:
+                    creation.check_name(name)
+                    creation.add(name, TopicSize(), assignments={}, configs={})
+                except TooManyRecordsError:
+                    break
+                except KafkaError as error:
+                    refusals.log(type(error), logging.WARNING, "topic %.100r is not created: %s", name, error)
+            return creation.records
+
+        with contextlib.suppress(KafkaError):
+            await self.change(decide)
+
+    @abstractmethod
+    async def create_elsewhere(self, name: str, counts: TopicSize, configs: Mapping[str, str]) -> None:
+        """Asks the controller on another broker to create a topic. Only the image shows whether it succeeded."""

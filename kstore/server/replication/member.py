@@ -1,0 +1,28 @@
+"""This broker's place in a cluster, as far as replication and transactions need it."""
+
+from collections.abc import Collection
+from typing import Protocol
+
+from kstore.cluster.image import BrokerEndpoint, ClusterImage
+from kstore.model import TopicPartition
+from kstore.protocol.schema import RequestMessage, ResponseType
+
+
+class Member(Protocol):
+    @property
+    def image(self) -> ClusterImage: ...
+    @property
+    def broker_epoch(self) -> int: ...
+    @property
+    def is_stopping(self) -> bool: ...
+
+    def endpoint_of(self, broker_id: int) -> BrokerEndpoint:
+        """The address of a broker. Raises BrokerUnreachableError if it is not known to be alive."""
+
+    async def ask_controller(
+        self, request: RequestMessage[ResponseType], version: int, *, timeout_ms: int
+    ) -> ResponseType:
+        """Sends a request to the controller and returns its response. Raises BrokerUnreachableError."""
+
+    async def deleted_partitions(self, partitions: Collection[TopicPartition]) -> set[TopicPartition]:
+        """The partitions that do not exist any more. The image may be too old to tell. Raises SessionLostError."""

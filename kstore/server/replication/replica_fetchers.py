@@ -1,0 +1,318 @@
+"""The tasks that fetch from leaders: `num.replica.fetchers` for each broker that leads partitions with a replica here.
+
+Kafka: ReplicaFetcherManager.scala, AbstractFetcherManager.scala.
+"""
+
+import asyncio
+import logging
+from collections.abc import Iterator
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
+
+from kstore._native.codec.follower_fetch import FOLLOWER_FETCH_VERSION, FollowerFetchRequest, FollowerFetchResponse
+from kstore._native.java_hash import java_hash
+from kstore.client.broker_client import BrokerClient
+from kstore.cluster.image import ClusterImage
+from kstore.errors import BrokerUnreachableError, InvalidRequestError, KafkaError
+from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
+from kstore.replica.fetcher import LIST_OFFSETS_VERSION, Fetcher, FetchLimits
+from kstore.replica.partition import Partition
+from kstore.server.replication.member import Member
+
+if TYPE_CHECKING:
+    from kstore.server.core_context import CoreContext
+
+log = logging.getLogger(__name__)
+
+# How long the other partitions of a fetcher wait for a flush.
+FLUSH_WAIT_MS = 50
+
+
+class FetcherKey(NamedTuple):
+    leader_id: int
+    number: int
+
+
+def fetcher_number(topic_partition: TopicPartition, fetchers: int) -> int:
+    """The number of the fetcher for a partition, in Java's arithmetic (AbstractFetcherManager.getFetcherId)."""
+    topic, partition = topic_partition
+    mixed = (31 * java_hash(topic) + partition + 2**31) % 2**32 - 2**31
+    return (0 if mixed == -(2**31) else abs(mixed)) % fetchers
+
+
+class ReplicaFetchers:
+    def __init__(self, context: "CoreContext", broker: Member) -> None:
+        self._context = context
+        self._broker = broker
+        self._tasks: dict[FetcherKey, FetchTask] = {}
+        # The task that fetches each partition.
+        self._assignments: dict[TopicPartition, FetcherKey] = {}
+        self._count: int = context.config.num_replica_fetchers
+        self._is_stopped = False
+
+    def __iter__(self) -> Iterator[Fetcher]:
+        return (task.fetcher for task in self._tasks.values())
+
+    def add(self, topic_partition: TopicPartition, leader_id: int) -> None:
+        if self._is_stopped:
+            # Start no fetcher for a controller request that is handled after `stop`, or the broker would never end.
+            return
+        self.remove(topic_partition)
+        partition = self._context.replicas.partitions[topic_partition]
+        key = FetcherKey(leader_id, fetcher_number(topic_partition, self._count))
+        task = self._tasks.get(key)
+        if task is None:
+            task = self._tasks[key] = FetchTask(self._context, self._broker, key)
+        self._assignments[topic_partition] = key
+        task.fetcher.add(partition)
+        task.wake()
+
+    def remove(self, topic_partition: TopicPartition) -> None:
+        key = self._assignments.pop(topic_partition, None)
+        task = None if key is None else self._tasks.get(key)
+        if key is None or task is None:
+            return  # the fetcher has given up its last partition before, and was removed
+        task.fetcher.remove(topic_partition)
+        if not task.fetcher.fetch_states:
+            del self._tasks[key]
+            task.stop()
+
+    def match_config(self) -> None:
+        """Applies changes of `replica.fetch.*`, and distributes the partitions again if `num.replica.fetchers`
+        changed."""
+        limits = fetch_limits(self._context)
+        for task in self._tasks.values():
+            task.fetcher.limits = limits
+        if self._count != self._context.config.num_replica_fetchers:
+            self._count = self._context.config.num_replica_fetchers
+            for topic_partition, key in list(self._assignments.items()):
+                if topic_partition in self._context.replicas.partitions:
+                    self.add(topic_partition, key.leader_id)
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        for task in self._tasks.values():
+            task.stop()
+        self._tasks.clear()
+        self._assignments.clear()
+
+    # --- metrics ---
+
+    @property
+    def failed_partitions(self) -> int:
+        return sum(len(fetcher.failed_partitions) for fetcher in self)
+
+    @property
+    def max_lag(self) -> int:
+        """The largest number of records that a partition is behind its leader's high watermark."""
+        return max((fetcher.max_lag for fetcher in self), default=0)
+
+    def lags(self) -> Iterator[tuple[TopicPartition, FetcherKey, int]]:
+        """The lag of each partition, if it is known."""
+        for key, task in self._tasks.items():
+            for topic_partition, state in task.fetcher.fetch_states.items():
+                if state.lag >= 0:
+                    yield topic_partition, key, state.lag
+
+
+def fetch_limits(context: "CoreContext") -> FetchLimits:
+    config = context.config
+    return FetchLimits(
+        max_bytes=config.replica_fetch_max_bytes,
+        response_max_bytes=config.replica_fetch_response_max_bytes,
+        min_bytes=config.replica_fetch_min_bytes,
+        wait_max_ms=config.replica_fetch_wait_max_ms,
+        backoff_ms=config.replica_fetch_backoff_ms,
+    )
+
+
+class FetchTask:
+    """Fetches from one leader in a loop, with one request in flight."""
+
+    def __init__(self, context: "CoreContext", broker: Member, key: FetcherKey) -> None:
+        self._context = context
+        self._broker = broker
+        self._key = key
+        self._client: BrokerClient | None = None
+        # The cluster image when the leader's endpoint was looked up.
+        self._image: ClusterImage | None = None
+        self._has_work = asyncio.Event()
+        self.fetcher = Fetcher(
+            key.leader_id,
+            context.replicas.partitions.get,
+            broker_id=context.node_id,
+            limits=fetch_limits(context),
+            quotas=context.replicas.quotas,
+        )
+        self._stopped = False
+        self._is_fetching = False
+        self._was_cancelled = False
+        # The last error in the log, so that a repeated one is logged once.
+        self._logged_error = ""
+        self._task = context.start_task(self._run())
+
+    def wake(self) -> None:
+        """Wakes the task after a partition was added.
+
+        The request in flight does not fetch it, and may wait for `replica.fetch.wait.max.ms`. It is cancelled, because
+        producers with acks=all would wait too.
+        """
+        self._has_work.set()
+        if self._is_fetching and self.fetcher.has_added_partitions:
+            self._was_cancelled = True
+            self._close()
+
+    def stop(self) -> None:
+        self._stopped = True
+        self._task.cancel()
+
+    async def _run(self) -> None:
+        try:
+            while not self._stopped:
+                try:
+                    await self._fetch_once()
+                except Exception:
+                    # Log the unexpected error and go on, because no other task fetches these partitions.
+                    log.exception("fetch failed, leader=%d", self._key.leader_id)
+                    self._close()
+                    self.fetcher.on_request_failed(self._context.clock.monotonic_ms())
+                    await self._pause(self._context.config.replica_fetch_backoff_ms)
+        except asyncio.CancelledError:
+            pass
+        finally:
+            self._close()
+
+    async def _fetch_once(self) -> None:
+        context = self._context
+        self._has_work.clear()
+        request = self._next_request(context.clock.monotonic_ms())
+        self._was_cancelled = False
+        try:
+            if request is not None:
+                await self._fetch_series(request)
+            await self._request_bounds()
+            self._sync()
+            await self._flush()
+            if request is None:
+                await self._pause(context.config.replica_fetch_backoff_ms)
+        except (BrokerUnreachableError, InvalidRequestError) as error:
+            self._close()
+            if self._was_cancelled:
+                self.fetcher.on_request_cancelled()
+                return
+            if str(error) != self._logged_error:
+                self._logged_error = str(error)
+                log.info("fetch failed, leader=%d: %s", self._key.leader_id, error)
+            self.fetcher.on_request_failed(context.clock.monotonic_ms())
+            await self._pause(context.config.replica_fetch_backoff_ms)
+
+    def _sync(self) -> None:
+        """Starts the fsyncs that appends and truncations wait for."""
+        for partition in self.fetcher.take_blocked():
+            self._context.flusher.when_writable(partition, partial(self._on_sync, partition))
+
+    def _on_sync(self, partition: Partition, error: KafkaError | None) -> None:
+        context = self._context
+        now_ms, monotonic_ms = context.clock.now_ms(), context.clock.monotonic_ms()
+        context.deliver(self.fetcher.on_sync_ended(partition, error, now_ms=now_ms, monotonic_ms=monotonic_ms))
+        self._has_work.set()
+
+    async def _flush(self) -> None:
+        """Flushes for `flush.messages` before a fetch reports the records as replicated.
+
+        The next fetch waits for FLUSH_WAIT_MS at most, and then leaves these partitions out.
+        """
+        unflushed = self.fetcher.take_unflushed()
+        if not unflushed:
+            return
+        waiting: asyncio.Future[None] = self._context.loop.create_future()
+
+        def go_on() -> None:
+            if not waiting.done():
+                waiting.set_result(None)
+
+        def on_done(errors: dict[Partition, KafkaError]) -> None:
+            monotonic_ms = self._context.clock.monotonic_ms()
+            for partition in unflushed:
+                self.fetcher.on_flush_ended(partition, errors.get(partition), monotonic_ms=monotonic_ms)
+            if len(errors) < len(unflushed):
+                self._has_work.set()
+            go_on()
+
+        self._context.flusher.flush_followers(unflushed, on_done)
+        timer = self._context.loop.call_later(FLUSH_WAIT_MS / 1000, go_on)
+        try:
+            await waiting
+        finally:
+            timer.cancel()
+
+    async def _fetch_series(self, first: FollowerFetchRequest) -> None:
+        """Fetches until there is other work. Raises BrokerUnreachableError, InvalidRequestError."""
+        self._is_fetching = True
+        try:
+            timeout_ms = self._context.config.replica_socket_timeout_ms
+            await self._connect().ask_series(first, FOLLOWER_FETCH_VERSION, self._on_response, timeout_ms=timeout_ms)
+        finally:
+            self._is_fetching = False
+
+    def _on_response(self, response: FollowerFetchResponse) -> FollowerFetchRequest | None:
+        """Applies a response, and returns the next request if it can be sent at once."""
+        if self._stopped:
+            return None
+        context, fetcher = self._context, self.fetcher
+        monotonic_ms = context.clock.monotonic_ms()
+        self._logged_error = ""
+        context.deliver(fetcher.on_fetch_response(response, now_ms=context.clock.now_ms(), monotonic_ms=monotonic_ms))
+        if fetcher.has_other_work or self._broker.image is not self._image:
+            return None
+        return self._next_request(monotonic_ms)
+
+    def _next_request(self, monotonic_ms: int) -> FollowerFetchRequest | None:
+        context = self._context
+        context.replicas.quotas.follower.rate = context.config.follower_replication_throttled_rate
+        return self.fetcher.fetch_request(broker_epoch=self._broker.broker_epoch, monotonic_ms=monotonic_ms)
+
+    async def _request_bounds(self) -> None:
+        starts = self.fetcher.bounds_request(EARLIEST_TIMESTAMP)
+        ends = self.fetcher.bounds_request(LATEST_TIMESTAMP)
+        if starts is None or ends is None:
+            return
+        client, timeout_ms = self._connect(), self._context.config.replica_socket_timeout_ms
+        first = await client.ask(starts, LIST_OFFSETS_VERSION, timeout_ms=timeout_ms)
+        last = await client.ask(ends, LIST_OFFSETS_VERSION, timeout_ms=timeout_ms)
+        clock = self._context.clock
+        self.fetcher.on_bounds(first, last, now_ms=clock.now_ms(), monotonic_ms=clock.monotonic_ms())
+
+    async def _pause(self, delay_ms: int) -> None:
+        """Waits for the delay, or until a partition is added or has finished waiting for the disk."""
+        try:
+            await asyncio.wait_for(self._has_work.wait(), delay_ms / 1000)
+        except TimeoutError:
+            return
+
+    def _connect(self) -> BrokerClient:
+        """The client for the leader's current address.
+
+        Raises BrokerUnreachableError if the leader is not known to be alive.
+        """
+        client, image = self._client, self._broker.image
+        if client is not None and image is self._image:
+            return client  # the endpoints have not changed
+        endpoint = self._broker.endpoint_of(self._key.leader_id)
+        self._image = image
+        if client is None or (client.host, client.port) != (endpoint.host, endpoint.port):
+            self._close()
+            name = f"broker-{self._context.node_id}-fetcher-{self._key.number}"
+            config, receive_buffer = self._context.config, -1
+            if config.is_set("replica.socket.receive.buffer.bytes"):
+                # Kafka's default of 64 KiB slows down a follower that has much to catch up.
+                receive_buffer = config.replica_socket_receive_buffer_bytes
+            client = self._client = BrokerClient.to(
+                endpoint, self._context.client_security, client_id=name, receive_buffer=receive_buffer
+            )
+        return client
+
+    def _close(self) -> None:
+        if self._client is not None:
+            self._client.close()
+            self._client = None

@@ -1,0 +1,129 @@
+"""Configuration changes of a cluster member, with and without an answer from ZooKeeper."""
+
+import asyncio
+from collections.abc import Iterable
+from types import SimpleNamespace
+from typing import Any
+
+from kstore._native.system_clock import SystemClock
+from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
+from kstore.cluster.zk.configs import ConfigChange, Resource, StoredConfig
+from kstore.errors import CorruptMetadataError, SessionLostError
+from kstore.server.backends.zookeeper.config_listener import ConfigListener
+
+ORDERS, LETTERS = (TOPIC_RESOURCE, "orders"), (TOPIC_RESOURCE, "letters")
+
+
+class FakeStore:
+    """The configurations in ZooKeeper. The first `failures` reads fail."""
+
+    def __init__(self) -> None:
+        self.stored: dict[Resource, dict[str, str]] = {}
+        self.damaged: set[Resource] = set()
+        self.told: dict[str, Resource] = {}
+        self.old: set[str] = set()
+        self.forgotten: list[str] = []
+        self.failures = 0
+
+    async def read(self, resources: Iterable[Resource]) -> dict[Resource, StoredConfig]:
+        wanted = list(resources)
+        if self.failures:
+            self.failures -= 1
+            raise SessionLostError("no answer")
+        if self.damaged.intersection(wanted):
+            raise CorruptMetadataError("no JSON")
+        return {resource: StoredConfig(self.stored.get(resource, {})) for resource in wanted}
+
+    async def resources(self) -> list[Resource]:
+        return [*self.stored, (BROKER_RESOURCE, "")]
+
+    async def changes(self, *, watcher: Any, seen: Iterable[str], now_ms: int) -> dict[str, ConfigChange]:
+        return {name: ConfigChange(resource, name in self.old) for name, resource in self.told.items()}
+
+    async def delete_notifications(self, names: Iterable[str]) -> None:
+        self.forgotten += names
+
+
+class Scene:
+    def __init__(self) -> None:
+        self.store = FakeStore()
+        self.reconfigured: list[ClusterImage] = []
+        context = SimpleNamespace(
+            node_id=1, clock=SystemClock(), replicas=[], start_task=lambda work: asyncio.ensure_future(work)
+        )
+        self.changes = 0
+        self.member = SimpleNamespace(
+            image=ClusterImage(),
+            configs=self.store,
+            is_stopping=False,
+        )
+        self.configs = ConfigListener(context, self.member, self.changed)  # type: ignore[arg-type]
+        self.configs.reconfigure_broker = self.reconfigured.append
+
+    def changed(self) -> None:
+        self.changes += 1
+
+    @property
+    def known(self) -> dict[Resource, dict[str, str]]:
+        return dict(self.member.image.configs)
+
+
+def test_failed_reads_are_retried() -> None:
+    async def story() -> None:
+        scene = Scene()
+        scene.store.stored[ORDERS] = {"min.insync.replicas": "2"}
+        scene.store.failures = 2
+        await scene.configs.read_topics(["orders"])
+        assert scene.known == {}
+        async with asyncio.timeout(20):
+            while not scene.known:
+                await asyncio.sleep(0.01)
+        assert scene.known == {ORDERS: {"min.insync.replicas": "2"}}
+
+    asyncio.run(story())
+
+
+def test_change_is_applied_once_and_its_old_znode_deleted() -> None:
+    async def story() -> None:
+        scene = Scene()
+        scene.store.stored[ORDERS] = {"retention.ms": "1"}
+        scene.store.told = {"config_change_1": ORDERS, "config_change_2": (BROKER_RESOURCE, "2")}
+        scene.store.old = {"config_change_1"}
+        await scene.configs.update()
+        assert scene.known == {ORDERS: {"retention.ms": "1"}}
+        assert (scene.reconfigured, scene.store.forgotten) == ([], ["config_change_1"])
+        scene.store.stored[ORDERS] = {}
+        await scene.configs.update()
+        assert scene.known == {ORDERS: {"retention.ms": "1"}}
+        scene.store.told["config_change_3"] = ORDERS
+        await scene.configs.update()
+        assert (scene.known, scene.changes) == ({}, 2)
+
+    asyncio.run(story())
+
+
+def test_configuration_of_this_broker_reconfigures_it() -> None:
+    async def story() -> None:
+        scene = Scene()
+        mine = (BROKER_RESOURCE, "1")
+        scene.store.stored[mine] = {"log.retention.ms": "1"}
+        scene.store.told = {"config_change_1": mine}
+        await scene.configs.update()
+        assert [image.configs for image in scene.reconfigured] == [{mine: {"log.retention.ms": "1"}}]
+
+    asyncio.run(story())
+
+
+def test_new_session_reads_everything_again_despite_a_damaged_znode() -> None:
+    async def story() -> None:
+        scene = Scene()
+        scene.member.image = ClusterImage(configs={LETTERS: {"retention.ms": "1"}})
+        scene.store.stored = {ORDERS: {"retention.ms": "2"}}
+        damaged = (TOPIC_RESOURCE, "damaged")
+        scene.store.stored[damaged] = {}
+        scene.store.damaged.add(damaged)
+        scene.configs.on_session_lost()
+        await scene.configs.update()
+        assert scene.known == {ORDERS: {"retention.ms": "2"}}
+
+    asyncio.run(story())
