@@ -14,7 +14,7 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/*/*.p[xy][dx]) setup.py pyproject.toml
 
 .DEFAULT_GOAL := build
-.PHONY: help build run test test-fast test-slow stubs docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-figures clean
+.PHONY: help build run test test-fast test-slow stubs docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-kraft bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-figures clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "make %-18s %s\n", $$1, $$2}' Makefile
@@ -98,10 +98,12 @@ cluster-test: $(VENV)/.test ## clusters on a real ZooKeeper
 	$(BIN)/pytest -q tests/zk tests/chaos
 
 # Three brokers under load and random faults for MINUTES. SEED=n repeats an earlier run. BESIDE_KAFKA=1 makes one of
-# the three an Apache Kafka broker. A failure leaves all directories and logs, and says where.
+# the three an Apache Kafka broker. KRAFT=1 puts three controllers of Kafka 4.3 in place of ZooKeeper. A failure leaves
+# all directories and logs, and says where.
 chaos: $(VENV)/.test ## three brokers under random faults: MINUTES=n
 	@$(PYTHON) tests/setup/prepare.py packages jars
-	$(BIN)/python -m tests.chaos --minutes $(or $(MINUTES),60) $(if $(SEED),--seed $(SEED)) $(if $(BESIDE_KAFKA),--kafka)
+	$(BIN)/python -m tests.chaos --minutes $(or $(MINUTES),60) $(if $(SEED),--seed $(SEED)) \
+		$(if $(BESIDE_KAFKA),--kafka) $(if $(KRAFT),--kraft)
 
 .PHONY: chaos-version-2 transaction-test security-test
 
@@ -190,6 +192,11 @@ bench: $(VENV)/.bench ## measures the parts of kstore: ONLY=peers
 bench-consumers: $(VENV)/.test ## a large group of the consumer protocol, beside Kafka 4.3
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/python -m benchmarks.consumer_protocol
+
+# The figures of docs/backends.md, in about ten minutes. ONLY=cpu, failover or change.
+bench-kraft: $(VENV)/.test ## brokers under a KRaft controller
+	@$(PYTHON) tests/setup/prepare.py packages jars
+	$(BIN)/python -m benchmarks.kraft $(if $(ONLY),--only $(ONLY))
 
 # The table of docs/fixtures.md.
 bench-fixtures: $(VENV)/.test ## measures the test fixtures

@@ -26,6 +26,7 @@ PLACE = re.compile(r"(<!-- table ([a-z-]+): .*? -->\n).*?(<!-- end of table -->\
 SUPPORTED = "honoured"
 REFUSED = "refused"
 CLUSTER_ONLY = "cluster"
+KRAFT_ONLY = "kraft"
 # The text of the page names these among the refused keys.
 REFUSED_IN_CLUSTER = ("zookeeper.metadata.migration.enable",)
 
@@ -66,6 +67,8 @@ def notes_on(key: ConfigKey) -> str:
     notes = []
     if key.effect == CLUSTER_ONLY:
         notes.append("only in a cluster")
+    if key.effect == KRAFT_ONLY:
+        notes.append("only under KRaft controllers")
     if key.name in OWN_DEFAULTS:
         notes.append(f"Kafka's default: `{default}`")
     if "3" in mode.split(","):
@@ -87,13 +90,13 @@ def supported_broker_keys() -> str:
                 notes_on(key),
             )
             for key in broker_keys()
-            if key.effect in (SUPPORTED, CLUSTER_ONLY)
+            if key.effect in (SUPPORTED, CLUSTER_ONLY, KRAFT_ONLY)
         ),
     )
 
 
 def broker_keys_without_effect() -> str:
-    others = (SUPPORTED, CLUSTER_ONLY, REFUSED)
+    others = (SUPPORTED, CLUSTER_ONLY, KRAFT_ONLY, REFUSED)
     by_reason: dict[str, list[str]] = {}
     for key in broker_keys():
         if key.effect not in others and key.name not in REFUSED_IN_CLUSTER:
@@ -144,7 +147,7 @@ def api_note(key: int) -> str:
     name = api_name(key)
     if "DelegationToken" in name:
         return "always refused"
-    return "not in a cluster" if key in KRAFT_APIS else ""
+    return "not with ZooKeeper" if key in KRAFT_APIS else ""
 
 
 def client_apis() -> str:

@@ -175,5 +175,5 @@ def test_only_the_choice_of_the_back_end_knows_a_back_end(source: Path) -> None:
     if own != f"{BACKENDS}choice":
         packages = {name.removeprefix(BACKENDS).split(".")[0] for name in imported if name.startswith(BACKENDS)}
         assert packages <= {own.removeprefix(BACKENDS).split(".")[0], "in_cluster", "choice"}
-    if not own.startswith((BACKENDS, "kstore.server.config.", "kstore.server.authentication.")):
+    if not own.startswith((BACKENDS, "kstore.server.config.")):
         assert "zookeeper_connect" not in source.read_text(), "ask context.backend instead"

@@ -21,6 +21,8 @@ from kstore.model import JsonObject
 if TYPE_CHECKING:
     from confluent_kafka.admin import AdminClient
 
+    from kstore.cli.quorum import Quorum
+
 UNDER_REPLICATED, UNAVAILABLE = 3, 4
 POLL_S = 0.2
 
@@ -110,6 +112,7 @@ class Status(NamedTuple):
     # Rows of the partitions with a problem.
     failing: list[JsonObject]
     not_preferred: int
+    quorum: "Quorum | None" = None
 
     def count_failing(self, state: str) -> int:
         return sum(row["state"] == state for row in self.failing)
@@ -117,7 +120,7 @@ class Status(NamedTuple):
     @property
     def exit_status(self) -> int:
         if not self.failing:
-            return 0
+            return UNDER_REPLICATED if self.quorum is not None and self.quorum.leader is None else 0
         return UNAVAILABLE if any(row["state"] != SHORT for row in self.failing) else UNDER_REPLICATED
 
 
@@ -126,7 +129,7 @@ def run_status(options: argparse.Namespace) -> int:
     admin = connection.admin()
     deadline = time.monotonic() + options.wait
     while True:
-        status = read_status(connection, admin)
+        status = with_quorum(read_status(connection, admin), options)
         if status.exit_status == 0 or time.monotonic() >= deadline:
             break
         time.sleep(POLL_S)
@@ -139,6 +142,17 @@ def run_status(options: argparse.Namespace) -> int:
     else:
         print_status(status, with_epochs=epochs is not None)
     return status.exit_status
+
+
+def with_quorum(status: Status, options: argparse.Namespace) -> Status:
+    """Under KRaft controllers the metadata names any broker as the controller, because all of them forward."""
+    from kstore.cli.quorum import read_quorum
+
+    quorum = read_quorum(options)
+    if quorum is None or (len(quorum.voters) == 1 and quorum.leader == status.controller):
+        return status
+    brokers = [row | {"controls": row["broker"] == quorum.leader} for row in status.brokers]
+    return status._replace(controller=quorum.leader, brokers=brokers, quorum=quorum)
 
 
 def read_status(connection: Connection, admin: "AdminClient") -> Status:
@@ -240,6 +254,7 @@ def as_json(status: Status) -> JsonObject:
     return {
         "cluster_id": status.cluster_id,
         "controller": status.controller,
+        **({} if status.quorum is None else {"quorum": status.quorum.voters}),
         "brokers": status.brokers,
         **summary(status),
         "partitions": status.failing,
@@ -247,8 +262,13 @@ def as_json(status: Status) -> JsonObject:
 
 
 def print_status(status: Status, *, with_epochs: bool) -> None:
-    controller = "no controller" if status.controller is None else f"broker {status.controller} controls"
+    node = "broker" if status.quorum is None else "node"
+    controller = "no controller" if status.controller is None else f"{node} {status.controller} controls"
     print(f"{heading(f'cluster {status.cluster_id}', sys.stdout)}: {controller}")
+    if status.quorum is not None and status.quorum.voters:
+        from kstore.cli.quorum import COLUMNS
+
+        print_table(COLUMNS, status.quorum.voters)
     rows = [
         row | {"address": row["address"] or "not there", "controls": "yes" if row["controls"] else None}
         for row in status.brokers

@@ -139,12 +139,14 @@ class BrokerConnection:
                 response: ResponseType = answers[0]
                 return response
 
+    def supports(self, request: Message, version: int) -> bool:
+        lowest, highest = self.versions.get(type(request).api_key, (0, -1))
+        return lowest <= version <= highest
+
     def check(self, request: Message, version: int) -> None:
         """Raises CommandError if the broker does not support this version of the API."""
-        api_key = type(request).api_key
-        lowest, highest = self.versions.get(api_key, (0, -1))
-        if not lowest <= version <= highest:
-            raise CommandError(f"{self._name} does not support {api_name(api_key)} version {version}")
+        if not self.supports(request, version):
+            raise CommandError(f"{self._name} does not support {api_name(type(request).api_key)} version {version}")
 
     def close(self) -> None:
         self._socket.close()
@@ -186,6 +188,9 @@ class ClusterClient:
             f"no broker answers at {self._bootstrap} ({failed}): start one there, or give another address with"
             " --bootstrap-server"
         )
+
+    def supports(self, request: Message, version: int) -> bool:
+        return self._broker.supports(request, version)
 
     def send(self, request: RequestMessage[ResponseType], version: int) -> ResponseType:
         """Sends a request to the bootstrap broker. Raises CommandError."""

@@ -11,7 +11,7 @@ from kstore.cli.errors import CommandError
 from kstore.cluster.zk.security import Security
 from kstore.cluster.zk.session import Session
 from kstore.errors import KstoreError
-from kstore.server.config.zookeeper_security import zookeeper_security
+from kstore.server.config.cluster.zookeeper_security import zookeeper_security
 
 Result = TypeVar("Result")
 

@@ -18,6 +18,8 @@ GROUP_RESOURCE = 32
 METADATA_VERSION = "metadata.version"
 # Level 1 allows version 1 of the records of transactions, level 2 gives each transaction an epoch (KIP-890).
 TRANSACTION_VERSION = "transaction.version"
+# Level 1 has the voters in the log (KIP-853). It is no record of the image, but a control record.
+KRAFT_VERSION = "kraft.version"
 # Level 1 allows groups of the consumer protocol (KIP-848).
 GROUP_VERSION = "group.version"
 
@@ -110,7 +112,7 @@ class ClusterImage(NamedTuple):
     # Entity -> encoded records: ACLs, users and quotas, which `access` and `quotas` decode, and records that kstore
     # does not use (registrations, tokens). Snapshots must have those too, for a later start of Kafka.
     kept: Mapping[tuple[Hashable, ...], tuple[bytes, ...]] = {}
-    # Live brokers and the active controller, in a cluster with ZooKeeper.
+    # The live brokers of a cluster, and with ZooKeeper the active controller.
     brokers: Mapping[int, BrokerImage] = {}
     controller_id: int = -1
     # (resource type, resource name, key) of configurations that are written in a form that a Kafka may not start on.

@@ -1,7 +1,7 @@
 """Builds an image from batches of the metadata log and its snapshots.
 
-The control records with KRaft's version and voters are kept, because each snapshot repeats them (KIP-853). kstore is
-the only node of its cluster, so it refuses a log with other voters.
+The control records with KRaft's version and voters are kept, because each snapshot repeats them (KIP-853). A broker
+on its own refuses a log with other voters.
 """
 
 from kstore._native.batches.batch import RecordBatch
@@ -9,7 +9,8 @@ from kstore._native.batches.record import Record
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.records import NEWEST_METADATA_VERSION, ImageBuilder
 from kstore.errors import ConfigError, CorruptRecordError, KafkaError
-from kstore.protocol.messages.control_records import VotersRecord, decode_control_record
+from kstore.model import TopicPartition
+from kstore.protocol.messages.control_records import KRaftVersionRecord, VotersRecord, decode_control_record
 from kstore.protocol.messages.metadata_records import decode_record
 
 # Control record types (ControlRecordType.java).
@@ -21,9 +22,9 @@ MAX_BATCH_BYTES = 8 * 1024 * 1024
 
 
 class MetadataReplay:
-    """The records read so far. `source` is the name for error messages."""
+    """The records read so far. `source` is the name for error messages. `node_id` is None for an observer."""
 
-    def __init__(self, source: str, *, node_id: int) -> None:
+    def __init__(self, source: str, *, node_id: int | None) -> None:
         self.source = source
         self._node_id = node_id
         self._builder = ImageBuilder(ClusterImage())
@@ -39,6 +40,18 @@ class MetadataReplay:
 
     def image(self) -> ClusterImage:
         return self._builder.build(offset=self.offset, epoch=self.epoch)
+
+    def take_image(self) -> tuple[ClusterImage, set[TopicPartition]]:
+        """An image that later batches leave unchanged, and the partitions that differ from the last such image."""
+        assert not self.in_transaction
+        image, changed = self.image(), self._builder.changed_partitions
+        self._builder = ImageBuilder(image)
+        return image, changed
+
+    @property
+    def kraft_version(self) -> int:
+        record = decode_control_record(*self.control[KRAFT_VERSION]) if KRAFT_VERSION in self.control else None
+        return record.kraft_version if isinstance(record, KRaftVersionRecord) else 0
 
     def batch(self, batch: RecordBatch) -> None:
         """Applies the records of one batch. Raises CorruptRecordError, UnsupportedVersionError, ConfigError."""
@@ -80,7 +93,7 @@ class MetadataReplay:
 
     def check_voters(self, voters: list[int] | tuple[int, ...]) -> None:
         """Raises ConfigError for a cluster with other controllers than this node."""
-        if voters and list(voters) != [self._node_id]:
+        if voters and self._node_id is not None and list(voters) != [self._node_id]:
             shown = ", ".join(map(str, voters))
             raise ConfigError(
                 f"{self.source} has the voters {shown}; kstore is node {self._node_id} and the only voter"

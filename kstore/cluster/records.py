@@ -6,9 +6,9 @@ epoch (PartitionRegistration.merge). Records between BeginTransaction and EndTra
 all after AbortTransaction (KIP-868).
 """
 
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from enum import Enum, auto
-from typing import Any, TypeAlias
+from typing import Any, Generic, TypeAlias, TypeVar
 
 from kstore.cluster.image import (
     METADATA_VERSION,
@@ -19,6 +19,7 @@ from kstore.cluster.image import (
 )
 from kstore.cluster.stored_config import exact_value, is_portable, make_portable
 from kstore.errors import CorruptRecordError, InvalidRequestError
+from kstore.model import TopicPartition
 from kstore.protocol.messages import metadata_records as kinds
 from kstore.protocol.messages.metadata_records import decode_record, encode_record
 from kstore.protocol.schema import Message, MessageKind, MessageStruct
@@ -62,26 +63,44 @@ def encode_at_level(message: Message, metadata_version: int) -> bytes:
         raise InvalidRequestError(f"{type(message).__name__}: {error}") from error
 
 
+Key = TypeVar("Key")
+Value = TypeVar("Value")
+
+
+class _Table(Generic[Key, Value]):
+    """A mapping of the previous image, which is copied at its first change. So its identity shows a change."""
+
+    def __init__(self, previous: Mapping[Key, Value]) -> None:
+        self.now = previous
+        self._copy: dict[Key, Value] | None = None
+
+    def own(self) -> dict[Key, Value]:
+        if self._copy is None:
+            self.now = self._copy = dict(self.now)
+        return self._copy
+
+
 class ImageBuilder:
     """Builds the next image. The previous one stays unchanged."""
 
     def __init__(self, image: ClusterImage) -> None:
         self._start(image)
+        # Created, changed or deleted.
+        self.changed_partitions: set[TopicPartition] = set()
         self._before_transaction: ClusterImage | None = None
 
     def _start(self, image: ClusterImage) -> None:
         self._base = image
-        self._topics = dict(image.topics)
-        self._topic_names = dict(image.topic_names)
-        self._configs = dict(image.configs)
-        self._features = dict(image.features)
-        self._kept = dict(image.kept)
+        self._topics = _Table(image.topics)
+        self._topic_names = _Table(image.topic_names)
+        self._configs = _Table(image.configs)
+        self._features = _Table(image.features)
+        self._kept = _Table(image.kept)
         self._next_producer_id = image.next_producer_id
         self._nonportable_configs = set(image.nonportable_configs)
         # Topics and configurations that this builder has copied and may change.
         self._own_topics: dict[bytes, dict[int, PartitionImage]] = {}
         self._own_configs: dict[tuple[int, str], dict[str, str]] = {}
-        self._configs_changed = False
 
     @property
     def in_transaction(self) -> bool:
@@ -89,7 +108,7 @@ class ImageBuilder:
 
     @property
     def metadata_version(self) -> int:
-        return self._features.get(METADATA_VERSION, 0)
+        return self._features.now.get(METADATA_VERSION, 0)
 
     def build(self, *, offset: int, epoch: int) -> ClusterImage:
         """The image up to the record at `offset`, without the records of an open transaction."""
@@ -102,13 +121,12 @@ class ImageBuilder:
         return ClusterImage(
             base.offset,
             base.epoch,
-            self._topics,
-            self._topic_names,
-            # Reuse the old object if no configuration has changed, so that its identity shows this.
-            self._configs if self._configs_changed else base.configs,
-            self._features,
+            self._topics.now,
+            self._topic_names.now,
+            self._configs.now,
+            self._features.now,
             self._next_producer_id,
-            self._kept,
+            self._kept.now,
             nonportable_configs=frozenset(self._nonportable_configs),
         )
 
@@ -121,27 +139,28 @@ class ImageBuilder:
         effect(self, message, value)
 
     def _topic(self, message: kinds.TopicRecord, value: object) -> None:
-        if message.name in self._topics:
-            self._forget_topic(self._topics[message.name].id)
+        if message.name in self._topics.now:
+            self._forget_topic(self._topics.now[message.name].id)
         partitions: dict[int, PartitionImage] = {}
         self._own_topics[message.topic_id] = partitions
-        self._topics[message.name] = TopicImage(message.name, message.topic_id, partitions)
-        self._topic_names[message.topic_id] = message.name
+        self._topics.own()[message.name] = TopicImage(message.name, message.topic_id, partitions)
+        self._topic_names.own()[message.topic_id] = message.name
 
     def _remove_topic(self, message: kinds.RemoveTopicRecord, value: object) -> None:
         self._forget_topic(message.topic_id)
 
     def _forget_topic(self, topic_id: bytes) -> None:
         name = self._name_of(topic_id)
-        del self._topic_names[topic_id], self._topics[name]
+        self._note_changed(name, self._topics.now[name].partitions)
+        del self._topic_names.own()[topic_id], self._topics.own()[name]
         self._own_topics.pop(topic_id, None)
-        if self._configs.pop((TOPIC_RESOURCE, name), None) is not None:
-            self._configs_changed = True
+        if (TOPIC_RESOURCE, name) in self._configs.now:
+            del self._configs.own()[TOPIC_RESOURCE, name]
         self._own_configs.pop((TOPIC_RESOURCE, name), None)
         self._nonportable_configs = {each for each in self._nonportable_configs if each[:2] != (TOPIC_RESOURCE, name)}
 
     def _name_of(self, topic_id: bytes) -> str:
-        name = self._topic_names.get(topic_id)
+        name = self._topic_names.now.get(topic_id)
         if name is None:
             raise CorruptRecordError(f"topic id {topic_id.hex()} is unknown")
         return name
@@ -151,12 +170,13 @@ class ImageBuilder:
         partitions = self._own_topics.get(topic_id)
         if partitions is None:
             name = self._name_of(topic_id)
-            topic = self._topics[name]
+            topic = self._topics.now[name]
             partitions = self._own_topics[topic_id] = dict(topic.partitions)
-            self._topics[name] = TopicImage(name, topic_id, partitions)
+            self._topics.own()[name] = TopicImage(name, topic_id, partitions)
         return partitions
 
     def _partition(self, message: kinds.PartitionRecord, value: object) -> None:
+        self._note_changed(self._name_of(message.topic_id), [message.partition_id])
         self._partitions(message.topic_id)[message.partition_id] = PartitionImage(
             replicas=tuple(message.replicas),
             isr=tuple(message.isr),
@@ -175,7 +195,7 @@ class ImageBuilder:
         partitions = self._partitions(message.topic_id)
         before = partitions.get(message.partition_id)
         if before is None:
-            name = self._topic_names[message.topic_id]
+            name = self._topic_names.now[message.topic_id]
             raise CorruptRecordError(f"topic {name} has no partition {message.partition_id} to change")
         changed: dict[str, Any] = {"partition_epoch": before.partition_epoch + 1}
         if message.leader != NO_LEADER_CHANGE:
@@ -186,6 +206,10 @@ class ImageBuilder:
             if (members := getattr(message, field)) is not None:
                 changed[field] = tuple(members)
         partitions[message.partition_id] = before._replace(**changed)
+        self._note_changed(self._name_of(message.topic_id), [message.partition_id])
+
+    def _note_changed(self, name: str, indexes: Iterable[int]) -> None:
+        self.changed_partitions.update(TopicPartition(name, index) for index in indexes)
 
     def _config(self, message: kinds.ConfigRecord, value: object) -> None:
         resource = (message.resource_type, message.resource_name)
@@ -193,37 +217,41 @@ class ImageBuilder:
             self._nonportable_configs.discard((*resource, message.name))
         else:
             self._nonportable_configs.add((*resource, message.name))
-        self._configs_changed = True
         config = self._own_configs.get(resource)
         if config is None:
-            config = self._own_configs[resource] = dict(self._configs.get(resource, {}))
+            config = self._own_configs[resource] = dict(self._configs.now.get(resource, {}))
         exact = exact_value(message)
         if exact is None:
             config.pop(message.name, None)
         else:
             config[message.name] = exact
         if config:
-            self._configs[resource] = config
+            self._configs.own()[resource] = config
         else:
-            self._configs.pop(resource, None)
+            self._configs.own().pop(resource, None)
 
     def _feature(self, message: kinds.FeatureLevelRecord, value: object) -> None:
         if message.feature_level == 0:
-            self._features.pop(message.name, None)
+            self._features.own().pop(message.name, None)
         else:
-            self._features[message.name] = message.feature_level
+            self._features.own()[message.name] = message.feature_level
 
     def _producer_ids(self, message: kinds.ProducerIdsRecord, value: object) -> None:
         self._next_producer_id = message.next_producer_id
 
     def _clear_elr(self, message: kinds.ClearElrRecord, value: object) -> None:
-        names = [message.topic_name] if message.topic_name else list(self._topics)
+        names = [message.topic_name] if message.topic_name else list(self._topics.now)
         for name in names:
-            if name not in self._topics:
+            if name not in self._topics.now:
                 raise CorruptRecordError(f"the topic {name} does not exist, so its eligible leaders cannot be cleared")
-            partitions = self._partitions(self._topics[name].id)
+            partitions = self._partitions(self._topics.now[name].id)
             for index, partition in partitions.items():
-                partitions[index] = partition._replace(eligible_leader_replicas=(), last_known_elr=())
+                if partition.eligible_leader_replicas or partition.last_known_elr:
+                    epoch = partition.partition_epoch + 1  # as in the controller (PartitionRegistration.merge)
+                    partitions[index] = partition._replace(
+                        eligible_leader_replicas=(), last_known_elr=(), partition_epoch=epoch
+                    )
+                    self._note_changed(name, [index])
 
     def _begin(self, message: Message, value: object) -> None:
         if self._before_transaction is not None:
@@ -250,11 +278,11 @@ class ImageBuilder:
         entity_of, effect = KEPT[message.api_key]
         entity = entity_of(message)
         if effect is KeptEffect.REMOVES or (effect is KeptEffect.REPLACES and getattr(message, "remove", False)):
-            self._kept.pop(entity, None)
+            self._kept.own().pop(entity, None)
             return
         assert value is not None, f"{type(message).__name__} is only kept as it was written"
-        before = self._kept.get(entity, ()) if effect is KeptEffect.ADDS else ()
-        self._kept[entity] = (*before, bytes(value))
+        before = self._kept.now.get(entity, ()) if effect is KeptEffect.ADDS else ()
+        self._kept.own()[entity] = (*before, bytes(value))
 
 
 CHANGED_LISTS = (

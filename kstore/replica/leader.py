@@ -215,6 +215,28 @@ class Leader(LeaderCore):
         self.partition_epoch = partition_epoch
         return self.advance_high_watermark()
 
+    def on_metadata(self, replicas: tuple[int, ...], isr: frozenset[int], partition_epoch: int) -> tuple[Effect, ...]:
+        """Takes over a state of the same leader epoch from a KRaft controller.
+
+        A newer partition epoch settles a pending proposal, because the controller accepts none of an older one. The
+        same epoch is known from the response to a proposal, which does not name the replicas.
+        """
+        if partition_epoch < self.partition_epoch:
+            return NO_EFFECTS
+        if partition_epoch > self.partition_epoch:
+            for removed in (self.isr - isr) & self.followers.keys():
+                # The controller also removes a follower that is alive and was caught up, after a failure of its disk.
+                self.followers[removed].start_epoch(
+                    end_offset=self.log.log_end_offset, is_in_sync=False, is_new_leader=False, monotonic_ms=0
+                )
+            self.isr_state, self.partition_epoch = Committed(isr), partition_epoch
+        self.replicas = replicas
+        for removed in self.followers.keys() - set(replicas):
+            del self.followers[removed], self.remote_end_offsets[removed]
+        for added in set(replicas) - self.followers.keys() - {self.broker_id}:
+            self.followers[added], self.remote_end_offsets[added] = ReplicaState(), -1
+        return self.advance_high_watermark()
+
     def on_isr_refused(self, error_code: int, proposal: IsrProposed) -> tuple[Effect, ...]:
         """Handles a refused ISR proposal.
 

@@ -107,10 +107,12 @@ class App:
         with contextlib.ExitStack() as undo:
             self.logs = open_logs(self.config)
             undo.callback(self.logs.close_handles)
-            context.backend = choose_backend(context, boot_id=self._boot_id, zookeeper=self._zookeeper)
+            context.backend = choose_backend(
+                context, boot_id=self._boot_id, zookeeper=self._zookeeper, on_failure=self.fail
+            )
             image = await context.backend.open(self.logs, undo)
             with loading or contextlib.nullcontext():
-                self._load(context, image, now_ms)
+                await self._load(context, image, now_ms)
             for check in space_checks(context):
                 check.run()
                 check.complete()
@@ -132,7 +134,7 @@ class App:
         self.tasks = Tasks(context, self.listeners, self.fail)
         self.tasks.start()
 
-    def _load(self, context: Context, image: ClusterImage, now_ms: int) -> None:
+    async def _load(self, context: Context, image: ClusterImage, now_ms: int) -> None:
         loop = context.loop
         context.cluster_id, context.node_id = self.logs.cluster_id or "", self.logs.node_id
         self.config = self.config.with_node_id(context.node_id)
@@ -143,10 +145,9 @@ class App:
             from kstore.server.authentication.secured_listeners import SecuredListeners
 
             context.secured_listeners = SecuredListeners(context.config, self.clock, os.environ)
-        self.logs.load_all(
-            now_ms,
-            lambda topic: log_config(context.config, image.topic_config(topic)),
-            context.backend.stray_check(),
+        config, is_stray = context.config, context.backend.stray_check()
+        await context.backend.load_logs(
+            lambda: self.logs.load_all(now_ms, lambda topic: log_config(config, image.topic_config(topic)), is_stray)
         )
         context.replicas = ReplicaManager(self.logs, broker_id=context.node_id)
         context.replicas.lag_time_max_ms = self.config.replica_lag_time_max_ms

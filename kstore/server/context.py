@@ -24,3 +24,10 @@ class Context(CoreContext):
     quotas: ClientQuotas
     transactions: "TransactionCoordinator"
     users: UserStore
+
+    @property
+    def consumer_protocol_switch(self) -> str | None:
+        """The setting that turns the consumer protocol on, or None if it is on."""
+        if self.config.has_consumer_protocol:
+            return self.backend.consumer_protocol_switch
+        return "group.coordinator.rebalance.protocols=classic,consumer on all brokers"

@@ -17,10 +17,12 @@ from pathlib import Path
 from tests.chaos.cluster import KAFKA, KSTORE, Cluster
 from tests.chaos.disk import why_disks_cannot_fail
 from tests.chaos.history import History
+from tests.chaos.kraft_cluster import KraftCluster
 from tests.chaos.load import JavaProducer, Where, Worker
 from tests.chaos.random_faults import RandomFaults
 from tests.chaos.story import Report, Story, counted, full_load, transactional_load
 from tests.chaos.transactional_load import JavaTransactions
+from tests.chaos.zookeeper_cluster import ZooKeeperCluster
 
 PARTITIONS = 3
 HISTORIES_OF_A_CLUSTER = 4
@@ -33,7 +35,8 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--seed", type=int, default=None, help="one of a run before")
     parser.add_argument("--history", type=int, default=0, help="begin with this history of the seed")
     parser.add_argument("--seconds", type=float, default=60, help="how long the faults of one history last")
-    parser.add_argument("--kafka", action="store_true", help="one of the three is an Apache Kafka 3.9.1 broker")
+    parser.add_argument("--kafka", action="store_true", help="one of the three is an Apache Kafka broker")
+    parser.add_argument("--kraft", action="store_true", help="KRaft controllers of Kafka 4.3 in place of ZooKeeper")
     parser.add_argument("--directory", type=Path, default=None, help="where clusters live; kept after a failure")
     options = parser.parse_args(arguments)
     seed = random.SystemRandom().randrange(1 << 31) if options.seed is None else options.seed
@@ -83,10 +86,10 @@ class Chaos:
         can_fail = why_disks_cannot_fail() is None
         kinds = [KSTORE, KSTORE, KAFKA if self.options.kafka else KSTORE]
         disks = rng.choice((1, 2))
-        zookeepers = rng.choice((1, 1, 3))
-        self.say(f"a cluster of {', '.join(kinds)} with {disks} disks each, on {zookeepers} of ZooKeeper")
-        made = Cluster(directory, kinds=kinds, disks=disks, zookeepers=zookeepers, failing_disks=can_fail)
-        with made as cluster:
+        voters = 3 if self.options.kraft else rng.choice((1, 1, 3))
+        self.say(f"a cluster of {', '.join(kinds)} with {disks} disks each, and {voters} voters")
+        kind = KraftCluster if self.options.kraft else ZooKeeperCluster
+        with kind(directory, kinds=kinds, disks=disks, voters=voters, failing_disks=can_fail) as cluster:
             number = first
             while number < first + HISTORIES_OF_A_CLUSTER and (self.left_s > 0 or number == first):
                 self._history(cluster, number, directory)
@@ -110,7 +113,9 @@ class Chaos:
         self.say(f"history {number}{java}")
         story = Story(cluster, topic, partitions=PARTITIONS, load=load)
         seed = f"{self.seed} history {number}"
-        faults = RandomFaults(topic, PARTITIONS, seed=seed, disks_fail=cluster.failing_disks, say=self.say)
+        faults = RandomFaults(
+            topic, PARTITIONS, seed=seed, disks_fail=cluster.failing_disks, kraft=self.options.kraft, say=self.say
+        )
         transactions = Story(cluster, f"{topic}-transactions", partitions=PARTITIONS, load=load_transactions)
         with story, transactions:
             faults.run(cluster, min(self.options.seconds, max(20.0, self.left_s)))

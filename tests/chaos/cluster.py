@@ -1,19 +1,18 @@
-"""Three brokers and ZooKeeper, connected by a network that can be cut.
+"""Three brokers and their voters, which are ZooKeeper servers or KRaft controllers, on a network that can be cut.
 
-    with Cluster(directory) as cluster:                    # three kstore brokers
+    with ZooKeeperCluster(directory) as cluster:           # three kstore brokers
         cluster.bootstrap                                  # for clients, over the network
-        cluster.controller(), cluster.leader("orders", 0)  # as ZooKeeper says
+        cluster.controller(), cluster.leader("orders", 0)  # as the voters say
         cluster.network.cut("1", "2")
         cluster.brokers[1].server.kill()
 
 Each broker has a listener for clients and one for brokers, and advertises a door for each: a port of the network that
 relays to the listener. At the inter-broker door, the network finds out which process has connected. Each broker has its
-own doors to ZooKeeper.
+own doors to the voters.
 """
 
-import json
-import struct
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -22,9 +21,6 @@ from typing import Any, NamedTuple, Self, TypeVar
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from kazoo.client import KazooClient
-from kazoo.exceptions import KazooException, NoNodeError
-from kazoo.handlers.threading import KazooTimeoutError
 
 from tests.chaos.disk import Disk, environment_of
 from tests.chaos.end_requests import EndRequestWatcher
@@ -32,21 +28,20 @@ from tests.chaos.history import EndRequest
 from tests.chaos.network import Network
 from tests.judge import log_file
 from tests.judge.java import JudgeError, free_port
-from tests.judge.kafka import KafkaBroker, ZooKeeper, zookeeper_ensemble
+from tests.judge.kafka import KafkaBroker, ZooKeeper
+from tests.judge.kraft import Controller
 from tests.judge.kstore import KstoreServer
 
 Value = TypeVar("Value")
 Server = KstoreServer | KafkaBroker
+Voter = ZooKeeper | Controller
 
 KSTORE, KAFKA = "kstore", "kafka"
-CLIENTS, ZOOKEEPER = "clients", "zookeeper"
+CLIENTS, VOTERS = "clients", "voters"
 GROUPS_TOPIC, TRANSACTIONS_TOPIC = "__consumer_offsets", "__transaction_state"
 
 # Timeouts are short and segments are small, so that failures are detected in seconds and segments roll.
 SETTINGS = {
-    "zookeeper.session.timeout.ms": "4000",
-    "zookeeper.connection.timeout.ms": "20000",
-    "controlled.shutdown.retry.backoff.ms": "500",
     "replica.lag.time.max.ms": "4000",
     "replica.fetch.backoff.ms": "100",
     "replica.fetch.wait.max.ms": "200",
@@ -94,7 +89,7 @@ class Broker:
 
 
 class State(NamedTuple):
-    """The state of a partition in ZooKeeper."""
+    """The state of a partition, as the voters have stored it."""
 
     leader: int
     isr: frozenset[int]
@@ -102,38 +97,36 @@ class State(NamedTuple):
 
 
 class UnknownError(Exception):
-    """ZooKeeper gives no answer."""
+    """The voters give no answer."""
 
 
-class Cluster:
+class Cluster(ABC):
     def __init__(
         self,
         directory: Path,
+        voters: Sequence[Voter],
         *,
         kinds: Sequence[str] = (KSTORE, KSTORE, KSTORE),
-        zookeepers: int = 1,
         disks: int = 1,
         failing_disks: bool = False,
         overrides: Mapping[str, str] | None = None,
     ) -> None:
         """`kinds` has the kind of each broker, from id 1 on. With `failing_disks`, their disks can be made to fail."""
         self.directory = directory
+        self.voters = voters
         self.overrides = dict(overrides or {})
         self.failing_disks = failing_disks
         # Brokers that were stopped on purpose. `check_alive` reports any other broker that has exited.
         self.down: set[int] = set()
-        alone = [ZooKeeper(directory / "zookeeper")]
-        self.zookeepers = alone if zookeepers == 1 else zookeeper_ensemble(directory / "zookeeper", zookeepers)
         self.brokers = {
             number: Broker(number, directory / f"broker-{number}", disks) for number in range(1, len(kinds) + 1)
         }
         self.network = Network(self._pids)
         self.end_requests: list[EndRequest] = []
-        self._zookeeper_doors: dict[int, str] = {}
+        self.voter_doors: dict[int, list[int]] = {}
         for broker, kind in zip(self.brokers.values(), kinds, strict=True):
             self._open_doors(broker)
             broker.server = self.new_server(broker, kind)
-        self._znodes = KazooClient(",".join(each.connect for each in self.zookeepers), timeout=10)
 
     # --- setup ---
 
@@ -148,21 +141,25 @@ class Cluster:
             broker.name, broker.clients_port, source=CLIENTS, watch=lambda: EndRequestWatcher(self.end_requests)
         )
         broker.brokers_door = self.network.door(broker.name, broker.brokers_port)
-        doors = [self.network.door(ZOOKEEPER, each.port, source=broker.name) for each in self.zookeepers]
-        self._zookeeper_doors[broker.id] = ",".join(f"127.0.0.1:{door}" for door in doors)
+        self.voter_doors[broker.id] = [self.network.door(VOTERS, each.port, source=broker.name) for each in self.voters]
+
+    @abstractmethod
+    def membership(self, broker: Broker) -> dict[str, str]:
+        """The settings that name the broker and its voters."""
+
+    @abstractmethod
+    def new_kafka(self, broker: Broker, **options: Any) -> KafkaBroker: ...
 
     def settings(self, broker: Broker) -> dict[str, str]:
         listeners = f"CLIENTS://127.0.0.1:{broker.clients_port},BROKERS://127.0.0.1:{broker.brokers_port}"
         advertised = f"CLIENTS://127.0.0.1:{broker.clients_door},BROKERS://127.0.0.1:{broker.brokers_door}"
         own = {
-            "broker.id": str(broker.id),
             "broker.rack": broker.rack,
-            "zookeeper.connect": self._zookeeper_doors[broker.id],
             "listeners": listeners,
             "advertised.listeners": advertised,
             "log.dirs": ",".join(str(disk.directory) for disk in broker.disks),
         }
-        return SETTINGS | own | self.overrides
+        return SETTINGS | self.membership(broker) | own | self.overrides
 
     def new_server(self, broker: Broker, kind: str) -> Server:
         """Creates a server of this kind for the broker, without starting it."""
@@ -176,23 +173,18 @@ class Cluster:
                 overrides=self.settings(broker),
                 environment=environment,
             )
-        return KafkaBroker(
-            "3.9.1",
-            broker.disks[0].directory,
-            port=broker.clients_port,
-            zookeeper=self.zookeepers[0],
-            node_id=broker.id,
-            overrides=self.settings(broker),
-            heap="256m",
-            environment=environment,
+        return self.new_kafka(
+            broker, port=broker.clients_port, overrides=self.settings(broker), heap="256m", environment=environment
         )
 
+    def start_voters(self) -> None:
+        for voter in self.voters:
+            voter.spawn_only()
+        for voter in self.voters:
+            voter.wait_until_ready()
+
     def start(self) -> None:
-        for zookeeper in self.zookeepers:
-            zookeeper.spawn_only()
-        for zookeeper in self.zookeepers:
-            zookeeper.wait_until_ready()
-        self._znodes.start(20)
+        self.start_voters()
         with ThreadPoolExecutor(len(self.brokers)) as pool:
             list(pool.map(lambda broker: broker.server.start(), self.brokers.values()))
         eventually(self.registered, wanted=lambda found: found == set(self.brokers), what="all are registered")
@@ -201,10 +193,8 @@ class Cluster:
         """Kills all processes that still run."""
         for broker in self.brokers.values():
             broker.server.kill()
-        self._znodes.stop()
-        self._znodes.close()
-        for zookeeper in self.zookeepers:
-            zookeeper.kill()
+        for voter in self.voters:
+            voter.kill()
         self.network.close()
 
     def __enter__(self) -> Self:
@@ -253,48 +243,24 @@ class Cluster:
             if broker.id not in self.down and not broker.server.is_running:
                 raise JudgeError(f"broker {broker.id} ended by itself\n{broker.server.log_tail()}")
 
-    # --- state in ZooKeeper ---
+    # --- what the voters have stored; these raise UnknownError if that cannot be read ---
 
-    def znode(self, path: str) -> Any:
-        """Returns the JSON of a znode, or None if it does not exist. Raises UnknownError without a response."""
-        try:
-            return json.loads(self._znodes.get_async(path).get(timeout=5)[0])
-        except NoNodeError:
-            return None
-        except (KazooException, KazooTimeoutError) as error:
-            raise UnknownError(f"{path}: {error!r}") from None
-
-    def children(self, path: str) -> list[str]:
-        try:
-            found: list[str] = self._znodes.get_children_async(path).get(timeout=5)
-        except NoNodeError:
-            return []
-        except (KazooException, KazooTimeoutError) as error:
-            raise UnknownError(f"{path}: {error!r}") from None
-        return found
-
-    def delete(self, path: str) -> None:
-        try:
-            self._znodes.delete_async(path).get(timeout=5)
-        except NoNodeError:
-            return
-        except (KazooException, KazooTimeoutError) as error:
-            raise UnknownError(f"{path}: {error!r}") from None
-
+    @abstractmethod
     def registered(self) -> set[int]:
-        return {int(name) for name in self.children("/brokers/ids")}
+        """The brokers that count as alive."""
 
+    @abstractmethod
     def controller(self) -> int | None:
-        found = self.znode("/controller")
-        return None if found is None else int(found["brokerid"])
+        """The broker that is the controller, if there is one."""
 
-    def state(self, topic: str, partition: int = 0) -> State | None:
-        found = self.znode(f"/brokers/topics/{topic}/partitions/{partition}/state")
-        return None if found is None else State(found["leader"], frozenset(found["isr"]), found["leader_epoch"])
+    @abstractmethod
+    def topics(self) -> list[str]: ...
 
-    def replicas(self, topic: str) -> dict[int, list[int]]:
-        found = self.znode(f"/brokers/topics/{topic}")
-        return {} if found is None else {int(index): each for index, each in found["partitions"].items()}
+    @abstractmethod
+    def state(self, topic: str, partition: int = 0) -> State | None: ...
+
+    @abstractmethod
+    def replicas(self, topic: str) -> dict[int, list[int]]: ...
 
     def leader(self, topic: str, partition: int = 0) -> int | None:
         """The id of the leader, or None if the partition has none."""
@@ -317,7 +283,7 @@ class Cluster:
     def out_of_sync(self) -> list[str]:
         """The partitions that have no leader, or replicas that are not in sync."""
         found = []
-        for topic in self.children("/brokers/topics"):
+        for topic in self.topics():
             for partition, replicas in self.replicas(topic).items():
                 state = self.state(topic, partition)
                 if state is None or state.leader < 0 or state.isr != frozenset(replicas):
@@ -331,29 +297,6 @@ class Cluster:
             timeout=timeout,
             what="every replica is in sync, nobody is missing",
         )
-
-    def end_session(self, number: int) -> bool:
-        """Closes a broker's ZooKeeper session from outside. Returns False if the broker has none.
-
-        Any client with a session's id and password can take the session over and close it. The password is derived from
-        the id (ZooKeeperServer.generatePasswd).
-        """
-        try:
-            _, stat = self._znodes.get_async(f"/brokers/ids/{number}").get(timeout=5)
-        except NoNodeError:
-            return False
-        except (KazooException, KazooTimeoutError) as error:
-            raise UnknownError(repr(error)) from None
-        session = stat.ephemeralOwner
-        client = KazooClient(self._znodes_hosts, timeout=4, client_id=(session, session_password(session)))
-        client.start(10)
-        client.stop()
-        client.close()
-        return True
-
-    @property
-    def _znodes_hosts(self) -> str:
-        return ",".join(each.connect for each in self.zookeepers if each.is_running)
 
     # --- client operations ---
 
@@ -457,7 +400,7 @@ def eventually(
     what: str = "",
     shown: Callable[[Value], Any] = lambda found: found,
 ) -> Value:
-    """Polls `ask` until its result is `wanted`, and returns it. An unreachable ZooKeeper counts as not yet."""
+    """Polls `ask` until its result is `wanted`, and returns it. An UnknownError counts as not yet."""
     deadline = time.monotonic() + timeout
     last = "nothing"
     while True:
@@ -470,14 +413,3 @@ def eventually(
             last = str(error)
         assert time.monotonic() < deadline, f"not within {timeout:.0f} s: {what}; it is {last}"
         time.sleep(0.1)
-
-
-def session_password(session: int) -> bytes:
-    """The password of a ZooKeeper session, which comes from java.util.Random seeded with the session id."""
-    mask = (1 << 48) - 1
-    seed = (session ^ 0xB3415C00 ^ 0x5DEECE66D) & mask
-    password = b""
-    for _ in range(4):
-        seed = (seed * 0x5DEECE66D + 0xB) & mask
-        password += struct.pack("<I", (seed >> 16) & 0xFFFFFFFF)
-    return password

@@ -8,15 +8,16 @@ from pathlib import Path
 import pytest
 
 from tests.chaos.cluster import Cluster, StartCluster
+from tests.chaos.zookeeper_cluster import ZooKeeperCluster
 
 
 @pytest.fixture
 def start_cluster(tmp_path: Path) -> Iterator[StartCluster]:
-    """`start_cluster(**options)` starts a `Cluster`. Its processes are killed after the test."""
+    """`start_cluster(**options)` starts a `ZooKeeperCluster`. Its processes are killed after the test."""
     with ExitStack() as stack:
 
         def start(**options: object) -> Cluster:
-            return stack.enter_context(Cluster(tmp_path, **options))  # type: ignore[arg-type]
+            return stack.enter_context(ZooKeeperCluster(tmp_path, **options))  # type: ignore[arg-type]
 
         yield start
     # Unreferenced clients keep reconnecting until they are collected, and later tests count descriptors.

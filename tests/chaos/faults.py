@@ -4,8 +4,8 @@
     with happening(fault, cluster):
         ...
 
-A fault picks its broker when it begins: a `Target` returns the current controller, leader or coordinator. If ZooKeeper
-names none, a fallback target is used.
+A fault picks its broker when it begins: a `Target` returns the current controller, leader or coordinator. If the voters
+name none, a fallback target is used.
 """
 
 import contextlib
@@ -17,7 +17,9 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Protocol
 
-from tests.chaos.cluster import CLIENTS, ZOOKEEPER, Cluster, UnknownError, eventually
+from tests.chaos.cluster import CLIENTS, VOTERS, Cluster, UnknownError, Voter, eventually
+from tests.chaos.kraft_cluster import KraftCluster
+from tests.chaos.zookeeper_cluster import ZooKeeperCluster
 
 Target = Callable[[Cluster], int]
 
@@ -188,7 +190,7 @@ BOTH, ONE_WAY, RESET = "both ways", "one way", "torn"
 
 
 class Cut(OnBroker):
-    """Cuts the network between a broker and another broker, ZooKeeper, or all clients."""
+    """Cuts the network between a broker and another broker, the voters, or all clients."""
 
     def __init__(self, target: Target, other: Target | str, how: str = BOTH) -> None:
         super().__init__(target)
@@ -211,14 +213,14 @@ class Cut(OnBroker):
 
 
 class Isolate(OnBroker):
-    """Cuts a broker off from all other brokers and from ZooKeeper. Clients can still reach it."""
+    """Cuts a broker off from all other brokers and from the voters. Clients can still reach it."""
 
     def __init__(self, target: Target, how: str = BOTH) -> None:
         super().__init__(target)
         self.how = how
 
     def others(self, cluster: Cluster) -> list[str]:
-        return [each.name for each in cluster.brokers.values() if each.id != self.struck] + [ZOOKEEPER]
+        return [each.name for each in cluster.brokers.values() if each.id != self.struck] + [VOTERS]
 
     def begin(self, cluster: Cluster) -> str:
         name = str(self.choose(cluster))
@@ -242,7 +244,7 @@ def cut(cluster: Cluster, one: str, other: str, how: str) -> None:
 
 
 class Slow:
-    """Adds `delay_s` in each direction between brokers and to ZooKeeper, and optionally to clients."""
+    """Adds `delay_s` in each direction between brokers and to the voters, and optionally to clients."""
 
     def __init__(self, delay_s: float, *, clients: bool = False) -> None:
         self.delay_s = delay_s
@@ -253,7 +255,7 @@ class Slow:
         for index, one in enumerate(names):
             for other in names[index + 1 :]:
                 yield one, other
-            yield one, ZOOKEEPER
+            yield one, VOTERS
             if self.clients:
                 yield CLIENTS, one
 
@@ -267,33 +269,45 @@ class Slow:
             cluster.network.slow(*pair, 0)
 
 
-# --- ZooKeeper ---
+# --- the voters ---
 
 
-class ZooKeeperAway:
-    """Stops, kills or pauses all ZooKeeper servers. `end` brings them back."""
+class VotersAway:
+    """Stops, kills or pauses all voters. `end` brings them back."""
 
     def __init__(self, how: str = "stopped") -> None:
         self.how = how
 
+    def choose(self, cluster: Cluster) -> Sequence[Voter]:
+        return cluster.voters
+
     def begin(self, cluster: Cluster) -> str:
-        for server in cluster.zookeepers:
+        struck = [each for each in self.choose(cluster) if each.is_running]
+        for server in struck:
             if self.how == "paused":
                 server.signal(signal.SIGSTOP)
             elif self.how == "killed":
                 server.kill()
             else:
                 server.stop()
-        return f"ZooKeeper {self.how}"
+        return f"{len(struck)} of {len(cluster.voters)} voters {self.how}"
 
     def end(self, cluster: Cluster) -> None:
-        for server in cluster.zookeepers:
-            if self.how == "paused":
+        for server in cluster.voters:
+            if server.is_running:
                 server.signal(signal.SIGCONT)
-            elif not server.is_running:
+            else:
                 server.spawn_only()
-        for server in cluster.zookeepers:
+        for server in cluster.voters:
             server.wait_until_ready()
+
+
+class ActiveControllerAway(VotersAway):
+    """Stops, kills or pauses the leader of the KRaft controllers."""
+
+    def choose(self, cluster: Cluster) -> Sequence[Voter]:
+        assert isinstance(cluster, KraftCluster)
+        return [cluster.active_controller()]
 
 
 class EndSession(OnBroker):
@@ -301,6 +315,7 @@ class EndSession(OnBroker):
 
     def begin(self, cluster: Cluster) -> str:
         number = self.choose(cluster)
+        assert isinstance(cluster, ZooKeeperCluster)
         try:
             had_one = cluster.end_session(number)
         except UnknownError:
@@ -344,7 +359,7 @@ class DiskFails(OnBroker):
 
 
 class Together:
-    """Overlapping faults. `end` repairs the network and ZooKeeper first, because brokers need them to start."""
+    """Overlapping faults. `end` repairs the network and the voters first, because brokers need them to start."""
 
     def __init__(self, faults: Sequence[Fault], between_s: float = 0) -> None:
         self.faults = faults
@@ -358,14 +373,14 @@ class Together:
         return ", and ".join(words)
 
     def end(self, cluster: Cluster) -> None:
-        for fault in sorted(self.faults, key=lambda fault: not isinstance(fault, Cut | Isolate | Slow | ZooKeeperAway)):
+        for fault in sorted(self.faults, key=lambda fault: not isinstance(fault, Cut | Isolate | Slow | VotersAway)):
             fault.end(cluster)
 
 
 def heal_everything(cluster: Cluster, timeout: float = 60) -> None:
     """Repairs all faults, and waits until every broker is registered and every replica is in sync."""
     cluster.network.heal()
-    for server in cluster.zookeepers:
+    for server in cluster.voters:
         if not server.is_running:
             server.start()
         server.signal(signal.SIGCONT)

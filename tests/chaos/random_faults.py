@@ -7,11 +7,12 @@ from collections import Counter
 from collections.abc import Callable
 from typing import NamedTuple
 
-from tests.chaos.cluster import CLIENTS, ZOOKEEPER, Cluster
+from tests.chaos.cluster import CLIENTS, VOTERS, Cluster
 from tests.chaos.faults import (
     BOTH,
     ONE_WAY,
     RESET,
+    ActiveControllerAway,
     Cut,
     DiskFails,
     EndSession,
@@ -23,7 +24,7 @@ from tests.chaos.faults import (
     Stop,
     Target,
     Together,
-    ZooKeeperAway,
+    VotersAway,
     any_broker,
     controller,
     coordinator,
@@ -44,20 +45,23 @@ class Choice(NamedTuple):
     make: Callable[[random.Random, Target], Fault]
 
 
-def choices(*, disks_fail: bool) -> dict[str, Choice]:
+def choices(*, disks_fail: bool, kraft: bool = False) -> dict[str, Choice]:
     hows = (BOTH, BOTH, ONE_WAY, RESET)
     found = {
         "kill": Choice(5, lambda rng, target: Kill(target)),
         "stop": Choice(2, lambda rng, target: Stop(target)),
         "pause": Choice(4, lambda rng, target: Pause(target)),
         "cut": Choice(3, lambda rng, target: Cut(target, any_broker(rng), rng.choice(hows))),
-        "cut from zookeeper": Choice(2, lambda rng, target: Cut(target, ZOOKEEPER, rng.choice(hows))),
+        "cut from voters": Choice(2, lambda rng, target: Cut(target, VOTERS, rng.choice(hows))),
         "cut from clients": Choice(1, lambda rng, target: Cut(target, CLIENTS, rng.choice(hows))),
         "isolate": Choice(3, lambda rng, target: Isolate(target, rng.choice(hows))),
         "slow": Choice(1, lambda rng, target: Slow(rng.choice((0.02, 0.1, 0.4)))),
-        "zookeeper away": Choice(1, lambda rng, target: ZooKeeperAway(rng.choice(("killed", "paused")))),
-        "end session": Choice(2, lambda rng, target: EndSession(target)),
+        "voters away": Choice(1, lambda rng, target: VotersAway(rng.choice(("killed", "paused")))),
     }
+    if kraft:
+        found["controller away"] = Choice(4, lambda rng, target: ActiveControllerAway(rng.choice(("killed", "paused"))))
+    else:
+        found["end session"] = Choice(2, lambda rng, target: EndSession(target))
     if disks_fail:
         found["full disk"] = Choice(1, lambda rng, target: DiskFails(target, error_number=errno.ENOSPC))
         found["broken disk"] = Choice(1, lambda rng, target: DiskFails(target, error_number=errno.EIO))
@@ -90,14 +94,21 @@ class Planned(NamedTuple):
 
 class RandomFaults:
     def __init__(
-        self, topic: str, partitions: int, *, seed: str, disks_fail: bool, say: Callable[[str], None] = print
+        self,
+        topic: str,
+        partitions: int,
+        *,
+        seed: str,
+        disks_fail: bool,
+        kraft: bool = False,
+        say: Callable[[str], None] = print,
     ) -> None:
         self.topic = topic
         self.partitions = partitions
         self.rng = random.Random(seed)
         self.say = say
         self.counts: Counter[str] = Counter()
-        self._choices = choices(disks_fail=disks_fail)
+        self._choices = choices(disks_fail=disks_fail, kraft=kraft)
 
     def plan(self) -> Planned:
         """Returns the next fault of the sequence, which depends only on the seed."""
@@ -133,7 +144,7 @@ class RandomFaults:
             self._end(cluster, planned.fault)
 
     def _end(self, cluster: Cluster, fault: Fault) -> None:
-        """Repairs a fault. A broker cannot start without ZooKeeper, so a failure heals the network and retries."""
+        """Repairs a fault. A broker cannot start without the voters, so a failure heals the network and retries."""
         try:
             fault.end(cluster)
         except JudgeError as error:

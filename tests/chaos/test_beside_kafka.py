@@ -10,6 +10,7 @@ import pytest
 from tests.chaos.cluster import KAFKA, KSTORE, Cluster, StartCluster, eventually
 from tests.chaos.faults import Kill, broker, happening
 from tests.chaos.history import History
+from tests.chaos.kafka_errors import errors_of
 from tests.chaos.load import AssignReader, GroupReader, JavaProducer, LibrdkafkaProducer, Where, Worker
 from tests.chaos.moves import Move, elect_preferred
 from tests.chaos.same_batches import assert_same_batches
@@ -22,23 +23,6 @@ pytestmark = [pytest.mark.kafka, pytest.mark.slow, pytest.mark.timeout(900)]
 
 TOPIC = "orders"
 PARTITIONS = 3
-# A Kafka broker logs these errors when other brokers stop and start, and they are harmless. OutOfOrderSequenceException
-# occurs when a broker refuses a batch because it is not the leader yet: the producer's later batches are then out of
-# order until it resends them all.
-EXPECTED_ERRORS = re.compile(
-    r"Connection to node|DisconnectException|Error sending fetch request|was disconnected before|Connection refused"
-    r"|fails to send a request to broker|NOT_LEADER_OR_FOLLOWER|NotLeaderOrFollowerException|could not be established"
-    r"|OutOfOrderSequenceException"
-)
-
-
-def errors_of(cluster: Cluster) -> list[str]:
-    """Returns the unexpected ERROR and FATAL entries in the logs of all current and former Kafka brokers."""
-    found = []
-    for log in sorted(cluster.directory.glob("broker-*/*.run/broker.log")):
-        wrong = re.findall(r"^\[[^]]*\] (?:ERROR|FATAL) .*\n.*$", log.read_text("utf-8", "replace"), re.MULTILINE)
-        found += [f"{log.parent.parent.name}: {lines}" for lines in wrong if not EXPECTED_ERRORS.search(lines)]
-    return found
 
 
 def controls(cluster: Cluster) -> str | None:

@@ -26,7 +26,7 @@ from tests.chaos.faults import (
     Slow,
     Stop,
     Target,
-    ZooKeeperAway,
+    VotersAway,
     broker,
     controller,
     happening,
@@ -35,6 +35,7 @@ from tests.chaos.faults import (
 from tests.chaos.history import History
 from tests.chaos.load import READER, AssignReader, GroupReader, JavaProducer, LibrdkafkaProducer, Where, Worker
 from tests.chaos.story import Story, full_load
+from tests.chaos.zookeeper_cluster import ZooKeeperCluster
 from tests.judge import log_file
 from tests.judge.tools import KafkaTools
 
@@ -119,8 +120,8 @@ ROUND_TRIP_FAULTS: dict[str, Callable[[], Fault]] = {
     "a broker's connections are torn": lambda: Isolate(leader_of(TOPIC), "torn"),
     "a broker sleeps": lambda: Pause(leader_of(TOPIC)),
     "everything is slow": lambda: Slow(0.05, clients=True),
-    "ZooKeeper is away": lambda: ZooKeeperAway("killed"),
-    "ZooKeeper sleeps": lambda: ZooKeeperAway("paused"),
+    "ZooKeeper is away": lambda: VotersAway("killed"),
+    "ZooKeeper sleeps": lambda: VotersAway("paused"),
 }
 
 
@@ -176,7 +177,7 @@ def test_a_directory_that_fails_costs_only_its_own_replicas(
 @pytest.mark.parametrize("leads", [False, True], ids=["follows", "leads"])
 def test_a_broker_whose_disk_is_full_goes_on_when_there_is_room_again(tmp_path: Path, leads: bool) -> None:
     """The broker hands over its leaderships and leaves the ISRs. The clients go on meanwhile."""
-    cluster = Cluster(tmp_path, overrides={"log.index.size.max.bytes": "65536"})
+    cluster = ZooKeeperCluster(tmp_path, overrides={"log.index.size.max.bytes": "65536"})
     directory = cluster.brokers[3].disks[0].directory
     replicas = [[3, 1, 2]] if leads else [[1, 2, 3], [2, 3, 1], [1, 3, 2]]
     with small_disk(directory, 64), cluster, Story(cluster, TOPIC, assignment=replicas, recovery_s=90) as story:
@@ -434,10 +435,10 @@ def test_a_compacted_topic_keeps_the_latest_of_each_key_while_brokers_are_bounce
 
 
 def test_killing_one_zookeeper_server_changes_no_leader_or_controller(start_cluster: StartCluster) -> None:
-    cluster = start_cluster(zookeepers=3)
+    cluster = start_cluster(voters=3)
     cluster.create_groups_topic()
     with Story(cluster, TOPIC, load=full_load) as story:
-        for member in cluster.zookeepers:
+        for member in cluster.voters:
             in_sync(cluster)
             before = [cluster.state(TOPIC, index) for index in range(3)], cluster.controller()
             member.kill()

@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from kstore._native.codec.client_connection import BUFFER_SIZE, MAX_OTHER
+from kstore._native.codec.follower_fetch import FollowerFetchRequest
 from kstore.client.connection import ClientConnection
 from kstore.errors import InvalidRequestError
 from kstore.protocol.headers import decode_request_header, encode_response_header
@@ -56,7 +57,7 @@ def test_oversized_response_allocates_no_buffer() -> None:
 
 def fetch_response(connection: ClientConnection, records: bytes) -> bytes:
     """Sends a fetch request and returns its response."""
-    frame = connection.request(FetchRequest(), 17)
+    frame = connection.request(FollowerFetchRequest(), 17)
     header = decode_request_header(frame, 4, len(frame))
     response = FetchResponse(
         responses=[

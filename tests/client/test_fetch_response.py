@@ -5,11 +5,11 @@ import random
 import pytest
 
 from kstore._native.codec.client_connection import BUFFER_SIZE
-from kstore._native.codec.follower_fetch import FollowerFetchResponse, decode_fetch_response
+from kstore._native.codec.follower_fetch import FollowerFetchRequest, FollowerFetchResponse, decode_fetch_response
 from kstore.client.connection import ClientConnection
 from kstore.errors import InvalidRequestError
 from kstore.protocol.headers import decode_request_header, encode_response_header
-from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
+from kstore.protocol.messages.fetch import FetchResponse
 
 
 def random_response(seed: int) -> FetchResponse:
@@ -97,7 +97,7 @@ def test_responses_in_pieces_of_any_size(piece: int) -> None:
     responses = [random_response(seed) for seed in range(30)]
     stream = b""
     for response in responses:
-        frame = connection.request(FetchRequest(replica_state=FetchRequest.ReplicaState(replica_id=1)), 17)
+        frame = connection.request(FollowerFetchRequest(), 17)
         header = decode_request_header(frame, 4, len(frame))
         body = encode_response_header(1, 17, header.correlation_id) + response.encode(17)
         stream += len(body).to_bytes(4, "big") + body

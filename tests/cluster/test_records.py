@@ -142,6 +142,9 @@ def test_eligible_leaders_are_cleared_for_one_topic_or_all() -> None:
     one = after(kinds.ClearElrRecord(topic_name="more"), image=both)
     assert one.topics["letters"].partitions[0].eligible_leader_replicas == (1,)
     assert one.topics["more"].partitions[0].eligible_leader_replicas == ()
+    before = both.topics["more"].partitions[0].partition_epoch
+    again = after(kinds.ClearElrRecord(topic_name="more"), image=one)
+    assert [each.topics["more"].partitions[0].partition_epoch for each in (one, again)] == [before + 1] * 2
     none = after(kinds.ClearElrRecord(topic_name=""), image=both)
     assert none.topics["letters"].partitions[0].eligible_leader_replicas == ()
 

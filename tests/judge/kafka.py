@@ -133,6 +133,7 @@ class KafkaBroker(ServerProcess):
         self.jvm_flags = jvm_flags
         self.log_level = log_level
         self.environment = environment
+        self.format_arguments: list[str] = []
 
     @property
     def bootstrap(self) -> str:
@@ -201,6 +202,7 @@ class KafkaBroker(ServerProcess):
         cluster_id = self.cluster_id or uuid_to_text(random_uuid())
         command = java_command(self.version, heap="256m")
         command += ["kafka.tools.StorageTool", "format", "-t", cluster_id, "-c", str(self.properties_file)]
+        command += self.format_arguments
         done = subprocess.run(command, capture_output=True, text=True, timeout=60)
         if done.returncode:
             raise JudgeError(f"format failed\n{done.stdout}\n{done.stderr}")

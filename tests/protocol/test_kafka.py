@@ -37,6 +37,7 @@ NOT_IN_39 = {
     "OffsetCommitValue": 4,
     # By the names of the APIs.
     "WriteTxnMarkers": 2,
+    "BrokerHeartbeat": 2,
     "Produce": 12,
     "Fetch": 18,
     "ListOffsets": 10,

@@ -68,14 +68,19 @@ JUDGED = {
     55: (0, 2),
     56: (2, 3),
     57: (0, 2),
+    58: (0, 0),
+    59: (0, 1),
     60: (0, 2),
     61: (0, 0),
+    62: (0, 4),
+    63: (0, 2),
     64: (0, 0),
     65: (0, 0),
     66: (0, 2),
     67: (0, 0),
     68: (0, 1),
     69: (0, 1),
+    73: (0, 0),
     74: (0, 1),
     75: (0, 0),
 }
@@ -117,14 +122,14 @@ def as_plain(value: Any) -> Any:
 def assert_same(ours: Any, theirs: Any, where: str) -> None:
     """Equal values in the same order under the same names.
 
-    kio leaves `_ms` away, and has null for a zero id.
+    kio leaves `_ms` away, writes `id_`, and has null for a zero id.
     """
     if isinstance(ours, list) and isinstance(theirs, list):
         assert len(ours) == len(theirs), where
         for one, other in zip(ours, theirs, strict=True):
             assert_same(one, other, where)
     elif isinstance(ours, tuple):
-        assert ours[0] in (theirs[0], theirs[0] + "_ms"), where
+        assert ours[0] in (theirs[0].rstrip("_"), theirs[0] + "_ms"), where
         assert_same(ours[1], theirs[1], f"{where}.{ours[0]}")
     elif theirs is None:
         assert ours in (None, bytes(16)), where

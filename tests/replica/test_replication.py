@@ -443,3 +443,30 @@ def test_records_are_flushed_before_a_new_leader_hears_of_them(one: Broker, two:
     two.follow(one, 1)
     assert as_message(two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START)) is None
     assert two.fetcher.take_unflushed() == [two.partition]
+
+
+def test_follower_that_the_controller_removes_does_not_hold_the_high_watermark(one: Broker, two: Broker) -> None:
+    one.lead(0, isr=(1, 2))
+    two.follow(one, 0)
+    two.fetch(one)
+    one.append(b"a")
+    leader = one.partition.leader
+    assert leader.on_metadata((1, 2), frozenset({1}), leader.partition_epoch + 1) == (HighWatermarkAdvanced(KEY, 1),)
+
+
+@pytest.mark.parametrize("is_response_first", [True, False])
+def test_response_and_metadata_record_settle_a_proposal_in_any_order(
+    one: Broker, two: Broker, is_response_first: bool
+) -> None:
+    one.lead(0, isr=(1,))
+    two.follow(one, 0)
+    (proposal,) = two.fetch(one)
+    leader, isr, epoch = one.partition.leader, frozenset({1, 2}), proposal.partition_epoch + 1
+    steps = [
+        lambda: leader.on_isr_confirmed(isr, leader_epoch=0, partition_epoch=epoch),
+        lambda: leader.on_metadata((1, 2), isr, epoch),
+    ]
+    for step in steps if is_response_first else reversed(steps):
+        step()
+        leader.on_metadata((1, 2), frozenset({1}), epoch - 1)
+        assert (leader.isr, leader.partition_epoch, leader.isr_state.proposed) == (isr, epoch, None)

@@ -14,7 +14,7 @@ from libc.stdint cimport INT32_MAX, int32_t
 from libc.string cimport memmove
 
 from kstore._native.buffer cimport load_u32, store_u32
-from kstore._native.codec.follower_fetch cimport FOLLOWER_FETCH_VERSION, decode_fetch_response
+from kstore._native.codec.follower_fetch cimport FollowerFetchRequest, decode_fetch_response
 from kstore._native.receive_buffer cimport ReceiveBuffer
 
 from collections import deque
@@ -42,6 +42,8 @@ cdef class RequestKind:
 
     cdef int api_key
     cdef int version
+    # Its response has a decoder of its own, which leaves out the fields that a follower does not need.
+    cdef bint is_follower_fetch
     cdef bytes header
     cdef Py_ssize_t response_header_size
 
@@ -69,10 +71,11 @@ cdef class ClientConnectionCore:
 
     def request(self, request, int version):
         """The frame of a request."""
-        key = (type(request).api_key, version)
+        key = (type(request), version)
         cdef RequestKind kind = self.kinds.get(key)
         if kind is None:
-            kind = self.kinds[key] = self.request_kind(*key)
+            kind = self.kinds[key] = self.request_kind(type(request).api_key, version)
+            kind.is_follower_fetch = isinstance(request, FollowerFetchRequest)
         self.last_correlation_id = 0 if self.last_correlation_id == INT32_MAX else self.last_correlation_id + 1
         cdef bytes header = PyBytes_FromStringAndSize(kind.header, len(kind.header))
         store_u32(<unsigned char *>header + CORRELATION_ID, self.last_correlation_id)
@@ -103,7 +106,7 @@ cdef class ClientConnectionCore:
                 # Round up, so that a slightly larger response fits too.
                 wanted = (size + BUFFER_SIZE - 1) // BUFFER_SIZE * BUFFER_SIZE
                 break
-            holds_views |= is_follower_fetch(self.sent[0][1])
+            holds_views |= (<RequestKind>self.sent[0][1]).is_follower_fetch
             responses.append(self.decode_response(position + LENGTH_SIZE, position + size))
             position += size
         if position or wanted > self.buffer.size:
@@ -131,7 +134,7 @@ cdef class ClientConnectionCore:
         correlation_id = <int32_t>load_u32(self.buffer._data + position)
         if correlation_id != expected:
             raise InvalidRequestError(f"response to request {correlation_id} arrived, expected {expected}")
-        if is_follower_fetch(kind):
+        if kind.is_follower_fetch:
             return decode_fetch_response(self.buffer, body, limit)
         return self.decode(kind.api_key, kind.version, self.buffer, body, limit)
 
@@ -148,7 +151,3 @@ cdef class ClientConnectionCore:
             self.has_response_views = holds_views
         memmove(self.buffer._data, old._data + position, self.filled)
         return 0
-
-
-cdef inline bint is_follower_fetch(RequestKind kind) noexcept:
-    return kind.api_key == FETCH and kind.version == FOLLOWER_FETCH_VERSION

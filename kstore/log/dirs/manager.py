@@ -7,6 +7,7 @@ calls `complete`. A directory has `.kafka_cleanshutdown` only after a clean shut
 
 import logging
 import os
+import re
 from collections import Counter, deque
 from collections.abc import Iterable, Sequence
 from functools import partial
@@ -400,6 +401,18 @@ class LogManager(LogTable):
                 # Only log the error: the disk was too full for the end of an index, which the next start rebuilds.
                 logger.error("closing %s: %s", log.topic_partition, error)
         return not_closed
+
+    def previous_broker_epoch(self) -> int:
+        """The broker epoch of the last shutdown if it was clean in all directories, else -1. Loading removes it."""
+        epochs = set()
+        for log_dir in self.dirs:
+            try:
+                with open(os.path.join(log_dir.path, CLEAN_SHUTDOWN_FILE), "rb") as file:
+                    found = re.search(rb'"brokerEpoch": ?(\d{1,18})', file.read())
+            except OSError:
+                return -1
+            epochs.add(int(found[1]) if found else -1)
+        return epochs.pop() if len(epochs) == 1 else -1
 
     def _close_dir(self, log_dir: LogDir, *, is_clean: bool) -> None:
         for name in CHECKPOINTS:

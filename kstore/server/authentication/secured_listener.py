@@ -50,10 +50,10 @@ class ListenerSource:
         return cls(
             name,
             protocol,
-            bool(config.zookeeper_connect) and name in (config.inter_broker_listener, config.control_plane_listener),
+            config.is_in_cluster and name in (config.inter_broker_listener, config.control_plane_listener),
             max_login_bytes if max_login_bytes >= 0 else config.socket_request_max_bytes,
             settings,
-            [_file_version(settings.get(key, "")) for key in (KEYSTORE, TRUSTSTORE)],
+            store_versions(settings),
         )
 
 
@@ -111,6 +111,11 @@ class SecuredListener:
             raise ConfigError(f"{INTER_BROKER_MECHANISM}: {mechanism} is not in {ENABLED}")
         login = login_of(self._modules[mechanism], f"the JAAS configuration for {mechanism} between brokers")
         return ClientSecurity(context, mechanism, login)
+
+
+def store_versions(settings: Mapping[str, str]) -> list[object]:
+    """Values that change when the file of the key store or the trust store does."""
+    return [_file_version(settings.get(key, "")) for key in (KEYSTORE, TRUSTSTORE)]
 
 
 def _file_version(path: str) -> object:

@@ -1,5 +1,6 @@
 """Chooses the back end by the configuration. A broker imports the modules of its own back end only."""
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from kstore.server.context import Context
@@ -9,7 +10,14 @@ if TYPE_CHECKING:
     from kazoo.client import KazooClient
 
 
-def choose_backend(context: Context, *, boot_id: str | None, zookeeper: "KazooClient | None") -> MetadataBackend:
+def choose_backend(
+    context: Context, *, boot_id: str | None, zookeeper: "KazooClient | None", on_failure: Callable[[str], None]
+) -> MetadataBackend:
+    """`on_failure` stops the broker."""
+    if context.config.controllers is not None:
+        from kstore.server.backends.kraft.backend import KraftBackend
+
+        return KraftBackend(context, context.config.controllers, on_failure)
     if context.config.zookeeper_connect:
         from kstore.server.backends.zookeeper.backend import ZooKeeperBackend
 

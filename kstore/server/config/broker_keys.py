@@ -13,6 +13,7 @@ REASONS = {
     "cluster": "it matters to a member of a cluster only, which zookeeper.connect makes",
     "cores": "partitions are recovered on all cores, and each task waits its own interval first",
     "formats": "the first bytes of a store show whether it is PEM or PKCS12",
+    "kraft": "it matters to a broker under KRaft controllers only, which process.roles=broker makes",
     "later": "kstore does not do this yet",
     "loop": "one event loop does the work of these threads and queues",
     "magic": "kstore keeps records of format version 2 only and never converts them",
@@ -22,7 +23,7 @@ REASONS = {
     "openssl": "kstore uses OpenSSL instead of Java's providers",
     "plugins": "kstore cannot load Java classes",
     "purgatory": "waiting requests are forgotten when they are answered",
-    "quorum": "this broker is its own controller and the only voter",
+    "quorum": "it is a setting of Kafka's controllers, or of its copy of their log",
     "quotas": "the only quotas of kstore are byte rates",
     "replication": "kstore does not do this between brokers yet",
     "tiers": "kstore has no remote storage",
@@ -321,7 +322,6 @@ fetch.purgatory.purge.interval.requests int 1000 ro
 producer.purgatory.purge.interval.requests int 1000 ro
 """,
     "quorum": """
-broker.heartbeat.interval.ms int 2000 ro
 broker.session.timeout.ms int 9000 ro
 controller.performance.always.log.threshold.ms long 2000 ro,4,i 0..
 controller.performance.sample.period.ms long 60000 ro,4,i 100..
@@ -337,7 +337,6 @@ controller.quorum.retry.backoff.ms int 20 ro
 controller.socket.timeout.ms int 30000 ro
 early.start.listeners string - ro
 eligible.leader.replicas.enable boolean false ro,3
-initial.broker.registration.timeout.ms int 60000 ro
 internal.metadata.delete.delay.millis long 60000 ro,4,i
 internal.metadata.log.segment.bytes int - ro,4,i
 internal.metadata.max.batch.size.in.bytes int 8388608 ro,4,i
@@ -348,13 +347,17 @@ metadata.log.segment.ms long 604800000 ro
 metadata.max.idle.interval.ms int 500 ro 0..
 metadata.max.retention.bytes long 104857600 ro
 metadata.max.retention.ms long 604800000 ro
-sasl.mechanism.controller.protocol string GSSAPI ro
 server.max.startup.time.ms long 9223372036854775807 ro,i 0..
 unclean.leader.election.interval.ms long 300000 ro,i 1..
 """,
     "quotas": """
 controller.quota.window.num int 11 ro 1..
 controller.quota.window.size.seconds int 1 ro 1..
+""",
+    "kraft": """
+broker.heartbeat.interval.ms int 2000 ro
+initial.broker.registration.timeout.ms int 60000 ro
+sasl.mechanism.controller.protocol string GSSAPI ro
 """,
     "cluster": """
 auto.leader.rebalance.enable boolean true ro

@@ -39,6 +39,13 @@ REFUSALS = {
 }
 
 
+# The keys of a cluster that a broker under KRaft controllers uses too.
+CLUSTER_KEYS_OF_BROKERS = (
+    "controlled.shutdown.enable",
+    "sasl.mechanism.inter.broker.protocol",
+    "ssl.endpoint.identification.algorithm",
+)
+
 # Keys of earlier Kafkas -> what to do instead.
 GONE = {
     "advertised.host.name": "write advertised.listeners=PLAINTEXT://{value}:9092",
@@ -109,6 +116,7 @@ def notes_on(properties: Sequence[Property]) -> list[str]:
     """A line for each key that is set and changes nothing here, with the reason."""
     notes = []
     in_cluster = any(entry.key == "zookeeper.connect" and entry.value.strip() for entry in properties)
+    has_controllers = {entry.key: entry.value.strip() for entry in properties}.get("process.roles") == "broker"
     has_authorizer = {entry.key: entry.value.strip() for entry in properties}.get("authorizer.class.name")
     for name, text in {entry.key: entry.value for entry in properties}.items():
         if name.startswith("config.providers."):
@@ -128,6 +136,9 @@ def notes_on(properties: Sequence[Property]) -> list[str]:
             reason = "it belongs to a plugin, and kstore loads none"
         if in_cluster and key and key.effect == "cluster":
             reason = None
+        if has_controllers and key and key.effect in ("cluster", "kraft"):
+            is_used = key.effect == "kraft" or key.name in CLUSTER_KEYS_OF_BROKERS
+            reason = None if is_used else "it is a setting of the controllers, or of a cluster with ZooKeeper"
         if prefixed and reason is None and prefixed.name != "max.connections" and not is_security_key(name):
             reason = "kstore has this setting for all listeners together"
         if reason:

@@ -7,10 +7,10 @@ ConfigAdminManager.scala, KAFKA-13609).
 
 import logging
 import os
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from kstore.cluster.image import ClusterImage
+from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
 from kstore.config_def import ConfigKey
 from kstore.errors import ConfigError, InvalidConfigError, InvalidRequestError
 from kstore.log.topic_keys import TOPIC_KEYS, validate
@@ -22,6 +22,7 @@ from kstore.server.config.stored_passwords import from_stored
 
 log = logging.getLogger(__name__)
 
+MIN_ISR = "min.insync.replicas"
 # ConfigResource.Type
 TOPIC = 2
 BROKER = 4
@@ -185,6 +186,16 @@ def usable_dynamic(configs: Mapping[str, str], *, per_broker: bool) -> dict[str,
     return {name: text for name, text in configs.items() if _broker_fault(name, text, per_broker=per_broker) is None}
 
 
+def unusable_values(image: ClusterImage, broker_id: int) -> Iterator[str]:
+    """Describes the stored values of this broker and of the topics that kstore ignores."""
+    for (resource_type, resource_name), configs in image.configs.items():
+        if resource_type == BROKER and resource_name in ("", str(broker_id)):
+            faults = (_broker_fault(name, text, per_broker=bool(resource_name)) for name, text in configs.items())
+            yield from filter(None, faults)
+        elif resource_type == TOPIC_RESOURCE and configs.get("remote.storage.enable", "").lower() == "true":
+            yield f"topic {resource_name}: remote.storage.enable: this broker has no remote storage"
+
+
 def effective_config(started_with: ServerConfig, image: ClusterImage, broker_id: int) -> ServerConfig:
     """The effective configuration: dynamic changes override the configuration of the start.
 
@@ -199,10 +210,12 @@ def effective_config(started_with: ServerConfig, image: ClusterImage, broker_id:
     try:
         return started_with.with_dynamic(cluster, broker)
     except ConfigError as error:
-        # Ignore the dynamic values, except for security keys. Each was valid when it was set, but the file has changed.
+        # The file has changed, or a KRaft controller has stored values that contradict each other.
         log.warning("the configuration changed at run time does not fit the one of the file: %s", error)
-    security = {name: text for name, text in broker.items() if is_security_key(name)}
-    return started_with.with_dynamic({}, security) if security else started_with
+    # Security keys stay. So does MIN_ISR, because the controller elects leaders by it.
+    cluster = {name: text for name, text in cluster.items() if name == MIN_ISR}
+    broker = {name: text for name, text in broker.items() if name == MIN_ISR or is_security_key(name)}
+    return started_with.with_dynamic(cluster, broker) if cluster or broker else started_with
 
 
 def _check_stored_listeners(stored: Mapping[str, str], config: ServerConfig) -> None:

@@ -14,6 +14,7 @@ from kstore.server.config.config_check import REFUSALS
 from kstore.server.config.config_keys import base_name, broker_key, is_security_key
 
 JAAS, ENABLED, CLIENT_AUTH = "sasl.jaas.config", "sasl.enabled.mechanisms", "ssl.client.auth"
+CONTROLLER_MECHANISM = "sasl.mechanism.controller.protocol"
 INTER_BROKER_MECHANISM = "sasl.mechanism.inter.broker.protocol"
 
 # Kafka's own classes, whose work kstore does.
@@ -36,6 +37,13 @@ Fault = Callable[[str, str], None]
 def listener_settings(given: Mapping[str, str], listener: str, protocol: str) -> dict[str, str]:
     """The values for one listener, without its prefix. `given` are all keys that are set."""
     return {name: given[key].strip() for name, key in _keys_of(given, listener, protocol).items()}
+
+
+def with_controller_mechanism(given: Mapping[str, str], listener: str) -> dict[str, str]:
+    """Enables the one mechanism with which a broker logs in to the controllers, on their listener."""
+    if CONTROLLER_MECHANISM not in given:
+        return dict(given)
+    return {**given, f"listener.name.{listener.lower()}.{ENABLED}": given[CONTROLLER_MECHANISM]}
 
 
 def enabled_mechanisms(settings: Mapping[str, str]) -> list[str]:

@@ -19,6 +19,7 @@ from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS, broker_default
 from kstore.replica.read_replica import SELECTORS
 from kstore.server.config.authorizer_config import AuthorizerConfig, authorizer_config
 from kstore.server.config.broker_keys import REASONS
+from kstore.server.config.cluster.controllers import PROTOCOL_MAP, Controllers, read_controllers
 from kstore.server.config.config_check import faults_in, notes_on
 from kstore.server.config.config_keys import (
     FOREIGN_SECURITY_KEYS,
@@ -82,6 +83,7 @@ class ServerConfig:
     zookeeper_connection_timeout_ms: int
     zookeeper_security: Security
     authorizer: AuthorizerConfig | None
+    controllers: Controllers | None  # set for a broker under KRaft controllers
     has_consumer_protocol: bool  # KIP-848
     assignors: tuple[str, ...]  # of that protocol; the first one is the default
     notes: list[str]
@@ -253,6 +255,10 @@ class ServerConfig:
         return self.static | self.cluster | self.broker
 
     @property
+    def is_in_cluster(self) -> bool:
+        return bool(self.zookeeper_connect) or self.controllers is not None
+
+    @property
     def has_secured_listener(self) -> bool:
         return any(protocol != "PLAINTEXT" for protocol in self.protocols.values())
 
@@ -299,18 +305,7 @@ class ServerConfig:
         if node_id >= 0 and broker_id >= 0 and node_id != broker_id:
             self._fault("broker.id", f"{broker_id} is not node.id, {node_id}; leave one of the two out")
         self.node_id = node_id if node_id >= 0 else broker_id
-        roles = self.value("process.roles")
-        if roles and "broker" not in roles:
-            self._fault("process.roles", "kstore is a broker; write broker,controller")
-        if roles and "controller" not in roles:
-            self._fault("process.roles", "kstore is its own controller; write broker,controller")
-        voters = self.value("controller.quorum.voters")
-        if len(voters) > 1:
-            self._fault("controller.quorum.voters", f"names {len(voters)} voters; kstore is its own and only one")
-        elif voters and voters[0].partition("@")[0] != str(self.node_id):
-            self._fault("controller.quorum.voters", f"{voters[0]!r} is not of the form {self.node_id}@host:port")
-        if len(servers := self.value("controller.quorum.bootstrap.servers")) > 1:
-            self._fault("controller.quorum.bootstrap.servers", f"names {len(servers)}; kstore is its own and only one")
+        self.controllers = read_controllers(self.value, self.node_id, self._fault, has_map=self.is_set(PROTOCOL_MAP))
 
     def _set_listeners(self) -> None:
         """Sets `listeners` and `advertised_listeners`, without a controller's, which kstore does not bind."""
@@ -319,7 +314,9 @@ class ServerConfig:
         listeners = self._parsed("listeners", parse_endpoints)
         self.listeners = tuple(endpoint for endpoint in listeners if endpoint.listener not in controllers)
         for endpoint in listeners:
-            if endpoint.listener in controllers:
+            if endpoint.listener in controllers and self.controllers is not None:
+                self._fault("listeners", f"{endpoint} belongs to the controllers; leave it out of a broker's")
+            elif endpoint.listener in controllers:
                 self.notes.append(f"listener {endpoint} is not bound: this broker is its own controller")
         origins = [entry.origin for entry in self.properties if entry.key == "listeners"]
         is_of_port = origins[-1:] == [PORT_ARGUMENT]
@@ -340,7 +337,8 @@ class ServerConfig:
                 self.protocols[endpoint.listener] = protocols[endpoint.listener]
             else:
                 self._fault("listeners", f"{endpoint.listener} is not in listener.security.protocol.map")
-        if all(protocols.get(endpoint.listener, "PLAINTEXT") == "PLAINTEXT" for endpoint in with_controllers):
+        used = [protocols.get(endpoint.listener, "PLAINTEXT") for endpoint in with_controllers]
+        if {*used, self.controllers.protocol if self.controllers else "PLAINTEXT"} == {"PLAINTEXT"}:
             self._refuse_security_keys()
         wanted = self.value("security.inter.broker.protocol")
         name = (self.value("inter.broker.listener.name") or wanted).upper()
@@ -360,9 +358,13 @@ class ServerConfig:
     def _check_security(self) -> None:
         if self.has_secured_listener or any(map(is_security_key, self.given)):
             # Imported here, because a broker without TLS or SASL keys does not need it.
-            from kstore.server.config.listener_security import check_security
+            from kstore.server.config.listener_security import check_security, with_controller_mechanism
 
-            self.warnings += check_security(self.given, self.protocols, self._fault)
+            given, protocols = self.given, self.protocols
+            if self.controllers is not None and self.controllers.protocol != "PLAINTEXT":
+                given = with_controller_mechanism(given, self.controllers.listener)
+                protocols = protocols | {self.controllers.listener: self.controllers.protocol}
+            self.warnings += check_security(given, protocols, self._fault)
 
     def _set_authorizer(self) -> None:
         self.authorizer = authorizer_config(self.static, is_in_cluster=bool(self.zookeeper_connect), fault=self._fault)
@@ -395,7 +397,7 @@ class ServerConfig:
         name, fault, is_unknown = _host_name()
         if not fault:
             return name
-        advertised = IPV4_LOOPBACK if is_unknown and not self.zookeeper_connect else name
+        advertised = IPV4_LOOPBACK if is_unknown and not self.is_in_cluster else name
         warning = (
             f"this machine's name, {name}, does not resolve ({fault}): clients are told {advertised};"
             " set advertised.listeners to an address that they can reach"
@@ -483,16 +485,19 @@ class ServerConfig:
         timeout_ms = self.value("zookeeper.connection.timeout.ms")
         self.zookeeper_connection_timeout_ms = int(timeout_ms or self.zookeeper_session_timeout_ms)
         self.zookeeper_security = NO_SECURITY
+        advertised = {endpoint.listener: endpoint for endpoint in self.advertised_listeners}
+        if self.is_in_cluster and self.inter_broker_listener not in advertised:
+            self._fault("listeners", f"{self.inter_broker_listener}, for the other brokers, is not among them")
+        if self.controllers is not None and not all(endpoint.port for endpoint in advertised.values()):
+            self._fault("listeners", "port 0 cannot be advertised, because a broker registers before it binds")
         if not self.zookeeper_connect:
             return
         self._check_broker_id()
         if self.value("process.roles"):
-            self._fault("process.roles", "kstore is a member of a ZooKeeper cluster, or a node of its own; not both")
+            self._fault("process.roles", "a broker has ZooKeeper or KRaft controllers, not both; leave one key out")
         version = self.value("inter.broker.protocol.version")
         if not str(version).startswith("3.9"):
             self._fault("inter.broker.protocol.version", f"kstore speaks 3.9 with other brokers, not {version}")
-        if not any(endpoint.listener == self.inter_broker_listener for endpoint in self.advertised_listeners):
-            self._fault("listeners", f"{self.inter_broker_listener}, for the other brokers, is not among them")
         if self.value("control.plane.listener.name"):
             if self.control_plane_listener == self.inter_broker_listener:
                 self._fault("control.plane.listener.name", f"{self.control_plane_listener} is the brokers' listener")
@@ -502,7 +507,7 @@ class ServerConfig:
             self._fault("zookeeper.metadata.migration.enable", "kstore does not do this yet; leave it out")
         # Imported only in a cluster.
         from kstore.cluster.zk.connection_diagnosis import addresses, chroot_warning
-        from kstore.server.config.zookeeper_security import zookeeper_security
+        from kstore.server.config.cluster.zookeeper_security import zookeeper_security
 
         try:
             addresses(self.zookeeper_connect)

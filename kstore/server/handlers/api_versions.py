@@ -37,7 +37,7 @@ def handle(context: Context, request: Request) -> object:
     ):
         return respond(request, ApiVersionsResponse(error_code=InvalidRequestError.code))
     ranges = [range_of(key, lowest, highest) for key, (_, lowest, highest) in sorted(context.backend.apis.items())]
-    if not context.config.has_consumer_protocol:
+    if context.consumer_protocol_switch is not None:
         # As Kafka 3.9 does. With version 1 listed, franz-go does not fall back to the classic protocol.
         next(each for each in ranges if each.api_key == CONSUMER_GROUP_HEARTBEAT).max_version = 0
     features = context.backend.features()

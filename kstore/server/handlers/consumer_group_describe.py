@@ -41,7 +41,7 @@ def handle(context: Context, request: Request) -> object:
 
 
 def describe(context: Context, request: Request, group_id: str) -> "Response.DescribedGroup":
-    if not context.config.has_consumer_protocol:
+    if context.consumer_protocol_switch is not None:
         raise UnsupportedVersionError("the consumer protocol is off")
     context.authorizer.require(request, DESCRIBE_GROUP, group_id)
     found = context.groups.ask(group_id, lambda shard, _: shard.describe_consumer_group(group_id))

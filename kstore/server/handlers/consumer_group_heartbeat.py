@@ -32,18 +32,15 @@ refusals = RateLimitedLogger(log)
 MEMBER_ID_REQUIRED_FROM = 1
 # An error message may quote several ids, each as long as a string can be.
 MAX_MESSAGE_LENGTH = 1000
-TURNED_OFF = (
-    "the consumer protocol is off: set group.protocol=classic in the client, or"
-    " group.coordinator.rebalance.protocols=classic,consumer on all brokers"
-)
 
 
 def handle(context: Context, request: Request) -> object:
     asked = ConsumerGroupHeartbeatRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    if not context.config.has_consumer_protocol:
+    if (switch := context.consumer_protocol_switch) is not None:
+        reason = f"the consumer protocol is off: set group.protocol=classic in the client, or {switch}"
         host, _ = request.connection.peer
-        refusals.log(host, logging.WARNING, "%s: ConsumerGroupHeartbeat is refused, %s", host, TURNED_OFF)
-        return respond(request, answer(UnsupportedVersionError(TURNED_OFF)))
+        refusals.log(host, logging.WARNING, "%s: ConsumerGroupHeartbeat is refused, %s", host, reason)
+        return respond(request, answer(UnsupportedVersionError(reason)))
     try:
         context.authorizer.require(request, READ_GROUP, asked.group_id)
         heartbeat = heartbeat_of(context, request, asked)

@@ -1,7 +1,7 @@
 """DescribeCluster
 
 API 60, versions 0-2
-KIP-700; KIP-919 endpoint type (1), KIP-1073 fenced brokers (2), of which there are none here
+KIP-700; KIP-919 endpoint type (1), KIP-1073 fenced brokers (2)
 Kafka: KafkaApis.handleDescribeCluster, AuthHelper.computeDescribeClusterResponse, DescribeClusterRequest.json
 """
 
@@ -30,8 +30,11 @@ def handle(context: Context, request: Request) -> object:
             cluster_id=context.cluster_id,
             controller_id=context.backend.controller_id,
             brokers=[
-                DescribeClusterResponse.DescribeClusterBroker(broker_id=id, host=host, port=port, rack=rack)
-                for id, host, port, rack in brokers(context, request)
+                DescribeClusterResponse.DescribeClusterBroker(
+                    broker_id=id, host=host, port=port, rack=rack, is_fenced=is_fenced
+                )
+                for is_fenced in sorted({False, asked.include_fenced_brokers})
+                for id, host, port, rack in brokers(context, request, fenced=is_fenced)
             ],
             cluster_authorized_operations=context.authorizer.cluster_operations(
                 request, is_asked=asked.include_cluster_authorized_operations

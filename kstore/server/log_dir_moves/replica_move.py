@@ -233,6 +233,7 @@ class ReplicaMove:
                 return False
         moved = self._context.replicas.logs.moves.complete(self._key, self._context.clock.now_ms())
         self._context.replicas.partitions[self._key].replace_log(moved)
+        self._context.backend.on_log_moved(self._key)
         return True
 
     def _is_busy(self, source: PartitionLog) -> bool:

@@ -78,6 +78,8 @@ class Status(NamedTuple):
     max_lag: int = 0
     failed_partitions: int = 0
     zookeeper_session: SessionCounts | None = None
+    metadata_offset: int | None = None  # under KRaft controllers
+    reports_for_controller: bool = False  # one broker does, so that sums over the brokers are right
 
 
 class MetadataBackend(ABC):
@@ -85,7 +87,6 @@ class MetadataBackend(ABC):
 
     dialect: Dialect
     has_other_brokers: bool
-    apis: Apis
 
     # --- start ---
 
@@ -99,6 +100,9 @@ class MetadataBackend(ABC):
     def stray_check(self) -> IsStray | None:
         """Finds the logs that belong to no partition of this broker."""
         return None
+
+    async def load_logs(self, load: Callable[[], None]) -> None:
+        load()
 
     @abstractmethod
     def attach(self, reconfigure: Reconfigure) -> None:
@@ -143,7 +147,14 @@ class MetadataBackend(ABC):
     def on_log_dir_failure(self) -> None:  # noqa: B027
         """Called after the partitions of the directory were taken offline."""
 
+    def on_log_moved(self, key: TopicPartition) -> None:  # noqa: B027
+        """Called when a replica lies in another log directory."""
+
     # --- requests ---
+
+    @property
+    @abstractmethod
+    def apis(self) -> Apis: ...
 
     @property
     def may_lead(self) -> bool:
@@ -164,12 +175,25 @@ class MetadataBackend(ABC):
     def controller_id(self) -> int:
         """The broker to which clients send changes of the cluster."""
 
+    @property
+    def fenced_brokers(self) -> Collection[BrokerImage]:
+        """The brokers that are registered and not alive."""
+        return ()
+
+    def offline_replicas(self, partition: PartitionImage) -> list[int]:
+        return list(partition.offline_replicas)
+
     def leader_of(self, partition: PartitionImage) -> int:
         """The leader for clients, or NO_LEADER."""
         return partition.leader if partition.leader in self.live_brokers else NO_LEADER
 
     def features(self) -> Features:
         return Features()
+
+    @property
+    def consumer_protocol_switch(self) -> str | None:
+        """The setting that turns the consumer protocol on, if the back end keeps it off."""
+        return None
 
     def prepare_consumer_group(self, check: Callable[[], None]) -> Awaitable[object] | None:
         """The work before a member of the consumer protocol may join, if there is any.

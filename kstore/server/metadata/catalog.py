@@ -6,7 +6,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 
-from kstore.cluster.image import ClusterImage
+from kstore.cluster.image import BROKER_RESOURCE, ClusterImage
 from kstore.cluster.topic_changes import (
     Placement,
     TooManyRecordsError,
@@ -18,9 +18,12 @@ from kstore.errors import InvalidConfigError, KafkaError
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.config import LogConfig
 from kstore.log.topic_keys import TOPIC_KEYS
+from kstore.model import TopicPartition
 from kstore.protocol.schema import Message
 from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.replica.manager import ReplicaManager
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.requests.effect_dispatcher import EffectDispatcher
 
 log = logging.getLogger(__name__)
 refusals = RateLimitedLogger(log)
@@ -55,6 +58,33 @@ def cleaner_config(config: ServerConfig) -> CleanerConfig:
         io_max_bytes_per_second=config.log_cleaner_io_max_bytes_per_second,
         backoff_ms=config.log_cleaner_backoff_ms,
     )
+
+
+def apply_configs(
+    before: ClusterImage,
+    after: ClusterImage,
+    replicas: ReplicaManager,
+    deliver: EffectDispatcher,
+    config: Callable[[], ServerConfig],
+    reconfigure_broker: Callable[[ClusterImage], None],
+) -> None:
+    """Applies changed configurations to the broker and to its logs."""
+    brokers_changed = any(
+        after.configs.get((BROKER_RESOURCE, name)) != before.configs.get((BROKER_RESOURCE, name))
+        for name in ("", str(replicas.broker_id))
+    )
+    if brokers_changed:
+        reconfigure_broker(after)
+    for name, topic in after.topics.items():
+        if brokers_changed or after.topic_config(name) != before.topic_config(name):
+            wanted = log_config(config(), after.topic_config(name))
+            for key in (TopicPartition(name, index) for index in topic.partitions):
+                stored, partition = replicas.logs.logs.get(key), replicas.partitions.get(key)
+                if stored is not None and stored.config != wanted:
+                    stored.update_config(wanted)
+                    if partition is not None:
+                        # Advance the high watermark, which no longer waits for a flush if flush.messages was removed.
+                        deliver(partition.on_flush())
 
 
 class Catalog(ABC):

@@ -22,8 +22,13 @@ def replication_metrics(context: Context) -> Iterator[Metric]:
     yield from _partitions(context, status)
     yield from _in_sync_replicas(context)
     yield from _lags(status)
-    yield from _controller(context)
+    yield from _controller(context, status)
     yield from _session(status)
+    yield GaugeMetricFamily(
+        "kafka_server_broker_metadata_metrics_last_applied_record_offset",
+        "The offset in the metadata log of the KRaft controllers that has taken effect",
+        value=status.metadata_offset,
+    )
 
 
 def _partitions(context: Context, status: Status) -> Iterator[Metric]:
@@ -86,8 +91,8 @@ def _lags(status: Status) -> Iterator[Metric]:
         yield manager
 
 
-def _controller(context: Context) -> Iterator[Metric]:
-    controls = context.backend.is_controller
+def _controller(context: Context, status: Status) -> Iterator[Metric]:
+    controls = context.backend.is_controller or status.reports_for_controller
     image: ClusterImage = context.topics.image if controls else ClusterImage()
     brokers = len(context.backend.live_brokers)
     partitions = [partition for topic in image.topics.values() for partition in topic.partitions.values()]

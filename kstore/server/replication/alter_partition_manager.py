@@ -117,7 +117,8 @@ class AlterPartitionManager:
             effects = partition.on_isr_refused(result.error_code, proposal)
             self._has_undecided |= any(isinstance(effect, IsrProposed) for effect in effects)
             self._context.deliver(effects)
-        else:
+        elif partition.leader is None or partition.leader.partition_epoch <= proposal.partition_epoch:
+            # Otherwise the metadata log has brought this change, and another proposal may be pending.
             log.info("%s: ISR changed, isr=%s", proposal.topic_partition, result.isr)
             before = len(partition.leader.isr) if partition.leader is not None else len(result.isr)
             replicas.isr_expands += len(result.isr) > before

@@ -25,10 +25,11 @@ class PartitionState(NamedTuple):
     offline_replicas: list[int]
 
 
-def brokers(context: Context, request: Request) -> list[Broker]:
-    """The cluster's brokers as clients of the request's listener reach them."""
+def brokers(context: Context, request: Request, *, fenced: bool = False) -> list[Broker]:
+    """The live brokers, or the fenced ones, as clients of the request's listener reach them."""
     listener = request.connection.listener_name
-    found = [(broker, broker.endpoint_of(listener)) for broker in context.backend.live_brokers.values()]
+    wanted = context.backend.fenced_brokers if fenced else context.backend.live_brokers.values()
+    found = [(broker, broker.endpoint_of(listener)) for broker in wanted]
     return [Broker(each.id, there.host, there.port, each.rack) for each, there in found if there is not None]
 
 
@@ -40,7 +41,7 @@ def partition_state(context: Context, topic: str, index: int, partition: Partiti
         return PartitionState(LeaderNotAvailableError.code, NO_LEADER, [context.node_id])
     leader = backend.leader_of(partition)
     error_code = LeaderNotAvailableError.code if leader == NO_LEADER else NONE
-    return PartitionState(error_code, leader, list(partition.offline_replicas))
+    return PartitionState(error_code, leader, backend.offline_replicas(partition))
 
 
 def client_host(request: Request) -> str:

@@ -37,7 +37,9 @@ repeated = RateLimitedLogger(log)
 
 RETRY_S = 0.1
 RETRY_AFTER_EXCEPTION_S = 10.0
-WRITE_TXN_MARKERS_VERSION = 1
+# From this metadata.version on (Kafka 4.2) all brokers have version 2 of WriteTxnMarkers, with which they check the
+# producer epoch of a marker more strictly (KIP-1228).
+MARKERS_2_FROM = 28
 # Partitions that get their markers in one step, so that other clients do not wait for thousands of them.
 PARTITIONS_AT_ONCE = 20
 LONGEST_TURN_MS = 10
@@ -179,7 +181,8 @@ class MarkerWriter:
     async def _send(self, others: "OtherBrokers", leader: int, parts: list[EndedTransaction]) -> None:
         request = WriteTxnMarkersRequest(markers=[encode_marker(each) for each in parts])
         try:
-            response = await others.ask(leader, request, WRITE_TXN_MARKERS_VERSION)
+            version = 2 if self._context.topics.image.metadata_version >= MARKERS_2_FROM else 1
+            response = await others.ask(leader, request, version)
         except BrokerUnreachableError as error:
             for each in parts:
                 self._log_repeated(each, f"broker {leader}", str(error))
@@ -275,6 +278,7 @@ def encode_marker(ended: EndedTransaction) -> WriteTxnMarkersRequest.WritableTxn
         producer_id=marker.producer.id,
         producer_epoch=marker.producer.epoch,
         transaction_result=marker.is_commit,
+        transaction_version=marker.transaction_version,
         topics=[
             WriteTxnMarkersRequest.WritableTxnMarkerTopic(name=name, partition_indexes=indexes)
             for name, indexes in topics.items()

@@ -217,3 +217,9 @@ def test_effective_configuration_is_the_file_with_stored_changes() -> None:
 def test_stored_changes_that_contradict_the_file_do_not_stop_a_start() -> None:
     image = ClusterImage(configs={(BROKER_RESOURCE, ""): {"max.connections.per.ip": "0"}})
     assert effective_config(config(), image, 1).max_connections_per_ip == 5000
+
+
+def test_stored_minimum_of_replicas_stays_beside_values_that_do_not_fit() -> None:
+    stored = {"min.insync.replicas": "2", "log.retention.ms": "0"}
+    effective = effective_config(config(), ClusterImage(configs={(BROKER_RESOURCE, ""): stored}), 1)
+    assert (effective.value("min.insync.replicas"), effective.value("log.retention.ms")) == (2, None)

@@ -7,8 +7,8 @@ import pytest
 from kstore.cluster.zk.connection_diagnosis import explain_failure
 from kstore.cluster.zk.security import NO_SECURITY, Login, Security, Tls, is_open_to_all, is_sensitive
 from kstore.errors import ConfigError
+from kstore.server.config.cluster.zookeeper_security import login_from
 from kstore.server.config.server_config import ServerConfig
-from kstore.server.config.zookeeper_security import login_from
 from tests.judge.certificates import Authority
 from tests.judge.java import free_port
 

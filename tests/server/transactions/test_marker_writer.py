@@ -76,6 +76,7 @@ def write(others: Others, *transactions: Markers) -> dict[str, set[int]]:
         context: Any = SimpleNamespace(
             loop=asyncio.get_running_loop(),
             node_id=1,
+            topics=SimpleNamespace(image=SimpleNamespace(metadata_version=21)),
             clock=ManualClock(),
             start_task=asyncio.ensure_future,
             deliver=SimpleNamespace(end_turn=lambda: None),

@@ -21,7 +21,7 @@ from kstore.server.backends.standalone.metadata_snapshot import write_snapshot
 from kstore.server.backends.standalone.quota_store import MetadataQuotas
 from kstore.server.backends.standalone.topics import Topics
 from kstore.server.context import Context
-from kstore.server.metadata.apis import APIS
+from kstore.server.metadata.apis import APIS, Apis
 from kstore.server.metadata.backend import (
     Features,
     MetadataBackend,
@@ -45,7 +45,6 @@ class StandaloneBackend(MetadataBackend):
 
     dialect = KRAFT
     has_other_brokers = False
-    apis = APIS
 
     metadata: MetadataLog
     _topics: Topics
@@ -122,6 +121,10 @@ class StandaloneBackend(MetadataBackend):
         await self._topics.resume(has_space_again=has_space_again)
 
     # --- requests ---
+
+    @property
+    def apis(self) -> Apis:
+        return APIS
 
     @property
     def live_brokers(self) -> Mapping[int, BrokerImage]:

@@ -5,13 +5,12 @@ keeps its level. It is not lowered, because a lower level has no room for what w
 not have, such as share.version, are not listed, even if a Kafka has finalized them in this directory.
 """
 
-from kstore.cluster.image import GROUP_VERSION, METADATA_VERSION, TRANSACTION_VERSION
+from kstore.cluster.image import GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION, TRANSACTION_VERSION
 from kstore.cluster.metadata_log import MetadataLog
 from kstore.cluster.records import METADATA_VERSION_39
 from kstore.coordinator.transaction.metadata import EPOCH_PER_TRANSACTION
 from kstore.server.metadata.backend import Features, Levels
 
-KRAFT_VERSION = "kraft.version"
 # metadata.version 7 (3.3-IV3) is the oldest that the tools of Kafka 3.9 and 4.3 can name.
 OLDEST_METADATA_VERSION = 7
 # kraft.version is 0 or 1 (KRaftVersion.java).

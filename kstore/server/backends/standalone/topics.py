@@ -10,7 +10,7 @@ import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from kstore.clock import Clock
-from kstore.cluster.image import BROKER_RESOURCE, ClusterImage, PartitionImage, TopicImage
+from kstore.cluster.image import ClusterImage, PartitionImage, TopicImage
 from kstore.cluster.metadata_log import MetadataLog
 from kstore.cluster.standalone_election import LoadedLog, claim_leadership
 from kstore.cluster.topic_changes import (
@@ -28,7 +28,7 @@ from kstore.replica.manager import ReplicaManager
 from kstore.replica.partition import Partition
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.descriptors import room_for_partitions
-from kstore.server.metadata.catalog import Catalog, Decision, log_config
+from kstore.server.metadata.catalog import Catalog, Decision, apply_configs, log_config
 from kstore.server.requests.effect_dispatcher import EffectDispatcher
 from kstore.server.time_slices import TimeSlices
 
@@ -164,7 +164,7 @@ class Topics(Catalog):
         for _ in self._steps(before, after, starting=starting):
             pass
         if after.configs is not before.configs:
-            self._reconfigure(before, after)
+            apply_configs(before, after, self._replicas, self._deliver, self._config, self._reconfigure_broker)
         moved, self._moved = self._moved, {}
         if moved:
             self._write_now(lambda image: moved_partitions(image, moved, broker_id=self._broker_id))
@@ -224,7 +224,7 @@ class Topics(Catalog):
         for _ in self._steps(before, after, starting=starting):
             await slices.give_way()
         if after.configs is not before.configs:
-            self._reconfigure(before, after)
+            apply_configs(before, after, self._replicas, self._deliver, self._config, self._reconfigure_broker)
         if deleted := [name for name in before.topics if name not in after.topics]:
             self._topics_deleted(deleted)
         self._deliver.end_turn()
@@ -279,21 +279,3 @@ class Topics(Catalog):
         found = self._replicas.logs.directory_ids.get(held.log.log_dir.path)
         if found is not None and found != partition.directory_of(self._broker_id):
             self._moved[held.topic_partition] = found
-
-    def _reconfigure(self, before: ClusterImage, after: ClusterImage) -> None:
-        """Applies changed configurations to the broker and to the running logs."""
-        brokers_changed = any(
-            after.configs.get((BROKER_RESOURCE, name)) != before.configs.get((BROKER_RESOURCE, name))
-            for name in ("", str(self._broker_id))
-        )
-        if brokers_changed:
-            self._reconfigure_broker(after)
-        for name, topic in after.topics.items():
-            if brokers_changed or after.topic_config(name) != before.topic_config(name):
-                config = log_config(self._config(), after.topic_config(name))
-                for index in topic.partitions:
-                    partition = self._replicas.partitions.get((name, index))
-                    if partition is not None and partition.log.config != config:
-                        partition.log.update_config(config)
-                        # Advance the high watermark, which no longer waits for a flush if flush.messages was removed.
-                        self._deliver(partition.on_flush())

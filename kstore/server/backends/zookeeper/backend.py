@@ -20,7 +20,7 @@ from kstore.server.backends.zookeeper.cluster_topics import ClusterTopics
 from kstore.server.backends.zookeeper.stores.access import ZooKeeperAcls, ZooKeeperUsers
 from kstore.server.backends.zookeeper.stores.quotas import ZooKeeperQuotas
 from kstore.server.context import Context
-from kstore.server.metadata.apis import APIS, CLUSTER_APIS, KRAFT_APIS
+from kstore.server.metadata.apis import APIS, CLUSTER_APIS, KRAFT_APIS, Apis
 from kstore.server.metadata.backend import Dispatch, Reconfigure, Results, Status, Stores, Targets
 from kstore.server.metadata.dialect import ZOOKEEPER
 from kstore.server.metadata.producer_ids import ProducerIds
@@ -40,9 +40,6 @@ class ZooKeeperBackend(ClusterBackend):
     def __init__(self, context: Context, *, boot_id: str | None, zookeeper: "KazooClient | None") -> None:
         self.member = ClusterMember(context, context.config, boot_id=boot_id, zookeeper=zookeeper)
         super().__init__(context, self.member, self.member.fetchers)
-        self.apis = {key: api for key, api in APIS.items() if key not in KRAFT_APIS} | CLUSTER_APIS
-        _, lowest, highest = APIS[UPDATE_FEATURES]
-        self.apis[UPDATE_FEATURES] = ("backends.zookeeper.handlers.update_features", lowest, highest)
 
     # --- start and end ---
 
@@ -106,6 +103,12 @@ class ZooKeeperBackend(ClusterBackend):
         self._context.loop.run_in_executor(None, end_incarnation, list(self._context.replicas.logs.dirs))
 
     # --- requests ---
+
+    @property
+    def apis(self) -> Apis:
+        _, lowest, highest = APIS[UPDATE_FEATURES]
+        own = {**CLUSTER_APIS, UPDATE_FEATURES: ("backends.zookeeper.handlers.update_features", lowest, highest)}
+        return {key: api for key, api in APIS.items() if key not in KRAFT_APIS} | own
 
     @property
     def may_lead(self) -> bool:

@@ -5,50 +5,35 @@ controller refuses changes with NOT_CONTROLLER. Topics that it creates for its o
 controller. Configurations are stored in ZooKeeper only, and every broker reads and changes them there.
 """
 
-import logging
-import random
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage, TopicImage
-from kstore.cluster.replica_assignment import Rotation
-from kstore.cluster.topic_changes import Placement, TopicCreation, TopicSize
+from kstore.cluster.image import TOPIC_RESOURCE, BrokerImage, ClusterImage, TopicImage
 from kstore.cluster.zk.configs import Resource
 from kstore.cluster.zk.request_errors import zookeeper_call
 from kstore.errors import (
-    BrokerUnreachableError,
-    InvalidRequestError,
     InvalidUpdateVersionError,
-    TopicAuthorizationError,
 )
 from kstore.model import ZERO_UUID
-from kstore.protocol.messages.create_topics import CreateTopicsRequest
 from kstore.server.backends.zookeeper.controller.topic_change_set import TopicChangeSet
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker, TopicChanges
 from kstore.server.metadata.catalog import Catalog, Decision
+from kstore.server.replication.member_topics import MemberTopics
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
 
-log = logging.getLogger(__name__)
-
-CREATE_TOPICS_VERSION = 7
-TIMEOUT_MS = 30_000
 # Attempts to change a configuration that others change at the same time.
 CONFIG_TRIES = 20
 
 
-class ClusterTopics(Catalog):
+class ClusterTopics(MemberTopics):
     has_stale_configs = True
 
     def __init__(self, context: "CoreContext", broker: ClusterBroker, controller: TopicChanges) -> None:
-        self._context = context
+        super().__init__(context, broker)
         self._broker = broker
         self._controller = controller
-
-    @property
-    def image(self) -> ClusterImage:
-        return self._broker.image
 
     async def change(self, decide: Decision) -> ClusterImage:
         """Lets the controller execute the records that `decide` returns.
@@ -90,58 +75,9 @@ class ClusterTopics(Catalog):
     def _with(self, configs: Mapping[Resource, Mapping[str, str]]) -> ClusterImage:
         return self.image._replace(configs={**self.image.configs, **configs})
 
-    def creation(self, image: ClusterImage) -> TopicCreation:
-        config = self._context.config
-        return TopicCreation(
-            image, self.placement(), TopicSize(config.num_partitions, config.default_replication_factor)
-        )
-
-    def placement(self) -> Placement:
-        """Places new partitions on all live brokers.
-
-        A new topic starts at a random one, so that they do not all have their first partition on the same broker.
-        """
-        brokers = self._controller.brokers if self._controller.is_active else self.image.brokers
-        count = max(len(brokers), 1)
-        return Placement(
-            sorted(brokers),
-            lambda _broker: ZERO_UUID,
-            racks={id: broker.rack for id, broker in brokers.items() if broker.rack},
-            rotation=lambda: Rotation(random.randrange(count), random.randrange(count)),
-        )
+    @property
+    def brokers(self) -> Mapping[int, BrokerImage]:
+        return self._controller.brokers if self._controller.is_active else self.image.brokers
 
     async def auto_create(self, names: Sequence[str]) -> None:
-        if self._controller.is_active:
-            await super().auto_create(names)
-            return
-        await self._ask_controller(
-            [
-                CreateTopicsRequest.CreatableTopic(name=name, num_partitions=-1, replication_factor=-1)
-                for name in dict.fromkeys(names)
-            ]
-        )
-
-    async def create_elsewhere(self, name: str, counts: TopicSize, configs: Mapping[str, str]) -> None:
-        await self._ask_controller(
-            [
-                CreateTopicsRequest.CreatableTopic(
-                    name=name,
-                    num_partitions=counts.partitions,
-                    replication_factor=counts.replication_factor,
-                    configs=[
-                        CreateTopicsRequest.CreatableTopicConfig(name=key, value=value)
-                        for key, value in configs.items()
-                    ],
-                )
-            ]
-        )
-
-    async def _ask_controller(self, topics: list[CreateTopicsRequest.CreatableTopic]) -> None:
-        request = CreateTopicsRequest(topics=topics, timeout_ms=TIMEOUT_MS)
-        try:
-            response = await self._broker.ask_controller(request, CREATE_TOPICS_VERSION, timeout_ms=TIMEOUT_MS)
-        except (BrokerUnreachableError, InvalidRequestError) as error:
-            log.info("topics not created yet: %s", error)
-            return
-        if any(topic.error_code == TopicAuthorizationError.code for topic in response.topics):
-            log.warning("topics not created, error=TOPIC_AUTHORIZATION_FAILED: brokers need Create on the cluster")
+        await (Catalog if self._controller.is_active else MemberTopics).auto_create(self, names)

@@ -8,7 +8,7 @@ import logging
 from collections.abc import Callable, Iterable, Set
 from typing import TYPE_CHECKING
 
-from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
+from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage, PartitionImage
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.errors import (
     NONE,
@@ -23,7 +23,7 @@ from kstore.protocol.messages.stop_replica import StopReplicaRequest
 from kstore.protocol.messages.update_metadata import UpdateMetadataRequest
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
 from kstore.server.backends.zookeeper.metadata_cache import with_update
-from kstore.server.metadata.catalog import log_config
+from kstore.server.replication.roles import later_epoch_in_log, take_role
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -95,39 +95,13 @@ class ControllerRequestHandler:
                 held.log.assign_topic_id(topic_id)
                 return NONE
             return StaleControllerEpochError.code
-        config = log_config(context.config, self._broker.image.topic_config(key.topic))
-        now_ms = context.clock.now_ms()
-        if state.leader == context.node_id:
-            effects = replicas.become_leader(
-                key,
-                topic_id=topic_id,
-                directory_id=None,
-                config=config,
-                epoch=state.leader_epoch,
-                replicas=tuple(state.replicas),
-                isr=frozenset(state.isr),
-                is_new=state.is_new,
-                now_ms=now_ms,
-                monotonic_ms=context.clock.monotonic_ms(),
-                partition_epoch=state.partition_epoch,
-            )
-        else:
-            effects = replicas.become_follower(
-                key,
-                topic_id=topic_id,
-                config=config,
-                leader_id=state.leader,
-                epoch=state.leader_epoch,
-                is_new=state.is_new,
-                now_ms=now_ms,
-            )
-        context.deliver(effects)
+        decided = PartitionImage(
+            tuple(state.replicas), tuple(state.isr), state.leader, state.leader_epoch, state.partition_epoch
+        )
+        take_role(context, self._broker.image, key, topic_id, decided, is_new=state.is_new)
         is_changing = state.adding_replicas or state.removing_replicas
         (self.reassigning.add if is_changing else self.reassigning.discard)(key)
-        if key in replicas.offline:
-            return KafkaStorageError.code
-        log.info("%s: new state, leader=%d leader_epoch=%d isr=%s", key, state.leader, state.leader_epoch, state.isr)
-        return NONE
+        return KafkaStorageError.code if key in replicas.offline else NONE
 
     def _knows_later_epoch(self, key: TopicPartition, topic_id: bytes, leader_epoch: int) -> bool:
         """True if a replica that was removed here exists elsewhere in a later epoch. A delayed request must not bring
@@ -137,17 +111,15 @@ class ControllerRequestHandler:
         return known is not None and leader_epoch < known.leader_epoch
 
     def _has_later_log(self, key: TopicPartition, topic_id: bytes, leader_epoch: int) -> bool:
-        """True if the log has a later epoch than the controller. As a follower it would lose the records of that epoch,
-        and as a leader it would write an earlier epoch after them."""
-        stored = self._context.replicas.logs.logs.get(key)
-        if stored is None or stored.topic_id != topic_id or stored.leader_epoch_cache.latest_epoch <= leader_epoch:
+        latest = later_epoch_in_log(self._context, key, topic_id, leader_epoch)
+        if latest is None:
             return False
         log.error(
             "%s: not served, ZooKeeper is older than the log, leader_epoch=%d epoch_in_log=%d; after a restore from a"
             " backup, stop all brokers and run `kstore cluster after-restore`",
             key,
             leader_epoch,
-            stored.leader_epoch_cache.latest_epoch,
+            latest,
         )
         return True
 

@@ -9,9 +9,8 @@ one (Partition.readRecords, rule divergence-check). So the epoch is searched, be
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Mapping
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
-from kstore._native.codec.follower_fetch import FOLLOWER_FETCH_VERSION, FollowerFetchResponse
 from kstore.client.broker_client import BrokerClient, FindSecurity
 from kstore.cluster.image import BrokerEndpoint, BrokerImage
 from kstore.cluster.last_replica_standing import NO_EPOCHS, NO_RECORDS, LogEnd, LogEndQuery
@@ -29,6 +28,7 @@ from kstore.replica.partition import BEYOND_LOG_END, DEBUGGING_CONSUMER
 
 log = logging.getLogger(__name__)
 
+FETCH_VERSION = 17
 LIST_OFFSETS_VERSION = 9
 
 LogEnds = dict[TopicPartition, dict[int, LogEnd]]
@@ -119,18 +119,16 @@ async def find_log_ends(
     searches = {key: EpochSearch(queries[key].leader_epoch) for key in latest}
     keys = {(query.topic_id, key.partition): key for key, query in queries.items()}
     while epochs := {key: search.next_epoch() for key, search in searches.items() if not search.is_complete}:
-        # The client decodes this version as a follower does, not with the message table.
-        asked = await client.ask(_fetch_request(queries, epochs), FOLLOWER_FETCH_VERSION, timeout_ms=timeout_ms)
-        response = cast(FollowerFetchResponse, asked)
+        response = await client.ask(_fetch_request(queries, epochs), FETCH_VERSION, timeout_ms=timeout_ms)
         answered = set()
-        for part in response.partitions:
-            key = keys.get((part.topic_id, part.partition_index))
+        for topic_id, part in ((topic.topic_id, part) for topic in response.responses for part in topic.partitions):
+            key = keys.get((topic_id, part.partition_index))
             if key not in epochs:
                 continue
             if part.error_code == OffsetOutOfRangeError.code:
                 searches[key].on_too_late()
-            elif part.error_code == NONE and part.diverging_epoch >= 0:
-                searches[key].on_found(LogEnd(part.diverging_epoch, part.diverging_end_offset))
+            elif part.error_code == NONE and part.diverging_epoch.epoch >= 0:
+                searches[key].on_found(LogEnd(part.diverging_epoch.epoch, part.diverging_epoch.end_offset))
             else:
                 continue
             answered.add(key)

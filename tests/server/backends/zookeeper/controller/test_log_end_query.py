@@ -11,7 +11,6 @@ from kstore.model import EARLIEST_TIMESTAMP, TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.protocol.messages.list_offsets import ListOffsetsResponse
 from kstore.server.backends.zookeeper.controller.log_end_query import find_log_ends
-from tests.replica.pair import as_received
 
 KEY = TopicPartition("orders", 0)
 ID = bytes(15) + b"\x07"
@@ -47,11 +46,8 @@ class Replica:
         else:
             epoch = max(known) if known else part.last_fetched_epoch
             answer.diverging_epoch = FetchResponse.EpochEndOffset(epoch=epoch, end_offset=self.epochs.get(epoch, 0))
-        return as_received(
-            FetchResponse(
-                responses=[FetchResponse.FetchableTopicResponse(topic_id=topic.topic_id, partitions=[answer])]
-            )
-        )
+        topics = [FetchResponse.FetchableTopicResponse(topic_id=topic.topic_id, partitions=[answer])]
+        return FetchResponse(responses=topics)
 
 
 def end_of(replica: Replica, leader_epoch: int) -> LogEnd | None:

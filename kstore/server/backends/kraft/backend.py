@@ -1,0 +1,300 @@
+"""The back end under KRaft controllers: each image of their metadata log takes effect in this broker.
+
+The order of the start is Kafka's (BrokerServer.scala): register, catch up, load the logs, take up the roles, be
+unfenced, accept clients. Stray logs are looked for only after catching up, or good logs would count as stray.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Mapping
+from contextlib import ExitStack
+
+from kstore.cluster.access.rules import AccessRules
+from kstore.cluster.image import (
+    BROKER_RESOURCE,
+    GROUP_VERSION,
+    KRAFT_VERSION,
+    BrokerImage,
+    ClusterImage,
+    PartitionImage,
+)
+from kstore.error_names import error_name
+from kstore.errors import BrokerUnreachableError, CoordinatorLoadInProgressError, NotControllerError
+from kstore.log.dirs.manager import IsStray, LogManager
+from kstore.model import TopicPartition
+from kstore.protocol import api_keys
+from kstore.protocol.messages.allocate_producer_ids import AllocateProducerIdsRequest
+from kstore.replica.effects import IsrProposed
+from kstore.server.backends.in_cluster import ClusterBackend
+from kstore.server.backends.kraft.directories import Directories
+from kstore.server.backends.kraft.features import SUPPORTED
+from kstore.server.backends.kraft.member import KraftMember
+from kstore.server.backends.kraft.replicas import all_partitions, apply_partitions, stray_check
+from kstore.server.backends.kraft.stores import ONLY_CONTROLLERS, FollowedAcls, FollowedQuotas, FollowedUsers
+from kstore.server.backends.kraft.topics import KraftTopics
+from kstore.server.config.cluster.controllers import Controllers
+from kstore.server.config.dynamic_config import MIN_ISR, unusable_values
+from kstore.server.context import Context
+from kstore.server.metadata.apis import APIS, Apis
+from kstore.server.metadata.backend import Features, Reconfigure, Results, Status, Stores, Targets
+from kstore.server.metadata.catalog import apply_configs
+from kstore.server.metadata.dialect import KRAFT
+from kstore.server.metadata.producer_ids import ProducerIds
+from kstore.server.quotas.client_quotas import ClientQuotas
+from kstore.server.replication.alter_partition_manager import AlterPartitionManager
+from kstore.server.replication.replica_fetchers import ReplicaFetchers
+
+log = logging.getLogger(__name__)
+
+PRODUCER_IDS_TIMEOUT_MS = 5000
+ADD_RAFT_VOTER, REMOVE_RAFT_VOTER = 80, 81
+# The requests that the controller handles, with the module that forwards each. Delegation tokens are not among them,
+# because no client could log in to kstore with one.
+FORWARDED = dict.fromkeys(
+    (
+        api_keys.CREATE_TOPICS,
+        api_keys.DELETE_TOPICS,
+        api_keys.CREATE_ACLS,
+        api_keys.DELETE_ACLS,
+        api_keys.CREATE_PARTITIONS,
+        api_keys.ELECT_LEADERS,
+        api_keys.ALTER_PARTITION_REASSIGNMENTS,
+        api_keys.LIST_PARTITION_REASSIGNMENTS,
+        api_keys.ALTER_CLIENT_QUOTAS,
+        api_keys.ALTER_USER_SCRAM_CREDENTIALS,
+        api_keys.DESCRIBE_QUORUM,
+        api_keys.UPDATE_FEATURES,
+        api_keys.UNREGISTER_BROKER,
+        ADD_RAFT_VOTER,
+        REMOVE_RAFT_VOTER,
+    ),
+    "backends.kraft.forwarding",
+) | dict.fromkeys((api_keys.ALTER_CONFIGS, api_keys.INCREMENTAL_ALTER_CONFIGS), "backends.kraft.forward_configs")
+
+
+class KraftBackend(ClusterBackend):
+    dialect = KRAFT
+
+    def __init__(self, context: Context, controllers: Controllers, on_failure: Callable[[str], None]) -> None:
+        member = self.member = KraftMember(context, controllers, on_failure)
+        super().__init__(context, member, ReplicaFetchers(context, member))
+        self._alter_partitions = AlterPartitionManager(context, member)
+        self._directories = Directories(context, member)
+        # The image that has taken effect, and the stores that follow it.
+        self._applied = ClusterImage()
+        self._stores: list[FollowedAcls | FollowedQuotas] = []
+        self._logged_values: set[str] = set()
+
+    # --- start and end ---
+
+    async def open(self, logs: LogManager, undo: ExitStack) -> ClusterImage:
+        undo.callback(self.member.stop)
+        await self.member.register(logs)
+        self._applied = self.member.image
+        self._log_unusable_values(self._applied)
+        return self._applied
+
+    def stray_check(self) -> IsStray:
+        return stray_check(self._applied, self._context.node_id)
+
+    async def load_logs(self, load: Callable[[], None]) -> None:
+        """In a thread, because heartbeats must go on during a long recovery."""
+        await asyncio.to_thread(load)
+
+    def attach(self, reconfigure: Reconfigure) -> None:
+        context = self._context
+        self._reconfigure = reconfigure
+        self._other_brokers = self.attach_replication(self)
+        context.topics = KraftTopics(context, self.member)
+        context.producer_ids = ProducerIds(self._claim_producer_ids)
+
+    async def load_stores(self, rules: AccessRules | None, quotas: ClientQuotas) -> Stores:
+        acls, quota_store = None if rules is None else FollowedAcls(rules), FollowedQuotas(quotas)
+        self._stores = [quota_store] if acls is None else [quota_store, acls]
+        self._apply_kept(self._applied)
+        return Stores(acls, FollowedUsers(lambda: self.member.image), quota_store)
+
+    async def join(self, accept_connections: Callable[[], None]) -> None:
+        member = self.member
+        async with member.applying:
+            await self._apply(None)
+            member.apply = self._apply
+        member.lifecycle.unfence()
+        await member.wait_until(lambda: self._context.node_id in self._applied.brokers)
+        accept_connections()
+
+    async def hand_over(self) -> None:
+        if self._context.config.controlled_shutdown_enable and not self.member.has_failed:
+            await self.member.lifecycle.shut_down()
+        self._fetchers.stop()
+        self.member.stop()
+
+    async def leave(self) -> None:
+        await self.member.wait_stopped()
+
+    # --- images ---
+
+    async def _apply(self, changed: Collection[TopicPartition] | None) -> None:
+        """Makes the image of the member take effect. `changed` is None if any partition may have changed."""
+        context, before, image = self._context, self._applied, self.member.image
+        if image.kept is not before.kept:
+            self._apply_kept(image)
+        if image.configs is not before.configs:
+            self._log_unusable_values(image)
+            apply_configs(before, image, context.replicas, context.deliver, lambda: context.config, self._reconfigure)
+        keys = set(all_partitions(context, image)) if changed is None else changed
+        await apply_partitions(context, image, keys, self._directories.check)
+        if image.topic_names is not before.topic_names and (
+            deleted := [name for topic_id, name in before.topic_names.items() if topic_id not in image.topic_names]
+        ):
+            context.groups.on_topics_deleted(deleted)
+        self._applied = image
+        context.deliver.end_turn()
+
+    def _apply_kept(self, image: ClusterImage) -> None:
+        """Registrations, ACLs and quotas."""
+        context, alive = self._context, self._context.replicas.alive
+        for store in self._stores:
+            store.update(image)
+        assert alive is not None
+        active = {id for id, each in self.member.registrations.items() if each.is_active}
+        has_lost_broker = not active >= alive
+        alive.clear()
+        alive.update(active)
+        self._other_brokers.on_brokers_failed(
+            {id for id, broker in self._applied.brokers.items() if image.brokers.get(id) != broker}
+        )
+        if has_lost_broker:
+            # A failed follower that was about to join an ISR no longer holds back the high watermark.
+            for partition in list(context.replicas):
+                if partition.leader is not None:
+                    context.deliver(partition.leader.advance_high_watermark())
+
+    def _log_unusable_values(self, image: ClusterImage) -> None:
+        """The controller stores values that kstore would have refused, for Kafka's brokers."""
+        config = self._context.config
+        found = set(unusable_values(image, config.node_id))
+        found = {f"a value in the metadata log has no effect: {fault}" for fault in found}
+        stored, own = image.configs.get((BROKER_RESOURCE, ""), {}).get(MIN_ISR), config.static.get(MIN_ISR)
+        if stored is not None and own is not None and stored != str(own):
+            found.add(f"{MIN_ISR}={own} in the file has no effect, because the cluster has {stored}")
+        for text in sorted(found - self._logged_values):
+            log.warning("%.350s", text)
+        self._logged_values = found
+
+    # --- effects of the replica layer ---
+
+    def start_fetching(self, topic_partition: TopicPartition, leader_id: int) -> None:
+        self._fetchers.add(topic_partition, leader_id)
+
+    def stop_fetching(self, topic_partition: TopicPartition) -> None:
+        self._fetchers.remove(topic_partition)
+
+    def propose_isr(self, proposal: IsrProposed) -> None:
+        self._alter_partitions.add(proposal)
+
+    # --- events ---
+
+    async def on_space_checked(self, *, has_space_again: bool) -> None:
+        if has_space_again and (missing := self._context.replicas.without_log):
+            async with self.member.applying:
+                if not self.member.is_stopping:
+                    await self._apply([TopicPartition(*key) for key in missing])
+
+    def on_log_dir_failure(self) -> None:
+        self.member.lifecycle.beat_now()
+        for key in self._context.replicas.offline:
+            self._directories.check(TopicPartition(*key))
+
+    def on_log_moved(self, key: TopicPartition) -> None:
+        self._directories.check(key)
+
+    # --- requests ---
+
+    @property
+    def apis(self) -> Apis:
+        """A forwarded request has only the versions that the controller has too."""
+        apis = {key: api for key, api in APIS.items() if key not in FORWARDED}
+        for offered in self.member.quorum.versions.api_keys:
+            if (key := offered.api_key) in FORWARDED:
+                _, lowest, highest = APIS.get(key, ("", offered.min_version, offered.max_version))
+                apis[key] = FORWARDED[key], max(lowest, offered.min_version), min(highest, offered.max_version)
+        return apis
+
+    @property
+    def is_controller(self) -> bool:
+        return False
+
+    @property
+    def controller_id(self) -> int:
+        """Any live broker, because all forward (KRaftMetadataCache)."""
+        node_id, brokers = self._context.node_id, self.live_brokers
+        return node_id if node_id in brokers else min(brokers, default=-1)
+
+    @property
+    def fenced_brokers(self) -> Collection[BrokerImage]:
+        return [each.broker for each in self.member.registrations.values() if each.is_fenced]
+
+    def offline_replicas(self, partition: PartitionImage) -> list[int]:
+        known = self.member.registrations
+        return [
+            id for id in partition.replicas if id not in known or not known[id].is_online(partition.directory_of(id))
+        ]
+
+    def features(self) -> Features:
+        """All finalized features are listed, because the Java producer takes those of one broker for all."""
+        image = self.member.image
+        levels = {**image.features, KRAFT_VERSION: self.member.observer.follower.replay.kraft_version}
+        return Features(SUPPORTED, {name: level for name, level in levels.items() if level}, image.offset)
+
+    @property
+    def consumer_protocol_switch(self) -> str | None:
+        return (
+            None if self.member.image.features.get(GROUP_VERSION) else f"the feature {GROUP_VERSION}=1 in the cluster"
+        )
+
+    async def _claim_producer_ids(self) -> int:
+        """Raises an error after which the producer asks again."""
+        request = AllocateProducerIdsRequest(broker_id=self._context.node_id, broker_epoch=self.member.broker_epoch)
+        try:
+            response = await self.member.ask_controller(request, 0, timeout_ms=PRODUCER_IDS_TIMEOUT_MS)
+        except BrokerUnreachableError as error:
+            raise CoordinatorLoadInProgressError(f"no producer ids from the controller: {error}") from None
+        if response.error_code:
+            raise CoordinatorLoadInProgressError(
+                f"no producer ids from the controller: {error_name(response.error_code)}"
+            )
+        return response.producer_id_start
+
+    async def elect_leaders(self, election_type: int, keys: Collection[TopicPartition] | None) -> Results:
+        raise NotControllerError(ONLY_CONTROLLERS)
+
+    async def reassign(self, targets: Targets) -> Results:
+        raise NotControllerError(ONLY_CONTROLLERS)
+
+    async def reassignments(self) -> Mapping[TopicPartition, PartitionImage]:
+        raise NotControllerError(ONLY_CONTROLLERS)
+
+    def status(self) -> Status:
+        image = self.member.image
+        reassigning = {
+            each.topic_partition
+            for each in self._context.replicas
+            if (state := image.partition(each.topic_partition)) and (state.adding_replicas or state.removing_replicas)
+        }
+        is_first = self._context.node_id == min(image.brokers, default=None)
+        return (
+            super()
+            .status()
+            ._replace(
+                reassigning=reassigning,
+                metadata_offset=self._applied.offset,
+                reports_for_controller=is_first and self.member.lifecycle.has_controller,
+            )
+        )
+
+
+def member_of(context: Context) -> KraftMember:
+    """For the handlers of this back end."""
+    assert isinstance(context.backend, KraftBackend)
+    return context.backend.member

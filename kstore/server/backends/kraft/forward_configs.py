@@ -1,0 +1,71 @@
+"""AlterConfigs and IncrementalAlterConfigs under KRaft controllers (ConfigAdminManager.preprocess).
+
+The controller stores any value for a broker, so this broker checks those resources first, and forwards the ones that it
+does not refuse.
+"""
+
+from kstore._native.network.connection import PENDING, Request
+from kstore.cluster.image import BROKER_RESOURCE
+from kstore.errors import KafkaError
+from kstore.protocol.api_keys import ALTER_CONFIGS
+from kstore.protocol.headers import encode_response_header
+from kstore.protocol.messages import schema
+from kstore.protocol.schema import MessageStruct
+from kstore.server.access.actions import ALTER_CLUSTER_CONFIGS
+from kstore.server.alter_configs import Wish, decide_one
+from kstore.server.backends.kraft.forwarding import forward, refuse
+from kstore.server.context import Context
+from kstore.server.handlers import alter_configs, incremental_alter_configs
+from kstore.server.handlers.describe_configs import BROKER_LOGGER_RESOURCE
+from kstore.server.responses.respond import respond, run_for
+
+
+def handle(context: Context, request: Request) -> object:
+    body = bytes(request.buffer[request.position : request.limit])
+    asked = schema(request.api_key)[0].decode(body, 0, len(body), request.api_version)
+
+    async def work() -> None:
+        try:
+            request.complete(respond(request, await alter(context, request, asked)))
+        except KafkaError as error:
+            refuse(request, body, error)
+
+    run_for(context, request, work())
+    return PENDING
+
+
+async def alter(context: Context, request: Request, asked: MessageStruct) -> MessageStruct:
+    handler: MessageStruct = alter_configs if request.api_key == ALTER_CONFIGS else incremental_alter_configs
+    kind: MessageStruct = schema(request.api_key)[1]
+    refusals = [(each, refusal_of(context, request, handler.wish_for(each))) for each in asked.resources]
+    asked.resources = [resource for resource, refusal in refusals if refusal is None]
+    response = kind()
+    if asked.resources:
+        data = await forward(context, request, asked.encode(request.api_version))
+        start = len(encode_response_header(request.api_key, request.api_version, request.correlation_id))
+        response = kind.decode(data, start, len(data), request.api_version)
+    response.responses += [
+        kind.AlterConfigsResourceResponse(
+            error_code=refusal.code,
+            error_message=str(refusal),
+            resource_type=resource.resource_type,
+            resource_name=resource.resource_name,
+        )
+        for resource, refusal in refusals
+        if refusal is not None
+    ]
+    return response
+
+
+def refusal_of(context: Context, request: Request, wish: Wish) -> KafkaError | None:
+    if wish.resource_type not in (BROKER_RESOURCE, BROKER_LOGGER_RESOURCE):
+        return None
+    try:
+        context.authorizer.require(request, ALTER_CLUSTER_CONFIGS)
+        is_unchanged = not decide_one(context, context.topics.image, wish)
+    except KafkaError as error:
+        return error
+    if is_unchanged and wish.name and context.secured_listeners is not None:
+        # Operators set the same location again after replacing a store on the disk.
+        context.secured_listeners.reload(context.config)
+    return None

@@ -1,0 +1,92 @@
+"""Forwards a client's request to the controller, in an Envelope with the client's principal (KIP-590).
+
+The controller authorizes the client. The request is repeated when the controller changes, so it may be done twice. Its
+response can arrive before the image of this broker has the change (ForwardingManager.scala).
+"""
+
+import socket
+from asyncio.tasks import sleep
+
+from kstore._native.network.connection import PENDING, Request
+from kstore.error_names import error_name
+from kstore.errors import (
+    BrokerUnreachableError,
+    KafkaError,
+    NotControllerError,
+    RequestTimedOutError,
+    UnsupportedVersionError,
+    error_of,
+)
+from kstore.protocol.error_responses.building import error_response
+from kstore.protocol.headers import encode_request_header
+from kstore.protocol.messages import declared_api_keys
+from kstore.protocol.messages.envelope import DefaultPrincipalData, EnvelopeRequest
+from kstore.server.backends.kraft.backend import member_of
+from kstore.server.backends.kraft.quorum import RETRY_S
+from kstore.server.context import Context
+from kstore.server.responses.respond import respond, run_for
+
+VERSION = 0
+PRINCIPAL_VERSION = 0
+TIMEOUT_S = 60
+LENGTH_BYTES = 4
+
+
+def handle(context: Context, request: Request) -> object:
+    body = bytes(request.buffer[request.position : request.limit])
+
+    async def work() -> None:
+        try:
+            response = await forward(context, request, body)
+        except KafkaError as error:
+            refuse(request, body, error)
+        else:
+            request.complete(len(response).to_bytes(LENGTH_BYTES) + response)
+
+    run_for(context, request, work())
+    return PENDING
+
+
+async def forward(context: Context, request: Request, body: bytes) -> bytes:
+    """The header and the body of the controller's response. Raises KafkaError."""
+    member, envelope = member_of(context), _envelope(request, body)
+    deadline_s = context.loop.time() + TIMEOUT_S
+    reason = "this broker is stopping"
+    while (left_s := deadline_s - context.loop.time()) > 0 and not member.is_stopping:
+        try:
+            response = await member.ask_controller(envelope, VERSION, timeout_ms=round(1000 * left_s))
+        except BrokerUnreachableError as error:
+            reason = str(error)
+        else:
+            if not response.error_code:
+                return bytes(response.response_data or b"")
+            reason = error_name(response.error_code)
+            if response.error_code != NotControllerError.code:
+                raise error_of(response.error_code, f"the controller refuses the forwarded request with {reason}")
+        await sleep(RETRY_S)
+    raise RequestTimedOutError(f"no response from the controller: {reason}")
+
+
+def refuse(request: Request, body: bytes, error: KafkaError) -> None:
+    """After UNSUPPORTED_VERSION the connection is closed, so that the client asks for the versions again."""
+    response = None
+    if request.api_key in declared_api_keys() and not isinstance(error, UnsupportedVersionError):
+        response = error_response(request.api_key, request.api_version, body, error.code)
+    if response is None:
+        request.connection.close(str(error))
+    else:
+        request.complete(respond(request, response))
+
+
+def _envelope(request: Request, body: bytes) -> EnvelopeRequest:
+    kind, _, name = request.connection.principal.partition(":")
+    principal = PRINCIPAL_VERSION.to_bytes(2) + DefaultPrincipalData(type=kind, name=name).encode(PRINCIPAL_VERSION)
+    host = request.connection.peer[0].partition("%")[0]
+    return EnvelopeRequest(
+        request_data=encode_request_header(
+            request.api_key, request.api_version, request.correlation_id, request.client_id
+        )
+        + body,
+        request_principal=principal,
+        client_host_address=socket.inet_pton(socket.AF_INET6 if ":" in host else socket.AF_INET, host),
+    )

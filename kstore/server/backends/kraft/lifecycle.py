@@ -1,0 +1,151 @@
+"""The registration of this broker, its heartbeats and its controlled shutdown (BrokerLifecycleManager.java).
+
+A broker is fenced from its registration until it asks to be unfenced, and again when its heartbeats stay away for
+broker.session.timeout.ms. The controller gives a fenced broker no leadership and takes it out of the ISRs.
+"""
+
+import asyncio
+import logging
+from asyncio.tasks import sleep
+from collections.abc import Callable, Collection
+from contextlib import suppress
+
+from kstore.cluster.image import PROTOCOL_IDS
+from kstore.error_names import error_codes, error_name
+from kstore.errors import NONE, BrokerUnreachableError, ConfigError
+from kstore.model import random_uuid
+from kstore.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
+from kstore.protocol.messages.broker_registration import BrokerRegistrationRequest
+from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.server.backends.kraft.features import SUPPORTED
+from kstore.server.backends.kraft.quorum import QUICK_TIMEOUT_MS, RETRY_S, Quorum
+from kstore.server.config.server_config import ServerConfig
+
+log = logging.getLogger(__name__)
+rarely = RateLimitedLogger(log)
+
+PURPOSE = "heartbeats"
+# Older versions leave out features whose range begins at 0.
+REGISTRATION_VERSION = 4
+HEARTBEAT_VERSION = 1
+# The interval of heartbeats while the broker waits to be unfenced, or for its shutdown.
+EAGER_INTERVAL_S = 0.1
+SHUTDOWN_TIMEOUT_S = 60
+# A shutdown does not wait for controllers that have been silent for this long.
+SILENCE_S = 10
+NEW_CONTROLLER = error_codes("NOT_CONTROLLER", "REQUEST_TIMED_OUT")
+REPLACED = error_codes("STALE_BROKER_EPOCH", "BROKER_ID_NOT_REGISTERED")
+REPLACED_TEXT = "broker {} was unregistered, or another process has registered with its node.id"
+
+
+def registration_request(
+    config: ServerConfig, cluster_id: str, log_dirs: Collection[bytes], previous_epoch: int
+) -> BrokerRegistrationRequest:
+    """`previous_epoch` proves a clean shutdown, after which the broker stays an eligible leader (KIP-966)."""
+    kind = BrokerRegistrationRequest
+    return kind(
+        broker_id=config.node_id,
+        cluster_id=cluster_id,
+        incarnation_id=random_uuid(),
+        listeners=[
+            kind.Listener(name=name, host=host, port=port, security_protocol=PROTOCOL_IDS[config.protocols[name]])
+            for name, host, port in config.advertised_listeners
+        ],
+        features=[
+            kind.Feature(name=name, min_supported_version=levels.lowest, max_supported_version=levels.highest)
+            for name, levels in SUPPORTED.items()
+        ],
+        rack=config.broker_rack,
+        log_dirs=list(log_dirs),
+        previous_broker_epoch=previous_epoch,
+    )
+
+
+class Lifecycle:
+    """`metadata_offset` is that of the last record that has taken effect. `offline_dirs` are the ids of failed ones."""
+
+    def __init__(
+        self,
+        quorum: Quorum,
+        config: ServerConfig,
+        *,
+        metadata_offset: Callable[[], int],
+        offline_dirs: Callable[[], list[bytes]],
+    ) -> None:
+        self._quorum = quorum
+        self._node_id = config.node_id
+        self._interval_s: float = config.value("broker.heartbeat.interval.ms") / 1000
+        self._metadata_offset = metadata_offset
+        self._offline_dirs = offline_dirs
+        self.broker_epoch = -1
+        self._wants_fence = True
+        self._wants_shutdown = False
+        self._is_fenced = True
+        self._may_shut_down = False
+        self._last_response_s = 0.0
+        self._is_due = asyncio.Event()
+
+    async def register(self, request: BrokerRegistrationRequest) -> int:
+        """One attempt. Returns the error code. Raises BrokerUnreachableError."""
+        response = await self._quorum.ask(PURPOSE, request, REGISTRATION_VERSION, 5 * QUICK_TIMEOUT_MS)
+        if response.error_code == NONE:
+            self.broker_epoch = response.broker_epoch
+            log.info("registered, broker=%d broker_epoch=%d", self._node_id, self.broker_epoch)
+        return response.error_code
+
+    @property
+    def has_controller(self) -> bool:
+        return asyncio.get_running_loop().time() < self._last_response_s + self._interval_s + SILENCE_S
+
+    def beat_now(self) -> None:
+        self._is_due.set()
+
+    def unfence(self) -> None:
+        self._wants_fence = False
+        self.beat_now()
+
+    async def run(self) -> None:
+        """Sends heartbeats, and never returns. Raises ConfigError if the registration has ended."""
+        while True:
+            self._is_due.clear()
+            is_waiting = not await self._beat() or self._wants_shutdown or self._is_fenced != self._wants_fence
+            with suppress(TimeoutError):
+                async with asyncio.timeout(min(EAGER_INTERVAL_S, self._interval_s) if is_waiting else self._interval_s):
+                    await self._is_due.wait()
+
+    async def _beat(self) -> bool:
+        request = BrokerHeartbeatRequest(
+            broker_id=self._node_id,
+            broker_epoch=self.broker_epoch,
+            current_metadata_offset=self._metadata_offset(),
+            want_fence=self._wants_fence,
+            want_shut_down=self._wants_shutdown,
+            offline_log_dirs=self._offline_dirs(),
+        )
+        try:
+            response = await self._quorum.ask(PURPOSE, request, HEARTBEAT_VERSION, 2 * QUICK_TIMEOUT_MS)
+        except BrokerUnreachableError as error:
+            rarely.log(None, logging.WARNING, "heartbeat failed: %s", error)
+            return False
+        if response.error_code in REPLACED:
+            raise ConfigError(REPLACED_TEXT.format(self._node_id))
+        if response.error_code:
+            level = logging.INFO if response.error_code in NEW_CONTROLLER else logging.ERROR
+            name = error_name(response.error_code)
+            rarely.log(name, level, "heartbeat failed, error=%s", name)
+            return False
+        self._last_response_s = asyncio.get_running_loop().time()
+        self._is_fenced, self._may_shut_down = response.is_fenced, response.should_shut_down
+        return True
+
+    async def shut_down(self) -> None:
+        """Waits until the controller has moved the leaderships, and all other brokers know that."""
+        self._wants_shutdown = True
+        self.beat_now()
+        now_s = asyncio.get_running_loop().time
+        deadline_s = now_s() + SHUTDOWN_TIMEOUT_S
+        while not self._may_shut_down:
+            if now_s() > deadline_s or not self.has_controller:
+                log.warning("controlled shutdown: given up, some partitions may be without a leader for a while")
+                return
+            await sleep(RETRY_S)

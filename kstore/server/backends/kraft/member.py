@@ -1,0 +1,272 @@
+"""This broker as a member of a cluster with KRaft controllers: how it joins, and its view of the others."""
+
+import asyncio
+import logging
+import os
+from asyncio.tasks import sleep
+from collections.abc import Awaitable, Callable, Collection, Coroutine
+from functools import partial
+
+from kstore.client.broker_client import FindSecurity
+from kstore.cluster.image import BrokerEndpoint, ClusterImage
+from kstore.cluster.metadata_follower import Update
+from kstore.cluster.registrations import Registration, registrations
+from kstore.error_names import error_name
+from kstore.errors import NONE, BrokerUnreachableError, ConfigError, KstoreError, NotControllerError
+from kstore.log.dirs.manager import LogManager
+from kstore.model import TopicPartition, random_uuid
+from kstore.protocol.api_keys import api_name
+from kstore.protocol.messages.broker_registration import BrokerRegistrationRequest
+from kstore.protocol.messages.describe_cluster import DescribeClusterRequest
+from kstore.protocol.schema import RequestMessage, ResponseType
+from kstore.server.backends.kraft.features import check_features
+from kstore.server.backends.kraft.lifecycle import REPLACED_TEXT, Lifecycle, registration_request
+from kstore.server.backends.kraft.observer import Observer
+from kstore.server.backends.kraft.quorum import QUICK_TIMEOUT_MS, RETRY_S, Quorum
+from kstore.server.backends.kraft.replicas import lost_with_directory
+from kstore.server.config.cluster.controllers import ControllerAddress, Controllers
+from kstore.server.config.control_plane import inter_broker_endpoint
+from kstore.server.context import Context
+
+log = logging.getLogger(__name__)
+
+PURPOSE = "start"
+REGISTRATION_TIMEOUT = "initial.broker.registration.timeout.ms"
+REGISTRATION_RETRY_S = 0.25
+DESCRIBE_CLUSTER_VERSION = 1
+CONTROLLER_ENDPOINTS = 2
+
+# The errors that end the start at once.
+REFUSALS = {
+    "CLUSTER_AUTHORIZATION_FAILED": "the controllers deny this broker ClusterAction; add it to their super.users",
+    "INCONSISTENT_CLUSTER_ID": "the log directories belong to another cluster; check log.dirs and controller.quorum.*",
+    "INVALID_REGISTRATION": "another broker has one of the log directories; use directories that are no copies",
+    "UNSUPPORTED_VERSION": "the cluster has a feature level that kstore does not serve",
+}
+DUPLICATE = "DUPLICATE_BROKER_REGISTRATION"
+
+
+class KraftMember:
+    """`on_failure` is called if the broker cannot stay in the cluster."""
+
+    def __init__(self, context: Context, controllers: Controllers, on_failure: Callable[[str], None]) -> None:
+        self._context = context
+        self._controllers = controllers
+        self._on_failure = on_failure
+        self.image = ClusterImage()
+        self.registrations: dict[int, Registration] = {}
+        self.is_stopping = False
+        # Makes an image take effect. It is set when the logs are loaded.
+        self.apply: Callable[[Collection[TopicPartition] | None], Awaitable[None]] | None = None
+        self.applying = asyncio.Lock()
+        self._applied_offset = -1
+        self._failure: str | None = None
+        self._tasks: list[asyncio.Task[None]] = []
+        self.quorum = Quorum(controllers, context.config.node_id, self._security())
+
+    def _security(self) -> FindSecurity:
+        if self._controllers.protocol == "PLAINTEXT":
+            return lambda _listener: None
+        # Imported only with TLS or SASL.
+        from kstore.server.backends.kraft.security import ControllerSecurity
+
+        return ControllerSecurity(self._controllers, lambda: self._context.config, os.environ)
+
+    @property
+    def broker_epoch(self) -> int:
+        return self.lifecycle.broker_epoch
+
+    # --- joining ---
+
+    async def register(self, logs: LogManager) -> None:
+        """Registers, and reads the metadata up to that record. The directories change only after the registration.
+
+        Raises ConfigError.
+        """
+        config = self._context.config
+        deadline_s = self._context.loop.time() + config.value(REGISTRATION_TIMEOUT) / 1000
+        address = await self._first_contact(deadline_s)
+        cluster_id = await self._cluster_id(address, logs)
+        self._check_features(address)
+        self.observer = Observer(
+            self.quorum,
+            self._controllers.voters,
+            node_id=config.node_id,
+            cluster_id=cluster_id,
+            on_update=self._on_update,
+        )
+        self.lifecycle = Lifecycle(
+            self.quorum, config, metadata_offset=lambda: self._applied_offset, offline_dirs=partial(_offline_dirs, logs)
+        )
+        self._keep_running(self.observer.run())
+        unformatted = [each.path for each in logs.live_dirs if each.path not in logs.directory_ids]
+        formatted = set(logs.directory_ids.values())
+        log_dirs = [logs.directory_ids.setdefault(each.path, random_uuid()) for each in logs.live_dirs]
+        await self._register(
+            registration_request(config, cluster_id, log_dirs, logs.previous_broker_epoch()), deadline_s
+        )
+        self._keep_running(self.lifecycle.run())
+        await self.wait_until(lambda: self.own_registration is not None)
+        if unformatted and (lost := lost_with_directory(self.image, config.node_id, formatted)):
+            # The controller could elect the empty log, and the other replicas would truncate theirs.
+            raise ConfigError(
+                f"{unformatted[0]} is empty, but this broker had {len(lost)} partitions that no other one leads, such"
+                f" as {lost[0]}; mount the disk, or give their records up with kafka-storage.sh format"
+            )
+        logs.write_owner(cluster_id, config.node_id)
+        logs.broker_epoch = self.broker_epoch
+
+    async def _first_contact(self, deadline_s: float) -> ControllerAddress:
+        errors: dict[ControllerAddress, str] = {}
+        while True:
+            address = self.quorum.next_candidate()
+            try:
+                await self.quorum.read_versions(address, PURPOSE)
+            except BrokerUnreachableError as error:
+                if address not in errors:
+                    log.warning("waiting for the controllers: %s", error)
+                errors[address] = str(error)
+            else:
+                return address
+            if self._context.loop.time() > deadline_s:
+                raise ConfigError(
+                    f"no controller is reachable ({'; '.join(errors.values())}); start the controllers, or check"
+                    f" controller.quorum.* and the protocol of the listener {self._controllers.listener}"
+                )
+            await sleep(RETRY_S)
+
+    def _check_features(self, address: ControllerAddress) -> None:
+        check_features({each.name: each.max_version_level for each in self.quorum.versions.finalized_features}, address)
+
+    async def _cluster_id(self, address: ControllerAddress, logs: LogManager) -> str:
+        """New directories get the id of the controllers, which tell it only to a client with Alter on the cluster."""
+        request = DescribeClusterRequest(endpoint_type=CONTROLLER_ENDPOINTS)
+        try:
+            response = await self.quorum.ask_at(
+                address, PURPOSE, request, DESCRIBE_CLUSTER_VERSION, 5 * QUICK_TIMEOUT_MS
+            )
+            theirs, reason = response.cluster_id, response.error_message or error_name(response.error_code)
+        except BrokerUnreachableError as error:
+            theirs, reason = "", str(error)
+        path = logs.live_dirs[0].path
+        if logs.cluster_id and theirs not in ("", logs.cluster_id):
+            raise ConfigError(
+                f"{path} belongs to cluster {logs.cluster_id}, and the controller {address} to cluster {theirs};"
+                " check log.dirs and controller.quorum.*"
+            )
+        if not (logs.cluster_id or theirs):
+            raise ConfigError(
+                f"{path} has no cluster id, and {address} does not tell its own ({reason}); check that it is a"
+                " controller, or run kafka-storage.sh format"
+            )
+        return logs.cluster_id or theirs
+
+    async def _register(self, request: BrokerRegistrationRequest, deadline_s: float) -> None:
+        """A duplicate is retried, because the session of the previous process lasts for broker.session.timeout.ms."""
+        logged = ""
+        while True:
+            try:
+                code = self.observer.error_code or await self.lifecycle.register(request)
+                reason = error_name(code)
+            except BrokerUnreachableError as error:
+                code, reason = NotControllerError.code, str(error)
+            if code == NONE:
+                return
+            self._raise_failure()
+            if reason in REFUSALS:
+                self._check_features(self.quorum.leader or self._controllers.addresses[0])
+                raise ConfigError(f"the registration is refused with {reason}: {REFUSALS[reason]}")
+            if self._context.loop.time() > deadline_s:
+                if reason == DUPLICATE:
+                    raise ConfigError(f"node.id {request.broker_id} is in use: stop that broker, or choose another id")
+                raise ConfigError(
+                    f"not registered within {REGISTRATION_TIMEOUT} ({reason}); start a majority of the controllers"
+                )
+            if reason != logged:
+                logged = reason
+                log.warning("registration failed, retrying: %s", reason)
+            await sleep(REGISTRATION_RETRY_S)
+
+    @property
+    def own_registration(self) -> Registration | None:
+        """The registration of this process, if the image has it."""
+        found = self.registrations.get(self._context.config.node_id)
+        return found if found is not None and found.broker.epoch == self.broker_epoch else None
+
+    async def wait_until(self, condition: Callable[[], bool]) -> None:
+        """For the start. Raises ConfigError if the broker has failed."""
+        while not condition():
+            self._raise_failure()
+            await sleep(RETRY_S / 5)
+
+    # --- the tasks of observer and lifecycle ---
+
+    def _keep_running(self, work: Coroutine[object, None, None]) -> None:
+        task = self._context.loop.create_task(work)
+        task.add_done_callback(self._on_task_ended)
+        self._tasks.append(task)
+
+    def _on_task_ended(self, task: asyncio.Task[None]) -> None:
+        if task.cancelled():
+            return
+        error = task.exception()
+        if not isinstance(error, KstoreError):
+            log.error("a task of the cluster member failed", exc_info=error)
+        self._failure = str(error)
+        self._on_failure(self._failure)
+
+    @property
+    def has_failed(self) -> bool:
+        return self._failure is not None
+
+    def _raise_failure(self) -> None:
+        if self._failure is not None:
+            raise ConfigError(self._failure)
+
+    async def _on_update(self, update: Update) -> None:
+        async with self.applying:
+            brokers = self.image.brokers
+            if update.image.kept is not self.image.kept:
+                self.registrations = registrations(update.image)
+                brokers = {id: each.broker for id, each in self.registrations.items() if not each.is_fenced}
+            before, self.image = self.image, update.image._replace(brokers=brokers)
+            if self.apply is not None:
+                if self.own_registration is None:
+                    raise ConfigError(REPLACED_TEXT.format(self._context.config.node_id))
+                await self.apply(update.changed)
+            self._applied_offset = self.image.offset
+        is_news = self.image.topics is not before.topics or self.image.kept is not before.kept
+        if is_news and any(each.is_shutting_down and not each.is_fenced for each in self.registrations.values()):
+            self.lifecycle.beat_now()  # that shutdown waits until all brokers have reported this offset
+
+    def stop(self) -> None:
+        self.is_stopping = True
+        for task in self._tasks:
+            task.cancel()
+        self.quorum.close()
+
+    async def wait_stopped(self) -> None:
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    # --- other nodes ---
+
+    def endpoint_of(self, broker_id: int) -> BrokerEndpoint:
+        broker = self.image.brokers.get(broker_id)
+        endpoint = None if broker is None else inter_broker_endpoint(self._context.config, broker)
+        if endpoint is None:
+            raise BrokerUnreachableError(f"broker {broker_id} is not alive, according to the controller")
+        return endpoint
+
+    async def ask_controller(
+        self, request: RequestMessage[ResponseType], version: int, *, timeout_ms: int
+    ) -> ResponseType:
+        return await self.quorum.ask(api_name(type(request).api_key), request, version, timeout_ms)
+
+    async def deleted_partitions(self, partitions: Collection[TopicPartition]) -> set[TopicPartition]:
+        """The image tells it, because a coordinator has the metadata up to its own election."""
+        return {key for key in partitions if not self.image.has_partition(key)}
+
+
+def _offline_dirs(logs: LogManager) -> list[bytes]:
+    failed = [each.path for each in logs.dirs if each.failure is not None]
+    return [logs.directory_ids[path] for path in failed if path in logs.directory_ids]

@@ -1,0 +1,139 @@
+"""Fetches the metadata log from the leader of the controllers, and finds that leader (KIP-595, KIP-630).
+
+Every voter names the leader that it knows. If the leader does not respond, the next address is asked.
+"""
+
+import logging
+from asyncio.tasks import sleep
+from collections.abc import Awaitable, Callable, Mapping
+
+from kstore.cluster.metadata_follower import MetadataFollower, Update
+from kstore.cluster.metadata_log import METADATA_PARTITION
+from kstore.error_names import error_codes, error_name
+from kstore.errors import BrokerUnreachableError
+from kstore.protocol.api_keys import FETCH
+from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
+from kstore.protocol.messages.fetch_snapshot import FetchSnapshotRequest
+from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.server.backends.kraft.quorum import QUICK_TIMEOUT_MS, RETRY_S, Quorum
+from kstore.server.config.cluster.controllers import ControllerAddress
+
+rarely = RateLimitedLogger(logging.getLogger(__name__))
+
+PURPOSE = "metadata"
+METADATA_TOPIC_ID = (1).to_bytes(16)
+# With version 18 the leader responds as soon as its high watermark is above ours (KIP-1166).
+HIGHEST_FETCH_VERSION = 18
+FETCH_SNAPSHOT_VERSION = 1
+MAX_WAIT_MS = 500
+MAX_BYTES = 1024 * 1024
+# The errors of a voter that is not the leader of the requested epoch.
+OTHER_LEADER = error_codes("FENCED_LEADER_EPOCH", "NOT_LEADER_OR_FOLLOWER", "UNKNOWN_LEADER_EPOCH")
+
+
+class Observer:
+    def __init__(
+        self,
+        quorum: Quorum,
+        voters: Mapping[int, ControllerAddress],
+        *,
+        node_id: int,
+        cluster_id: str,
+        on_update: Callable[[Update], Awaitable[None]],
+    ) -> None:
+        self._quorum = quorum
+        self._voters = voters
+        self._node_id = node_id
+        self._cluster_id = cluster_id
+        self._on_update = on_update
+        self.follower = MetadataFollower()
+        self._epoch = 0
+        # The error of the last response as a whole, such as INCONSISTENT_CLUSTER_ID.
+        self.error_code = 0
+
+    async def run(self) -> None:
+        """Never returns. Raises the errors of MetadataFollower."""
+        address = self._quorum.next_candidate()
+        while True:
+            named, epoch = None, self._epoch
+            try:
+                named = await self._follow(address)
+            except BrokerUnreachableError as error:
+                rarely.log(address, logging.WARNING, "metadata not fetched: %s", error)
+            if named is None or epoch == self._epoch:
+                await sleep(RETRY_S)
+            address = named or self._quorum.next_candidate()
+
+    async def _follow(self, address: ControllerAddress) -> ControllerAddress | None:
+        """Fetches from one controller while it is the leader. Returns the leader that it names then."""
+        await self._quorum.read_versions(address, PURPOSE)
+        offered = [each.max_version for each in self._quorum.versions.api_keys if each.api_key == FETCH]
+        version = min([HIGHEST_FETCH_VERSION, *offered])
+        while True:
+            response = await self._quorum.ask_at(
+                address, PURPOSE, self._request(), version, MAX_WAIT_MS + QUICK_TIMEOUT_MS
+            )
+            self.error_code = response.error_code
+            if response.error_code:
+                raise BrokerUnreachableError(f"{address} refuses the fetch with {error_name(response.error_code)}")
+            result = response.responses[0].partitions[0]
+            if result.error_code in OTHER_LEADER:
+                return self._named_leader(response, result.current_leader)
+            if result.error_code:
+                raise BrokerUnreachableError(f"{address} refuses the fetch with {error_name(result.error_code)}")
+            self._quorum.on_leader(result.current_leader.leader_id, address)
+            await self._take(address, result)
+
+    def _request(self) -> FetchRequest:
+        position = FetchRequest.FetchPartition(
+            current_leader_epoch=self._epoch,
+            fetch_offset=self.follower.fetch_offset,
+            last_fetched_epoch=self.follower.last_fetched_epoch,
+            high_watermark=self.follower.high_watermark,
+            partition_max_bytes=MAX_BYTES,
+        )
+        return FetchRequest(
+            cluster_id=self._cluster_id,
+            replica_state=FetchRequest.ReplicaState(replica_id=self._node_id),
+            max_wait_ms=MAX_WAIT_MS,
+            max_bytes=MAX_BYTES,
+            topics=[FetchRequest.FetchTopic(topic_id=METADATA_TOPIC_ID, partitions=[position])],
+        )
+
+    def _named_leader(
+        self, response: FetchResponse, leader: "FetchResponse.LeaderIdAndEpoch"
+    ) -> ControllerAddress | None:
+        """The epoch may go back, because a voter that is cut off can raise its own without ever being elected."""
+        if leader.leader_id < 0 or leader.leader_epoch < self.follower.replay.epoch:
+            return None
+        self._epoch = leader.leader_epoch
+        named = {each.node_id: ControllerAddress(each.host, each.port) for each in response.node_endpoints}
+        return self._voters.get(leader.leader_id) or named.get(leader.leader_id)
+
+    async def _take(self, address: ControllerAddress, result: "FetchResponse.PartitionData") -> None:
+        if result.snapshot_id.end_offset >= 0:
+            await self._fetch_snapshot(address, result.snapshot_id)
+        elif result.diverging_epoch.end_offset >= 0:
+            self.follower.on_divergence()
+        else:
+            self.follower.on_records(bytes(result.records or b""), result.high_watermark)
+        if (update := self.follower.take_update()) is not None:
+            await self._on_update(update)
+
+    async def _fetch_snapshot(self, address: ControllerAddress, wanted: "FetchResponse.SnapshotId") -> None:
+        kind, content = FetchSnapshotRequest, bytearray()
+        snapshot_id = kind.SnapshotId(end_offset=wanted.end_offset, epoch=wanted.epoch)
+        while True:
+            piece = kind.PartitionSnapshot(
+                current_leader_epoch=self._epoch, snapshot_id=snapshot_id, position=len(content)
+            )
+            topics = [kind.TopicSnapshot(name=METADATA_PARTITION.topic, partitions=[piece])]
+            request = kind(cluster_id=self._cluster_id, replica_id=self._node_id, max_bytes=MAX_BYTES, topics=topics)
+            response = await self._quorum.ask_at(address, PURPOSE, request, FETCH_SNAPSHOT_VERSION, QUICK_TIMEOUT_MS)
+            if code := response.error_code or response.topics[0].partitions[0].error_code:
+                raise BrokerUnreachableError(f"{address} refuses its snapshot with {error_name(code)}")
+            result = response.topics[0].partitions[0]
+            content += result.unaligned_records
+            if len(content) >= result.size:
+                self.follower.on_snapshot(bytes(content), end_offset=wanted.end_offset, epoch=wanted.epoch)
+                return

@@ -1,0 +1,106 @@
+"""The connections to the controllers, and the knowledge of their leader, which `observer` keeps up to date.
+
+Each purpose has a connection of its own, because a controller handles the requests of a connection one by one.
+"""
+
+import asyncio
+import logging
+from itertools import cycle
+
+from kstore.client.broker_client import BrokerClient, FindSecurity
+from kstore.cluster.image import BrokerEndpoint
+from kstore.errors import BrokerUnreachableError
+from kstore.model import NO_LEADER
+from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from kstore.protocol.schema import RequestMessage, ResponseType
+from kstore.server.config.cluster.controllers import ControllerAddress, Controllers
+
+log = logging.getLogger(__name__)
+
+API_VERSIONS_VERSION = 3
+# For requests that a controller answers at once (controller.quorum.request.timeout.ms).
+QUICK_TIMEOUT_MS = 2000
+# The pause before a request is repeated.
+RETRY_S = 0.05
+
+
+class Quorum:
+    def __init__(self, controllers: Controllers, node_id: int, security: FindSecurity) -> None:
+        self._controllers = controllers
+        self._node_id = node_id
+        self._security = security
+        self.leader_id = NO_LEADER
+        self.leader: ControllerAddress | None = None
+        self._has_leader = asyncio.Event()
+        # The configured addresses, and those of later leaders, because the voters of a dynamic quorum change.
+        self._addresses = dict.fromkeys(controllers.addresses)
+        self._candidates = cycle(list(self._addresses))
+        self._clients: dict[str, tuple[ControllerAddress, BrokerClient]] = {}
+        self._is_closed = False
+        # The last response of a controller to ApiVersions.
+        self.versions = ApiVersionsResponse()
+
+    def next_candidate(self) -> ControllerAddress:
+        return next(self._candidates)
+
+    def on_leader(self, leader_id: int, address: ControllerAddress) -> None:
+        """Fails the requests to other controllers at once, because those may be paused."""
+        if (leader_id, address) == (self.leader_id, self.leader):
+            return
+        log.info("active controller, id=%d address=%s", leader_id, address)
+        self.leader_id, self.leader = leader_id, address
+        self._has_leader.set()
+        if address not in self._addresses:
+            self._addresses[address] = None
+            self._candidates = cycle(list(self._addresses))
+        for purpose in [each for each, (known, _) in self._clients.items() if known != address]:
+            self._clients.pop(purpose)[1].close()
+
+    async def ask_at(
+        self,
+        address: ControllerAddress,
+        purpose: str,
+        request: RequestMessage[ResponseType],
+        version: int,
+        timeout_ms: int,
+    ) -> ResponseType:
+        """The timeout includes connecting. Raises BrokerUnreachableError."""
+        client = self._client(address, purpose)
+        try:
+            async with asyncio.timeout(timeout_ms / 1000):
+                return await client.ask(request, version, timeout_ms=2 * timeout_ms)
+        except TimeoutError:
+            raise BrokerUnreachableError(f"{address} did not respond within {timeout_ms} ms") from None
+
+    async def ask(
+        self, purpose: str, request: RequestMessage[ResponseType], version: int, timeout_ms: int
+    ) -> ResponseType:
+        """Asks the last known leader. Raises BrokerUnreachableError."""
+        if self.leader is None:
+            try:
+                await asyncio.wait_for(self._has_leader.wait(), min(timeout_ms, QUICK_TIMEOUT_MS) / 1000)
+            except TimeoutError:
+                raise BrokerUnreachableError("no controller is known to be active") from None
+        assert self.leader is not None
+        return await self.ask_at(self.leader, purpose, request, version, timeout_ms)
+
+    async def read_versions(self, address: ControllerAddress, purpose: str) -> None:
+        """Raises BrokerUnreachableError."""
+        request = ApiVersionsRequest(client_software_name="kstore", client_software_version="1")
+        self.versions = await self.ask_at(address, purpose, request, API_VERSIONS_VERSION, QUICK_TIMEOUT_MS)
+
+    def _client(self, address: ControllerAddress, purpose: str) -> BrokerClient:
+        if self._is_closed:
+            raise BrokerUnreachableError("this broker is stopping")
+        if purpose in self._clients and self._clients[purpose][0] != address:
+            self._clients.pop(purpose)[1].close()
+        if purpose not in self._clients:
+            endpoint = BrokerEndpoint(self._controllers.listener, *address, self._controllers.protocol)
+            client = BrokerClient.to(endpoint, self._security, client_id=f"broker-{self._node_id}-{purpose}")
+            self._clients[purpose] = address, client
+        return self._clients[purpose][1]
+
+    def close(self) -> None:
+        self._is_closed = True
+        while self._clients:
+            self._clients.popitem()[1][1].close()

@@ -1,0 +1,99 @@
+"""Brings the replicas of this broker in line with an image (ReplicaManager.applyDelta).
+
+Each step compares a replica with the latest image, so images may be skipped. Unlike under ZooKeeper, the ISR and the
+replicas change without a new leader epoch, and no request says that a replica is new or removed.
+"""
+
+import logging
+from collections.abc import Callable, Collection, Iterator
+
+from kstore.cluster.image import ClusterImage, PartitionImage
+from kstore.cluster.registrations import UNASSIGNED
+from kstore.isolation import isolated
+from kstore.log.dirs.manager import IsStray
+from kstore.model import NO_LEADER, TopicPartition
+from kstore.server.context import Context
+from kstore.server.replication.roles import later_epoch_in_log, take_role
+from kstore.server.time_slices import TimeSlices
+
+log = logging.getLogger(__name__)
+
+
+def stray_check(image: ClusterImage, node_id: int) -> IsStray:
+    """Finds the logs of deleted topics and of removed replicas (LogManager.isStrayKraftReplica)."""
+
+    def is_stray(key: TopicPartition, topic_id: bytes | None) -> bool:
+        state = image.partition(key)
+        return state is None or node_id not in state.replicas or topic_id not in (None, image.topics[key.topic].id)
+
+    return is_stray
+
+
+def lost_with_directory(image: ClusterImage, node_id: int, present: Collection[bytes]) -> list[TopicPartition]:
+    """The partitions without another leader whose replica lies in none of the `present` directories."""
+    return [
+        TopicPartition(name, index)
+        for name, topic in image.topics.items()
+        for index, state in topic.partitions.items()
+        if node_id in state.replicas and state.leader in (NO_LEADER, node_id)
+        if state.directory_of(node_id) not in present
+    ]
+
+
+def all_partitions(context: Context, image: ClusterImage) -> Iterator[TopicPartition]:
+    """The partitions of the image, and all partitions on this broker."""
+    yield from (TopicPartition(name, index) for name, topic in image.topics.items() for index in topic.partitions)
+    yield from context.replicas.logs.logs
+    yield from (TopicPartition(*key) for key in context.replicas.offline)
+
+
+async def apply_partitions(
+    context: Context,
+    image: ClusterImage,
+    keys: Collection[TopicPartition],
+    on_applied: Callable[[TopicPartition], None],
+) -> None:
+    slices, is_stray = TimeSlices(context.deliver.end_turn), stray_check(image, context.node_id)
+    replicas = context.replicas
+    own: list[tuple[TopicPartition, PartitionImage]] = []
+    for key in keys:
+        stored, state = replicas.logs.logs.get(key), image.partition(key)
+        if (stored is not None or key in replicas.offline) and is_stray(
+            key, None if stored is None else stored.topic_id
+        ):
+            log.info("%s: replica deleted", key)
+            context.deliver(replicas.delete(key, now_ms=context.clock.now_ms()))
+            await slices.give_way()
+        if state is not None and context.node_id in state.replicas:
+            own.append((key, state))
+    if new := [key for key, _ in own if key not in replicas.logs.logs]:
+        await context.disk_threads.run_in_order(replicas.logs.prepare_creation(new), context.clock)
+    # Leaders come first, because a follower that fetches from a leader that is not ready waits for its backoff.
+    for key, state in sorted(own, key=lambda each: (each[1].leader != context.node_id, each[0])):
+        with isolated("%s: applying the metadata", key):
+            _apply(context, image, key, state)
+            on_applied(key)
+        await slices.give_way()
+
+
+def _apply(context: Context, image: ClusterImage, key: TopicPartition, state: PartitionImage) -> None:
+    held, topic_id = context.replicas.partitions.get(key), image.topics[key.topic].id
+    if held is not None and held.leader_epoch == state.leader_epoch:
+        if held.leader is not None:
+            if state.partition_epoch > held.leader.partition_epoch:
+                context.replicas.isr_expands += len(state.isr) > len(held.leader.isr)
+                context.replicas.isr_shrinks += len(state.isr) < len(held.leader.isr)
+            context.deliver(held.leader.on_metadata(state.replicas, frozenset(state.isr), state.partition_epoch))
+            # A follower that has left the ISR must be read again, even if the partition is idle.
+            context.deliver.fetches.activate(key)
+        return
+    if (latest := later_epoch_in_log(context, key, topic_id, state.leader_epoch)) is not None:
+        message = "%s: not served, the controllers' metadata is older than the log, leader_epoch=%d epoch_in_log=%d"
+        log.error(message, key, state.leader_epoch, latest)
+        return
+    logs = context.replicas.logs
+    # A missing log is created unless it may lie in a directory that is offline.
+    live_ids = [logs.directory_ids.get(each.path) for each in logs.live_dirs]
+    take_role(
+        context, image, key, topic_id, state, is_new=state.directory_of(context.node_id) in (UNASSIGNED, *live_ids)
+    )

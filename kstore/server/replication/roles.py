@@ -1,0 +1,64 @@
+"""Makes a replica the leader or a follower, as a controller has decided (ReplicaManager.scala)."""
+
+import logging
+from typing import TYPE_CHECKING
+
+from kstore.cluster.image import ClusterImage, PartitionImage
+from kstore.model import TopicPartition
+from kstore.server.metadata.catalog import log_config
+
+if TYPE_CHECKING:
+    from kstore.server.core_context import CoreContext
+
+log = logging.getLogger(__name__)
+
+
+def take_role(
+    context: "CoreContext",
+    image: ClusterImage,
+    key: TopicPartition,
+    topic_id: bytes,
+    state: PartitionImage,
+    *,
+    is_new: bool,
+) -> None:
+    """Begins the leader epoch of `state`. `image` has the configuration. An error takes the replica offline."""
+    replicas, now_ms = context.replicas, context.clock.now_ms()
+    config = log_config(context.config, image.topic_config(key.topic))
+    if state.leader == context.node_id:
+        effects = replicas.become_leader(
+            key,
+            topic_id=topic_id,
+            directory_id=None,
+            config=config,
+            epoch=state.leader_epoch,
+            replicas=state.replicas,
+            isr=frozenset(state.isr),
+            is_new=is_new,
+            now_ms=now_ms,
+            monotonic_ms=context.clock.monotonic_ms(),
+            partition_epoch=state.partition_epoch,
+        )
+    else:
+        effects = replicas.become_follower(
+            key,
+            topic_id=topic_id,
+            config=config,
+            leader_id=state.leader,
+            epoch=state.leader_epoch,
+            is_new=is_new,
+            now_ms=now_ms,
+        )
+    context.deliver(effects)
+    if key not in replicas.offline:
+        isr = list(state.isr)
+        log.info("%s: new state, leader=%d leader_epoch=%d isr=%s", key, state.leader, state.leader_epoch, isr)
+
+
+def later_epoch_in_log(context: "CoreContext", key: TopicPartition, topic_id: bytes, leader_epoch: int) -> int | None:
+    """The last epoch of the log, if the controller's is earlier. Such a replica must take no role: as a follower it
+    would lose the records of that epoch, and as a leader it would write an earlier epoch after them."""
+    stored = context.replicas.logs.logs.get(key)
+    if stored is None or stored.topic_id != topic_id or stored.leader_epoch_cache.latest_epoch <= leader_epoch:
+        return None
+    return stored.leader_epoch_cache.latest_epoch

@@ -1,0 +1,23 @@
+"""The errors that Apache Kafka has logged in a cluster."""
+
+import re
+
+from tests.chaos.cluster import Cluster
+
+# A Kafka broker logs these errors when other brokers stop and start, and they are harmless. OutOfOrderSequenceException
+# occurs when a broker refuses a batch because it is not the leader yet: the producer's later batches are then out of
+# order until it resends them all.
+EXPECTED_ERRORS = re.compile(
+    r"Connection to node|DisconnectException|Error sending fetch request|was disconnected before|Connection refused"
+    r"|fails to send a request to broker|NOT_LEADER_OR_FOLLOWER|NotLeaderOrFollowerException|could not be established"
+    r"|OutOfOrderSequenceException"
+)
+
+
+def errors_of(cluster: Cluster) -> list[str]:
+    """Returns the unexpected ERROR and FATAL entries in the logs of all current and former Kafka nodes."""
+    found = []
+    for log in sorted(cluster.directory.glob("*/*.run/broker.log")):
+        wrong = re.findall(r"^\[[^]]*\] (?:ERROR|FATAL) .*\n.*$", log.read_text("utf-8", "replace"), re.MULTILINE)
+        found += [f"{log.parent.parent.name}: {lines}" for lines in wrong if not EXPECTED_ERRORS.search(lines)]
+    return found
