@@ -293,6 +293,7 @@ MUTANTS = (
         "server.replication.alter_partition_manager:AlterPartitionManager._send_all",
         "self._waiting = proposals | self._waiting",
         "pass",
+        ("tests/server/replication/test_alter_partition_manager.py",),
     ),
     Mutant(
         "lag-by-time",
