@@ -12,6 +12,7 @@ import pytest
 from tests.cli.run import Kstore, Ran
 from tests.judge.java import free_port
 from tests.judge.kafka import ZooKeeper
+from tests.marks import slow
 from tests.zk.members import Ledger, Member, create_topic, eventually, kafka_member, kstore_member
 
 pytestmark = pytest.mark.kafka
@@ -41,7 +42,7 @@ class Cluster:
             self.members[broker_id].start()
 
 
-@pytest.fixture(scope="module", params=list(MAKERS))
+@pytest.fixture(scope="module", params=["kstore", slow("kafka")])
 def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     directory = tmp_path_factory.mktemp(f"{request.param}-cluster")
     with ExitStack() as stack:
