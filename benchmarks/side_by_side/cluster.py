@@ -1,4 +1,4 @@
-"""Three brokers of one kind on a ZooKeeper of their own, as their users run them."""
+"""Three brokers of one kind on a ZooKeeper or a KRaft controller of their own, as their users run them."""
 
 import shutil
 import threading
@@ -19,6 +19,7 @@ from kstore.cli.errors import CommandError
 from kstore.protocol.messages.elect_leaders import ElectLeadersRequest
 from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker, ZooKeeper
+from tests.judge.kraft import Quorum
 from tests.judge.kstore import KstoreServer
 
 IDS = (1, 2, 3)
@@ -29,6 +30,8 @@ CLUSTER_SETTINGS = SETTINGS | {
     "offsets.topic.replication.factor": "3",
 }
 PATIENCE_S = 120
+# After a version, this puts a controller of Kafka 4.3 in place of ZooKeeper.
+KRAFT = "+kraft"
 
 
 class Cluster:
@@ -36,29 +39,32 @@ class Cluster:
 
     def __init__(self, version: str, directory: Path) -> None:
         self.name = version.removeprefix(CHECKOUT)
-        self.version = version
+        self.version = version.removesuffix(KRAFT)
         self.directory = directory
         self.zookeeper = ZooKeeper(directory / "zookeeper")
+        self.quorum = Quorum("4.3.0", directory / "controllers") if version.endswith(KRAFT) else None
         self.brokers: dict[int, Broker] = {number: self._make(number) for number in IDS}
 
     def _make(self, number: int) -> Broker:
         directory = self.directory / f"broker-{number}"
         if not self.version.startswith("kafka-"):
             identity = {"broker.id": str(number), "zookeeper.connect": self.zookeeper.connect}
+            if self.quorum is not None:
+                identity = self.quorum.broker_settings(number)
             environment = environment_of(self.version)
             return KstoreServer(directory, overrides=CLUSTER_SETTINGS | identity, environment=environment)
         flags = [flag for flag in KAFKA_FLAGS if not flag.startswith("-Xms")]
-        return KafkaBroker(
-            self.version.removeprefix("kafka-"),
-            directory,
-            zookeeper=self.zookeeper,
-            node_id=number,
-            heap=KAFKA_HEAP,
-            jvm_flags=(f"-Xms{KAFKA_HEAP}", *flags),
-            log_level="WARN",
-            overrides=CLUSTER_SETTINGS,
-            environment=environment_of(self.version),
-        )
+        options: dict[str, Any] = {
+            "heap": KAFKA_HEAP,
+            "jvm_flags": (f"-Xms{KAFKA_HEAP}", *flags),
+            "log_level": "WARN",
+            "overrides": CLUSTER_SETTINGS,
+            "environment": environment_of(self.version),
+        }
+        if self.quorum is not None:
+            return self.quorum.kafka_broker(directory, number, **options)
+        version = self.version.removeprefix("kafka-")
+        return KafkaBroker(version, directory, zookeeper=self.zookeeper, node_id=number, **options)
 
     @property
     def bootstrap(self) -> str:
@@ -69,14 +75,14 @@ class Cluster:
         return tuple(broker.pid for broker in self.brokers.values())
 
     def start(self) -> None:
-        self.zookeeper.start()
+        (self.quorum or self.zookeeper).start()
         for broker in self.brokers.values():
             broker.start()
 
     def end(self) -> None:
         for broker in self.brokers.values():
             broker.kill()
-        self.zookeeper.kill()
+        (self.quorum or self.zookeeper).kill()
         shutil.rmtree(self.directory, ignore_errors=True)
 
     # --- what it says of itself ---
