@@ -18,6 +18,7 @@ from confluent_kafka.admin import (
 
 from tests.judge.java import free_port
 from tests.judge.kraft import Controller, Quorum
+from tests.judge.process import MetadataProbe
 from tests.judge.secured_listeners import Pki
 from tests.judge.tools import KafkaTools
 from tests.kraft.members import StartQuorum, admin_of, errors_of, features, kstore_member, refusal, running
@@ -129,9 +130,10 @@ def test_a_value_that_kstore_cannot_use_is_logged(
 
 
 def test_an_unregistered_broker_stops(start_quorum: StartQuorum, tools_43: KafkaTools, tmp_path: Path) -> None:
-    with running(kstore_member(tmp_path, 1, start_quorum())) as (member,):
+    quorum = start_quorum()
+    with running(kstore_member(tmp_path, 1, quorum)) as (member,):
         main = "org.apache.kafka.tools.ClusterTool"
-        tools_43.run(main, "unregister", "--bootstrap-server", member.bootstrap, "--id", 1)
+        tools_43.run(main, "unregister", "--bootstrap-controller", quorum.bootstrap, "--id", 1)
         assert member.wait_for_end() != 0
         assert "was unregistered" in member.log_text()
 
@@ -205,3 +207,16 @@ def test_the_isr_grows_after_a_change_of_the_minimum_has_cleared_the_eligible_le
         tools_43.configs(one.bootstrap, "--alter", "--topic", "orders", "--add-config", "min.insync.replicas=1")
         two.start()
         wait_for_isr([one], "orders", {1, 2})
+
+
+def test_a_new_broker_waits_for_the_first_election_of_the_controllers(tmp_path: Path) -> None:
+    quorum = Quorum("4.3.0", tmp_path / "controllers", size=3)
+    server = kstore_member(tmp_path, 1, quorum)
+    try:
+        quorum.controllers[0].start()
+        server.spawn_only()
+        quorum.controllers[1].start()
+        server.wait_for_answer(MetadataProbe(server.port), 60)
+    finally:
+        server.kill()
+        quorum.kill()

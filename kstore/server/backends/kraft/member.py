@@ -12,7 +12,14 @@ from kstore.cluster.image import BrokerEndpoint, ClusterImage
 from kstore.cluster.metadata_follower import Update
 from kstore.cluster.registrations import Registration, registrations
 from kstore.error_names import error_name
-from kstore.errors import NONE, BrokerUnreachableError, ConfigError, KstoreError, NotControllerError
+from kstore.errors import (
+    NONE,
+    BrokerUnreachableError,
+    ClusterAuthorizationError,
+    ConfigError,
+    KstoreError,
+    NotControllerError,
+)
 from kstore.log.dirs.manager import LogManager
 from kstore.model import TopicPartition, random_uuid
 from kstore.protocol.api_keys import api_name
@@ -86,7 +93,9 @@ class KraftMember:
         config = self._context.config
         deadline_s = self._context.loop.time() + config.value(REGISTRATION_TIMEOUT) / 1000
         address = await self._first_contact(deadline_s)
-        cluster_id = await self._cluster_id(address, logs)
+        while (cluster_id := await self._cluster_id(address, logs, deadline_s)) is None:
+            await sleep(REGISTRATION_RETRY_S)
+            address = await self._first_contact(deadline_s)
         self._check_features(address)
         self.observer = Observer(
             self.quorum,
@@ -138,14 +147,19 @@ class KraftMember:
     def _check_features(self, address: ControllerAddress) -> None:
         check_features({each.name: each.max_version_level for each in self.quorum.versions.finalized_features}, address)
 
-    async def _cluster_id(self, address: ControllerAddress, logs: LogManager) -> str:
-        """New directories get the id of the controllers, which tell it only to a client with Alter on the cluster."""
+    async def _cluster_id(self, address: ControllerAddress, logs: LogManager, deadline_s: float) -> str | None:
+        """New directories get the id of the controllers, which tell it only to a client with Alter on the cluster.
+
+        Returns None if it has to be asked again, because a new quorum tells it only after its first election.
+        """
+        is_denied = False
         request = DescribeClusterRequest(endpoint_type=CONTROLLER_ENDPOINTS)
         try:
             response = await self.quorum.ask_at(
                 address, PURPOSE, request, DESCRIBE_CLUSTER_VERSION, 5 * QUICK_TIMEOUT_MS
             )
             theirs, reason = response.cluster_id, response.error_message or error_name(response.error_code)
+            is_denied = response.error_code == ClusterAuthorizationError.code
         except BrokerUnreachableError as error:
             theirs, reason = "", str(error)
         path = logs.live_dirs[0].path
@@ -155,9 +169,11 @@ class KraftMember:
                 " check log.dirs and controller.quorum.*"
             )
         if not (logs.cluster_id or theirs):
+            if not is_denied and self._context.loop.time() < deadline_s:
+                return None
             raise ConfigError(
-                f"{path} has no cluster id, and {address} does not tell its own ({reason}); check that it is a"
-                " controller, or run kafka-storage.sh format"
+                f"{path} has no cluster id, and {address} does not tell its own ({reason}); start a majority"
+                " of the controllers, or run kafka-storage.sh format"
             )
         return logs.cluster_id or theirs
 
