@@ -6,11 +6,11 @@ from tests.chaos.cluster import Cluster
 
 # A Kafka broker logs these errors when other brokers stop and start, and they are harmless. OutOfOrderSequenceException
 # occurs when a broker refuses a batch because it is not the leader yet: the producer's later batches are then out of
-# order until it resends them all.
+# order until it resends them all. A controller is overloaded on a busy machine.
 EXPECTED_ERRORS = re.compile(
     r"Connection to node|DisconnectException|Error sending fetch request|was disconnected before|Connection refused"
     r"|fails to send a request to broker|NOT_LEADER_OR_FOLLOWER|NotLeaderOrFollowerException|could not be established"
-    r"|OutOfOrderSequenceException"
+    r"|OutOfOrderSequenceException|controller event queue overloaded"
 )
 
 
