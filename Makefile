@@ -193,7 +193,7 @@ bench-consumers: $(VENV)/.test ## a large group of the consumer protocol, beside
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/python -m benchmarks.consumer_protocol
 
-# The figures of docs/backends.md, in about ten minutes. ONLY=cpu, failover or change.
+# About ten minutes. ONLY=cpu, failover or change.
 bench-kraft: $(VENV)/.test ## brokers under a KRaft controller
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/python -m benchmarks.kraft $(if $(ONLY),--only $(ONLY))

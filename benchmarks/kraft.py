@@ -68,7 +68,7 @@ def kill_leader(cluster: Cluster, victim: int) -> float:
 
 def change(directory: Path) -> None:
     """Broker 1 has all partitions of a topic, and applies new ones of broker 2. So no disk counts."""
-    for partitions in (100, 10_000):
+    for partitions in (100, 9_990):  # the controller refuses more than 10,000 records at once
         with ExitStack() as stack:
             cluster = started(stack, KSTORE, directory)
             cluster.create_topic("large", [[1]] * partitions)
