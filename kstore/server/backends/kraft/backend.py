@@ -173,8 +173,8 @@ class KraftBackend(ClusterBackend):
     def _log_unusable_values(self, image: ClusterImage) -> None:
         """The controller stores values that kstore would have refused, for Kafka's brokers."""
         config = self._context.config
-        found = set(unusable_values(image, config.node_id))
-        found = {f"a value in the metadata log has no effect: {fault}" for fault in found}
+        faults = unusable_values(image, config.node_id)
+        found = {f"a value in the metadata log has no effect: {fault}" for fault in faults}
         stored, own = image.configs.get((BROKER_RESOURCE, ""), {}).get(MIN_ISR), config.static.get(MIN_ISR)
         if stored is not None and own is not None and stored != str(own):
             found.add(f"{MIN_ISR}={own} in the file has no effect, because the cluster has {stored}")
