@@ -6,7 +6,7 @@ import signal
 from pathlib import Path
 
 import pytest
-from confluent_kafka import KafkaException
+from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import (
     AclBinding,
     AclOperation,
@@ -17,7 +17,7 @@ from confluent_kafka.admin import (
 )
 
 from tests.judge.java import free_port
-from tests.judge.kraft import Controller, Quorum
+from tests.judge.kraft import FEATURES_OFF, Controller, Quorum
 from tests.judge.process import MetadataProbe
 from tests.judge.secured_listeners import Pki
 from tests.judge.tools import KafkaTools
@@ -86,6 +86,22 @@ def test_brokers_follow_a_new_leader_of_the_controllers(
         members[1].stop()
         members[1].start()
         wait_for_isr(members, "first", {1, 2})
+        assert errors_of(*members) == []
+
+
+@pytest.mark.parametrize("level", [0, 1, 2])
+def test_transactions_of_the_java_producer_at_each_version(
+    start_quorum: StartQuorum, tools_43: KafkaTools, tmp_path: Path, level: int
+) -> None:
+    quorum = start_quorum(features=(*FEATURES_OFF, f"transaction.version={level}"))
+    with running(*(kstore_member(tmp_path, number, quorum) for number in (1, 2, 3))) as members:
+        create_topic(members, "orders", [[1, 2, 3]])
+        load = ("--topic", "orders", "--num-records", 200, "--record-size", 10, "--throughput", 200)
+        transactions = ("--transactional-id", "writer", "--transaction-duration-ms", 100)
+        servers = ("--bootstrap-server", members[0].bootstrap)
+        tools_43.run("org.apache.kafka.tools.ProducerPerformance", *load, *transactions, *servers)
+        assert len(consumed(members, "orders", 200)) == 200
+        wait_for_same_logs(members, "orders")
         assert errors_of(*members) == []
 
 
@@ -174,6 +190,11 @@ def test_the_controller_authorizes_a_client_behind_tls_and_sasl(tmp_path: Path) 
         node.create_topics([NewTopic("hidden", 1, 1)])["hidden"].result(30)
         eventually(lambda: node.list_topics(timeout=10).topics, wanted=lambda found: "hidden" in found)
         assert list(alice.list_topics(timeout=10).topics) == ["orders"]
+        alice.delete_topics(["orders"])["orders"].result(30)
+        producer = Producer({"bootstrap.servers": server.bootstrap, **sasl, "sasl.username": "alice"})
+        producer.produce("orders", b"creates the topic in the name of alice")
+        assert producer.flush(30) == 0
+        assert "orders" in alice.list_topics(timeout=10).topics
         assert errors_of(server) == []
     finally:
         server.kill()

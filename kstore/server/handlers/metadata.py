@@ -11,7 +11,7 @@ does. A single broker says that too, because kafkajs does not ask again after KR
 import contextlib
 from collections.abc import Mapping, Sequence
 
-from kstore._native.network.connection import Request
+from kstore._native.network.connection import Connection, Request
 from kstore.cluster.image import TopicImage
 from kstore.cluster.topic_names import GROUPS_TOPIC, INTERNAL_TOPICS, TRANSACTIONS_TOPIC, validate_topic_name
 from kstore.errors import (
@@ -44,7 +44,8 @@ def handle(context: Context, request: Request) -> object:
         return respond(request, refuse_ids(asked))
     missing = missing_topics(context, asked)
     # The topics are created after the response is built, because a new task starts in a later turn.
-    begin_creation(context, [name for name in missing if not denial_of(context, request, name, is_new=True)])
+    allowed = [name for name in missing if not denial_of(context, request, name, is_new=True)]
+    begin_creation(context, allowed, request.connection)
     return respond(request, answer(context, request, asked, creation_codes(context, missing) if missing else {}))
 
 
@@ -70,22 +71,22 @@ def refuse_ids(asked: MetadataRequest) -> MetadataResponse:
     )
 
 
-def begin_creation(context: Context, names: Sequence[str]) -> None:
+def begin_creation(context: Context, names: Sequence[str], client: Connection) -> None:
     """Creates the topics, unless their creation has already begun."""
     being_created = context.topics.being_created
     new = [name for name in dict.fromkeys(names) if name not in being_created]
     if new:
         being_created.update(new)
-        context.start_task(create(context, new))
+        context.start_task(create(context, new, client))
 
 
-async def create(context: Context, names: Sequence[str]) -> None:
+async def create(context: Context, names: Sequence[str], client: Connection) -> None:
     try:
         for coordinator in (context.groups, context.transactions):
             if coordinator.topic.name in names:
                 with contextlib.suppress(KafkaError):
                     await coordinator.create_topic()
-        await context.topics.auto_create([name for name in names if name not in INTERNAL_TOPICS])
+        await context.topics.auto_create([name for name in names if name not in INTERNAL_TOPICS], client)
     finally:
         context.topics.being_created.difference_update(names)
 

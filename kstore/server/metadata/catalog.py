@@ -6,6 +6,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 
+from kstore._native.network.connection import Connection
 from kstore.cluster.image import BROKER_RESOURCE, ClusterImage
 from kstore.cluster.topic_changes import (
     Placement,
@@ -137,7 +138,7 @@ class Catalog(ABC):
     def name_of(self, topic_id: bytes | None) -> str | None:
         return self.image.topic_names.get(topic_id) if topic_id else None
 
-    async def auto_create(self, names: Sequence[str]) -> None:
+    async def auto_create(self, names: Sequence[str], client: Connection | None = None) -> None:
         """Creates topics that a client asked for by name. A topic that cannot be created stays unknown."""
 
         def decide(image: ClusterImage) -> list[Message]:

@@ -6,6 +6,7 @@ from abc import ABC
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from kstore._native.network.connection import Connection
 from kstore.cluster.image import BrokerImage, ClusterImage
 from kstore.cluster.replica_assignment import Rotation
 from kstore.cluster.topic_changes import Placement, TopicCreation, TopicSize
@@ -18,7 +19,7 @@ from kstore.errors import (
     TopicAuthorizationError,
 )
 from kstore.model import ZERO_UUID
-from kstore.protocol.messages.create_topics import CreateTopicsRequest
+from kstore.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.metadata.catalog import Catalog
 from kstore.server.replication.member import Member
@@ -70,7 +71,7 @@ class MemberTopics(Catalog, ABC):
             rotation=lambda: Rotation(random.randrange(count), random.randrange(count)),
         )
 
-    async def auto_create(self, names: Sequence[str]) -> None:
+    async def auto_create(self, names: Sequence[str], client: Connection | None = None) -> None:
         size = self.automatic_size()
         await self._ask_controller(
             [
@@ -78,7 +79,8 @@ class MemberTopics(Catalog, ABC):
                     name=name, num_partitions=size.partitions, replication_factor=size.replication_factor
                 )
                 for name in dict.fromkeys(names)
-            ]
+            ],
+            client,
         )
 
     async def create_elsewhere(self, name: str, counts: TopicSize, configs: Mapping[str, str]) -> None:
@@ -96,12 +98,17 @@ class MemberTopics(Catalog, ABC):
             ]
         )
 
-    async def _ask_controller(self, topics: list[CreateTopicsRequest.CreatableTopic]) -> None:
+    async def _send(self, request: CreateTopicsRequest, client: Connection | None) -> CreateTopicsResponse:
+        return await self._member.ask_controller(request, CREATE_TOPICS_VERSION, timeout_ms=TIMEOUT_MS)
+
+    async def _ask_controller(
+        self, topics: list[CreateTopicsRequest.CreatableTopic], client: Connection | None = None
+    ) -> None:
         if not topics:
             return
         request = CreateTopicsRequest(topics=topics, timeout_ms=TIMEOUT_MS)
         try:
-            response = await self._member.ask_controller(request, CREATE_TOPICS_VERSION, timeout_ms=TIMEOUT_MS)
+            response = await self._send(request, client)
         except (BrokerUnreachableError, InvalidRequestError) as error:
             log.info("topics not created yet: %s", error)
             return

@@ -143,7 +143,7 @@ class KraftBackend(ClusterBackend):
             self._log_unusable_values(image)
             apply_configs(before, image, context.replicas, context.deliver, lambda: context.config, self._reconfigure)
         keys = set(all_partitions(context, image)) if changed is None else changed
-        await apply_partitions(context, image, keys, self._directories.check)
+        await apply_partitions(context, before, image, keys, self._directories.check)
         if image.topic_names is not before.topic_names and (
             deleted := [name for topic_id, name in before.topic_names.items() if topic_id not in image.topic_names]
         ):

@@ -4,7 +4,6 @@ The controller authorizes the client. The request is repeated when the controlle
 response can arrive before the image of this broker has the change (ForwardingManager.scala).
 """
 
-import socket
 from asyncio.tasks import sleep
 
 from kstore._native.network.connection import PENDING, Request
@@ -20,14 +19,12 @@ from kstore.errors import (
 from kstore.protocol.error_responses.building import error_response
 from kstore.protocol.headers import encode_request_header
 from kstore.protocol.messages import declared_api_keys
-from kstore.protocol.messages.envelope import DefaultPrincipalData, EnvelopeRequest
 from kstore.server.backends.kraft.backend import member_of
+from kstore.server.backends.kraft.envelope import VERSION, envelope
 from kstore.server.backends.kraft.quorum import RETRY_S
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, run_for
 
-VERSION = 0
-PRINCIPAL_VERSION = 0
 TIMEOUT_S = 60
 LENGTH_BYTES = 4
 
@@ -49,12 +46,13 @@ def handle(context: Context, request: Request) -> object:
 
 async def forward(context: Context, request: Request, body: bytes) -> bytes:
     """The header and the body of the controller's response. Raises KafkaError."""
-    member, envelope = member_of(context), _envelope(request, body)
+    header = encode_request_header(request.api_key, request.api_version, request.correlation_id, request.client_id)
+    member, wrapped = member_of(context), envelope(request.connection, header + body)
     deadline_s = context.loop.time() + TIMEOUT_S
     reason = "this broker is stopping"
     while (left_s := deadline_s - context.loop.time()) > 0 and not member.is_stopping:
         try:
-            response = await member.ask_controller(envelope, VERSION, timeout_ms=round(1000 * left_s))
+            response = await member.ask_controller(wrapped, VERSION, timeout_ms=round(1000 * left_s))
         except BrokerUnreachableError as error:
             reason = str(error)
         else:
@@ -76,17 +74,3 @@ def refuse(request: Request, body: bytes, error: KafkaError) -> None:
         request.connection.close(str(error))
     else:
         request.complete(respond(request, response))
-
-
-def _envelope(request: Request, body: bytes) -> EnvelopeRequest:
-    kind, _, name = request.connection.principal.partition(":")
-    principal = PRINCIPAL_VERSION.to_bytes(2) + DefaultPrincipalData(type=kind, name=name).encode(PRINCIPAL_VERSION)
-    host = request.connection.peer[0].partition("%")[0]
-    return EnvelopeRequest(
-        request_data=encode_request_header(
-            request.api_key, request.api_version, request.correlation_id, request.client_id
-        )
-        + body,
-        request_principal=principal,
-        client_host_address=socket.inet_pton(socket.AF_INET6 if ":" in host else socket.AF_INET, host),
-    )

@@ -49,6 +49,7 @@ def all_partitions(context: Context, image: ClusterImage) -> Iterator[TopicParti
 
 async def apply_partitions(
     context: Context,
+    before: ClusterImage,
     image: ClusterImage,
     keys: Collection[TopicPartition],
     on_applied: Callable[[TopicPartition], None],
@@ -58,9 +59,9 @@ async def apply_partitions(
     own: list[tuple[TopicPartition, PartitionImage]] = []
     for key in keys:
         stored, state = replicas.logs.logs.get(key), image.partition(key)
-        if (stored is not None or key in replicas.offline) and is_stray(
-            key, None if stored is None else stored.topic_id
-        ):
+        # An offline replica has no open log, and belongs to the topic of the previous image.
+        topic_id = stored.topic_id if stored is not None else (old := before.topics.get(key.topic)) and old.id
+        if (stored is not None or key in replicas.offline) and is_stray(key, topic_id or None):
             log.info("%s: replica deleted", key)
             context.deliver(replicas.delete(key, now_ms=context.clock.now_ms()))
             await slices.give_way()

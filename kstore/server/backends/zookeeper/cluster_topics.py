@@ -8,6 +8,7 @@ controller. Configurations are stored in ZooKeeper only, and every broker reads 
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from kstore._native.network.connection import Connection
 from kstore.cluster.image import TOPIC_RESOURCE, BrokerImage, ClusterImage, TopicImage
 from kstore.cluster.zk.configs import Resource
 from kstore.cluster.zk.request_errors import zookeeper_call
@@ -79,5 +80,5 @@ class ClusterTopics(MemberTopics):
     def brokers(self) -> Mapping[int, BrokerImage]:
         return self._controller.brokers if self._controller.is_active else self.image.brokers
 
-    async def auto_create(self, names: Sequence[str]) -> None:
-        await (Catalog if self._controller.is_active else MemberTopics).auto_create(self, names)
+    async def auto_create(self, names: Sequence[str], client: Connection | None = None) -> None:
+        await (Catalog if self._controller.is_active else MemberTopics).auto_create(self, names, client)
