@@ -14,7 +14,7 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/*/*.p[xy][dx]) setup.py pyproject.toml
 
 .DEFAULT_GOAL := build
-.PHONY: help build run test test-fast test-slow stubs docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-kraft bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-figures clean
+.PHONY: help build run test test-fast test-slow stubs docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-kraft bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "make %-18s %s\n", $$1, $$2}' Makefile
@@ -230,6 +230,11 @@ lab-test: $(VENV)/.test ## the playbooks under load and faults
 lab-test-secured: $(VENV)/.test ## the playbooks of a secured cluster
 	@$(PYTHON) tests/setup/prepare.py jars
 	$(BIN)/pytest -v -s --durations=0 --stepwise $(if $(CONTINUE),,--stepwise-reset) tests/lab/secured.py
+
+# A cluster with kstore_kraft, in a new lab. SECURED=1 adds kstore_secured. It keeps running until `make lab-down`.
+lab-test-kraft: $(VENV)/.test ## the playbooks with KRaft controllers
+	@$(PYTHON) tests/setup/prepare.py jars
+	$(BIN)/pytest -v -s --durations=0 --stepwise $(if $(CONTINUE),,--stepwise-reset) tests/lab/kraft.py
 
 # Memory, CPU and disk of each machine under load, with kstore and with Kafka, in a new lab.
 lab-figures: $(VENV)/.test ## measures the seven machines

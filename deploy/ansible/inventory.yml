@@ -3,6 +3,7 @@ all:
   vars:
     ansible_user: admin
     # kstore_secured: true
+    # kstore_kraft: true
   hosts:
     ansible: {ansible_host: 172.16.0.10, ansible_connection: local}
   children:

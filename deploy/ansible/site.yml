@@ -10,7 +10,13 @@
       ansible.builtin.import_role:
         name: zookeeper
         tasks_from: check
-      when: "'zookeeper' in group_names"
+      when: "'zookeeper' in group_names and not cluster_has_kraft | bool"
+
+    - name: Check the machines of the KRaft controllers
+      ansible.builtin.import_role:
+        name: controller
+        tasks_from: check
+      when: "'zookeeper' in group_names and cluster_has_kraft | bool"
 
     - name: Check the machines of the brokers
       ansible.builtin.import_role:
@@ -18,17 +24,17 @@
         tasks_from: check
       when: "'kafka' in group_names"
 
-- name: Set up ZooKeeper
+- name: Set up ZooKeeper or the KRaft controllers
   hosts: zookeeper
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
     - name: Install and start
-      ansible.builtin.import_role:
-        name: zookeeper
+      ansible.builtin.include_role:
+        name: "{{ 'controller' if cluster_has_kraft | bool else 'zookeeper' }}"
 
-- name: Apply changes to one member of ZooKeeper
+- name: Apply changes to one member of ZooKeeper, or to one controller
   hosts: zookeeper
   serial: 1
   become: true
@@ -36,8 +42,8 @@
   any_errors_fatal: true
   tasks:
     - name: Configure and restart
-      ansible.builtin.import_role:
-        name: zookeeper
+      ansible.builtin.include_role:
+        name: "{{ 'controller' if cluster_has_kraft | bool else 'zookeeper' }}"
         tasks_from: update
 
 - name: Set up the brokers

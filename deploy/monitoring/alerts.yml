@@ -129,12 +129,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: ZooKeeper does not run"
 
+      - alert: ControllerDown
+        expr: node_systemd_unit_state{name="kafka-controller.service",state="active"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the KRaft controller does not run"
+
       - alert: ServicesUnknown
         expr: node_scrape_collector_success{collector="systemd"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: ZooKeeperDown cannot fire, because systemd does not answer through dbus"
+          summary: "{{ $labels.instance }}: ZooKeeperDown and ControllerDown cannot fire, because systemd does not answer through dbus"
 
       - alert: DiskAlmostFull
         expr: node_filesystem_avail_bytes / node_filesystem_size_bytes < 0.1 and node_filesystem_readonly == 0

@@ -73,6 +73,15 @@ def test_broker_accepts_the_rendered_configuration(playbooks: Path) -> None:
         assert expected.items() <= javaproperties.loads(text).items()
 
 
+def test_brokers_get_the_controllers_in_place_of_zookeeper(playbooks: Path) -> None:
+    text = render(playbooks, kstore_kraft=True)[0]
+    (playbooks / "server.properties").write_bytes(text)
+    assert run(playbooks, "kstore-server", "--check", "server.properties").endswith("the configuration is valid")
+    found = javaproperties.loads(text)
+    assert found["controller.quorum.voters"] == "1001@172.16.0.11:9093,1002@172.16.0.12:9093,1003@172.16.0.13:9093"
+    assert "zookeeper.connect" not in found
+
+
 def test_secured_cluster_gets_certificates_and_a_valid_configuration(playbooks: Path) -> None:
     def make_secrets(address: str) -> str:
         return run(playbooks, "sh", "roles/secrets/files/make_secrets.sh", "secrets", "kafka1", "kstore", address)

@@ -31,7 +31,9 @@ def row(broker: int, **changes: object) -> dict[str, object]:
 )
 def test_only_brokers_in_the_scope_count(tmp_path: Path, scope: str, brokers: list, status: int, fault: str) -> None:
     fake = tmp_path / "kstore"
-    fake.write_text(f"#!/bin/sh\nprintf '{json.dumps({'brokers': brokers}) if brokers else ''}'\nexit {status}\n")
+    controller = next((each["broker"] for each in brokers or () if each["controls"]), None)
+    output = json.dumps({"brokers": brokers, "controller": controller}) if brokers else ""
+    fake.write_text(f"#!/bin/sh\nprintf '{output}'\nexit {status}\n")
     fake.chmod(0o755)
     command = [sys.executable, SCRIPT, fake, "unused", "0", scope, "1", "one=1", "two=2"]
     done = subprocess.run(command, capture_output=True, text=True)

@@ -24,6 +24,7 @@ CASES = {
     "PartitionsNotCompacted": ("kafka_log_logcleanermanager_uncleanable_partitions_count", ZERO, ONE),
     "MachineDown": ('up{job="node"}', ONE, ZERO),
     "ZooKeeperDown": ('node_systemd_unit_state{name="zookeeper.service",state="active"}', ONE, ZERO),
+    "ControllerDown": ('node_systemd_unit_state{name="kafka-controller.service",state="active"}', ONE, ZERO),
     "ServicesUnknown": ('node_scrape_collector_success{collector="systemd"}', ONE, ZERO),
     "DiskAlmostFull": ("node_filesystem_avail_bytes", "11x30", "9x30"),
 }

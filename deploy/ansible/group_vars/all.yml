@@ -5,3 +5,23 @@ broker_addresses: "{{ groups.kafka | map('extract', hostvars, 'machine_address')
 broker_ids: "{{ groups.kafka | map('extract', hostvars, 'kstore_broker_id') | map('int') | list }}"
 cluster_is_secured: "{{ kstore_secured | default(false) | bool }}"
 secrets_dir: "{{ kstore_secrets_dir | default(inventory_dir ~ '/secrets') }}"
+# The files of an open cluster do not exist.
+cluster_passwords:
+  admin: "{{ lookup('ansible.builtin.file', secrets_dir ~ '/admin.password') if cluster_is_secured | bool else '' }}"
+  broker: "{{ lookup('ansible.builtin.file', secrets_dir ~ '/broker.password') if cluster_is_secured | bool else '' }}"
+
+cluster_replicas: "{{ [groups.kafka | length, 3] | min }}"
+topic_defaults:
+  num.partitions: 6
+  default.replication.factor: "{{ cluster_replicas }}"
+  min.insync.replicas: "{{ 2 if cluster_replicas | int == 3 else 1 }}"
+
+cluster_has_kraft: "{{ kstore_kraft | default(false) | bool }}"
+# Brokers and controllers share one range of ids, and those of brokers end at 1000.
+kraft_node_id: "{{ 1000 + zookeeper_id | default(0) | int }}"
+kraft_voters: >-
+  {% for name in groups.zookeeper | sort -%}
+  {{ hostvars[name].kraft_node_id }}@{{ hostvars[name].machine_address }}:9093{{ '' if loop.last else ',' }}
+  {%- endfor %}
+# 16 bytes in Base64. The last character has only two of their bits.
+random_kafka_uuid: "{{ lookup('ansible.builtin.password', '/dev/null chars=ascii_letters,digits length=21') }}Q"

@@ -20,14 +20,21 @@ def unescape(value: bytes) -> str:
 
 current = Path("/opt/kstore/current")
 wanted = [Path(each) for each in sys.argv[1:]]
-configured = [Path(each) for each in read_property(Path("/etc/kstore/server.properties"), "log.dirs")]
+configuration = Path("/etc/kstore/server.properties")
+configured = [Path(each) for each in read_property(configuration, "log.dirs")]
 used = [each for each in wanted if each in configured] or wanted
 description = {
     "python": f"3.{sys.version_info.minor}",
     "platform": f"cp3{sys.version_info.minor}-{platform.machine()}",
     "version": current.readlink().name.split("-")[1] if current.is_symlink() else "",
     "releases": [marker.parent.name for marker in Path("/opt/kstore/releases").glob("*/installed")],
-    "ids_on_disk": [int(found) for each in wanted for found in read_property(each / "meta.properties", "broker.id")],
+    "ids_on_disk": [
+        int(found)
+        for each in wanted
+        for key in ("broker.id", "node.id")
+        for found in read_property(each / "meta.properties", key)
+    ],
+    "has_kraft": bool(read_property(configuration, "process.roles")) if configuration.exists() else None,
     "has_empty_disk": not all((each / "meta.properties").exists() for each in used),
     "is_active": subprocess.run(["systemctl", "is-active", "--quiet", "kstore"]).returncode == 0,
     "dropped_dirs": [str(each) for each in configured if each not in wanted and any(each.glob("*/*.log"))],

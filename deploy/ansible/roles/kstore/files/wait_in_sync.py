@@ -40,9 +40,9 @@ def main() -> None:
     started = last_complete = time.monotonic()
     while True:
         done = subprocess.run([*status, "--json"], capture_output=True, text=True)
-        brokers = json.loads(done.stdout)["brokers"] if done.stdout else []
-        faults = find_faults(brokers, set(names), options.scope, options.own_id)
-        has_controller = any(row["controls"] for row in brokers)
+        found = json.loads(done.stdout) if done.stdout else {"brokers": [], "controller": None}
+        faults = find_faults(found["brokers"], set(names), options.scope, options.own_id)
+        has_controller = found["controller"] is not None
         if not faults and has_controller and (options.scope != "all" or done.returncode == 0):
             return
         now = time.monotonic()

@@ -18,5 +18,8 @@
       Bring the disk back, or continue with -e kstore_accept_data_loss=true
     quiet: true
   vars:
+    kstore_failing: "{{ (kstore_status.stdout | from_json).partitions }}"
+    # KRaft controllers also take the last member out of an ISR.
     kstore_endangered: >-
-      {{ (kstore_status.stdout | from_json).partitions | selectattr('isr', '==', [kstore_broker_id | int]) | list }}
+      {{ kstore_failing | selectattr('isr', 'in', [[kstore_broker_id | int], []])
+         | selectattr('replicas', 'contains', kstore_broker_id | int) | list }}

@@ -74,6 +74,10 @@
       ansible.builtin.import_tasks: empty_disk.yml
       when: not kstore_is_new_cluster | bool and not kstore_accept_data_loss | bool
 
+    - name: Give up the records of the lost disk
+      ansible.builtin.import_tasks: format.yml
+      when: not kstore_is_new_cluster | bool and kstore_accept_data_loss | bool and cluster_has_kraft | bool
+
     - name: Start
       ansible.builtin.include_tasks: start.yml
 

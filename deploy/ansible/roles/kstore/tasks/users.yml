@@ -3,7 +3,7 @@
 - name: Store the passwords
   ansible.builtin.command:
     cmd: "{{ kstore_release }}/bin/kstore users add {{ item }} --timeout 60 --server-config /etc/kstore/server.properties.new"
-    stdin: "{{ kstore_passwords[item] }}"
+    stdin: "{{ cluster_passwords[item] }}"
   loop: [broker, admin]
   register: kstore_users
   changed_when: true

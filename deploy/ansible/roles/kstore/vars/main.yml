@@ -1,7 +1,6 @@
 kstore_release: /opt/kstore/releases/{{ kstore_bundle_name }}
 kstore_bundle_name: kstore-{{ kstore_chosen_version }}-{{ kstore_machine.platform }}
 kstore_bootstrap: "{{ broker_addresses | product([':9092']) | map('join') | join(',') }}"
-kstore_replicas: "{{ [groups.kafka | length, 3] | min }}"
 
 # The playbooks rely on these keys, so kstore_properties cannot change them.
 kstore_fixed_properties:
@@ -10,21 +9,39 @@ kstore_fixed_properties:
 
 kstore_default_properties:
   listeners: PLAINTEXT://{{ machine_address }}:9092
-  zookeeper.connect: "{{ zookeeper_addresses | product([':2181']) | map('join') | join(',') }}/kafka"
   # A follower may ask a new leader before that one knows its role. Producers with acks=all then wait for the next try.
   replica.fetch.backoff.ms: 100
   replica.fetch.wait.max.ms: 250
-  num.partitions: 6
-  default.replication.factor: "{{ kstore_replicas }}"
-  min.insync.replicas: "{{ 2 if kstore_replicas | int == 3 else 1 }}"
-  offsets.topic.replication.factor: "{{ kstore_replicas }}"
-  transaction.state.log.replication.factor: "{{ kstore_replicas }}"
-  transaction.state.log.min.isr: "{{ 2 if kstore_replicas | int == 3 else 1 }}"
+  offsets.topic.replication.factor: "{{ cluster_replicas }}"
+  transaction.state.log.replication.factor: "{{ cluster_replicas }}"
+  transaction.state.log.min.isr: "{{ 2 if cluster_replicas | int == 3 else 1 }}"
+
+kstore_backend: "{{ kstore_with_kraft if cluster_has_kraft | bool else kstore_with_zookeeper }}"
+kstore_with_zookeeper:
+  always:
+    zookeeper.connect: "{{ zookeeper_addresses | product([':2181']) | map('join') | join(',') }}/kafka"
+  secured:
+    authorizer.class.name: kafka.security.authorizer.AclAuthorizer
+    zookeeper.set.acl: true
+    zookeeper.ssl.client.enable: true
+    zookeeper.ssl.keystore.location: /etc/kstore/keystore.pem
+    zookeeper.ssl.truststore.location: /etc/kstore/cluster-ca.pem
+kstore_with_kraft:
+  always:
+    process.roles: broker
+    node.id: "{{ kstore_broker_id }}"
+    controller.listener.names: CONTROLLER
+    controller.quorum.voters: "{{ kraft_voters }}"
+  secured:
+    authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
+    listener.security.protocol.map: CONTROLLER:SSL,SASL_SSL:SASL_SSL
 
 # Later ones win.
 kstore_all_properties: >-
-  {{ kstore_default_properties
-     | combine(kstore_secured_properties if cluster_is_secured | bool else {}, kstore_properties, kstore_fixed_properties) }}
+  {{ topic_defaults
+     | combine(kstore_default_properties, kstore_backend.always,
+               kstore_secured_properties | combine(kstore_backend.secured) if cluster_is_secured | bool else {},
+               kstore_properties, kstore_fixed_properties) }}
 
 kstore_secured_properties:
   listeners: SASL_SSL://{{ machine_address }}:9092
@@ -37,18 +54,9 @@ kstore_secured_properties:
   sasl.mechanism.inter.broker.protocol: SCRAM-SHA-512
   listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config: >-
     org.apache.kafka.common.security.scram.ScramLoginModule required
-    username="broker" password="{{ kstore_passwords.broker }}";
-  authorizer.class.name: kafka.security.authorizer.AclAuthorizer
+    username="broker" password="{{ cluster_passwords.broker }}";
   super.users: User:broker;User:admin
-  zookeeper.set.acl: true
-  zookeeper.ssl.client.enable: true
-  zookeeper.ssl.keystore.location: /etc/kstore/keystore.pem
-  zookeeper.ssl.truststore.location: /etc/kstore/cluster-ca.pem
 
-# The files of an open cluster do not exist.
-kstore_passwords:
-  admin: "{{ lookup('ansible.builtin.file', secrets_dir ~ '/admin.password') if cluster_is_secured | bool else '' }}"
-  broker: "{{ lookup('ansible.builtin.file', secrets_dir ~ '/broker.password') if cluster_is_secured | bool else '' }}"
 # For the command `kstore` of a release.
 kstore_client_environment: "{{ {'KSTORE_CLIENT_CONFIG': '/etc/kstore/admin.properties'} if cluster_is_secured | bool else {} }}"
 

@@ -3,7 +3,7 @@
     name: machine
     tasks_from: packages
   vars:
-    # The exporter asks systemd through dbus whether ZooKeeper runs.
+    # The exporter asks systemd through dbus whether ZooKeeper or the controller runs.
     machine_packages: [dbus, prometheus-node-exporter]
 
 - name: Start the node exporter

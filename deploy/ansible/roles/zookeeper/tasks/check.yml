@@ -7,6 +7,17 @@
     machine_ports: [2181, 2888, 3888]
     machine_directories: ["{{ zookeeper_data_dir }}"]
 
+- name: Look for a KRaft controller
+  ansible.builtin.stat:
+    path: /etc/kafka-controller/server.properties
+  register: zookeeper_controller
+
+- name: Check that the cluster keeps its kind of controllers
+  ansible.builtin.assert:
+    that: not zookeeper_controller.stat.exists
+    fail_msg: "{{ inventory_hostname }}: its cluster was built with kstore_kraft: true, and no playbook can change that"
+    quiet: true
+
 - name: Read the present data directory and id
   ansible.builtin.shell: >-
     directory=$(sed -n s/^dataDir=//p /etc/zookeeper/zoo.cfg) && test -d "$directory/version-2"
