@@ -20,7 +20,7 @@ from tests.judge.java import wait_until
 KSTORE, KAFKA = f"kstore{KRAFT}", f"kafka-4.3.0{KRAFT}"
 MANY = 250
 FAILOVERS = 6
-CHANGES = 500
+CHANGES = 1000
 
 
 def cpu(directory: Path) -> None:
@@ -74,6 +74,7 @@ def change(directory: Path) -> None:
             cluster.create_topic("large", [[1]] * partitions)
             cluster.wait_for_isr("large", 1)
             admin, pid = AdminClient({"bootstrap.servers": cluster.brokers[2].bootstrap}), cluster.pids[0]
+            wait_until_idle(pid)
             began, before = time.monotonic(), process_times(pid).total
             for count in range(partitions + 1, partitions + CHANGES + 1):
                 admin.create_partitions([NewPartitions("large", count, replica_assignment=[[2]])])["large"].result()
@@ -81,6 +82,18 @@ def change(directory: Path) -> None:
             time.sleep(time.monotonic() - began)
             idle_s = process_times(pid).total - busy
             print(f"{partitions} partitions: {(busy - before - idle_s) / CHANGES * 1000:.2f} ms of CPU per change")
+            del admin  # or it logs that the brokers have gone
+
+
+def wait_until_idle(pid: int) -> None:
+    """The metadata shows new partitions long before the broker has created and flushed their logs."""
+
+    def is_idle() -> bool:
+        before = process_times(pid).total
+        time.sleep(1)
+        return process_times(pid).total - before < 0.1
+
+    wait_until(is_idle, timeout=5 * PATIENCE_S, what="an idle broker")
 
 
 def started(stack: ExitStack, version: str, directory: Path) -> Cluster:

@@ -6,7 +6,7 @@ epoch (PartitionRegistration.merge). Records between BeginTransaction and EndTra
 all after AbortTransaction (KIP-868).
 """
 
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, MutableMapping
 from enum import Enum, auto
 from typing import Any, Generic, TypeAlias, TypeVar
 
@@ -17,6 +17,7 @@ from kstore.cluster.image import (
     PartitionImage,
     TopicImage,
 )
+from kstore.cluster.layered import copy_of
 from kstore.cluster.stored_config import exact_value, is_portable, make_portable
 from kstore.errors import CorruptRecordError, InvalidRequestError
 from kstore.model import TopicPartition
@@ -72,11 +73,11 @@ class _Table(Generic[Key, Value]):
 
     def __init__(self, previous: Mapping[Key, Value]) -> None:
         self.now = previous
-        self._copy: dict[Key, Value] | None = None
+        self._copy: MutableMapping[Key, Value] | None = None
 
-    def own(self) -> dict[Key, Value]:
+    def own(self) -> MutableMapping[Key, Value]:
         if self._copy is None:
-            self.now = self._copy = dict(self.now)
+            self.now = self._copy = copy_of(self.now)
         return self._copy
 
 
@@ -99,7 +100,7 @@ class ImageBuilder:
         self._next_producer_id = image.next_producer_id
         self._nonportable_configs = set(image.nonportable_configs)
         # Topics and configurations that this builder has copied and may change.
-        self._own_topics: dict[bytes, dict[int, PartitionImage]] = {}
+        self._own_topics: dict[bytes, MutableMapping[int, PartitionImage]] = {}
         self._own_configs: dict[tuple[int, str], dict[str, str]] = {}
 
     @property
@@ -165,13 +166,13 @@ class ImageBuilder:
             raise CorruptRecordError(f"topic id {topic_id.hex()} is unknown")
         return name
 
-    def _partitions(self, topic_id: bytes) -> dict[int, PartitionImage]:
-        """The partitions of a topic, as a dictionary that this builder may change."""
+    def _partitions(self, topic_id: bytes) -> MutableMapping[int, PartitionImage]:
+        """The partitions of a topic, as a mapping that this builder may change."""
         partitions = self._own_topics.get(topic_id)
         if partitions is None:
             name = self._name_of(topic_id)
             topic = self._topics.now[name]
-            partitions = self._own_topics[topic_id] = dict(topic.partitions)
+            partitions = self._own_topics[topic_id] = copy_of(topic.partitions)
             self._topics.own()[name] = TopicImage(name, topic_id, partitions)
         return partitions
 

@@ -1,0 +1,78 @@
+"""Copies of large mappings that share most of their entries, so that a small change of an image is cheap.
+
+A copy is a layer of changes over a dictionary that never changes again. A thick layer is merged at the next copy.
+"""
+
+from collections.abc import ItemsView, Iterator, Mapping, MutableMapping, ValuesView
+from enum import Enum
+from typing import Generic, TypeVar
+
+Key = TypeVar("Key")
+Value = TypeVar("Value")
+
+# Smaller mappings stay dictionaries, which are faster to read.
+MIN_SHARED = 512
+MAX_LAYER = 64
+
+
+class Removed(Enum):
+    REMOVED = None
+
+
+class Layered(MutableMapping[Key, Value], Generic[Key, Value]):
+    __slots__ = ("base", "layer", "size")
+
+    def __init__(self, base: Mapping[Key, Value], layer: dict[Key, Value | Removed], size: int) -> None:
+        self.base = base
+        self.layer = layer
+        self.size = size
+
+    def __getitem__(self, key: Key) -> Value:
+        if key not in self.layer:
+            return self.base[key]
+        if isinstance(value := self.layer[key], Removed):
+            raise KeyError(key)
+        return value
+
+    def __contains__(self, key: object) -> bool:
+        return self.layer[key] is not Removed.REMOVED if key in self.layer else key in self.base
+
+    def __setitem__(self, key: Key, value: Value) -> None:
+        self.size += key not in self
+        self.layer[key] = value
+
+    def __delitem__(self, key: Key) -> None:
+        if key not in self:
+            raise KeyError(key)
+        self.size -= 1
+        self.layer[key] = Removed.REMOVED
+
+    def __len__(self) -> int:
+        return self.size
+
+    def __iter__(self) -> Iterator[Key]:
+        return iter(self.merged())
+
+    def items(self) -> ItemsView[Key, Value]:
+        return self.merged().items()
+
+    def values(self) -> ValuesView[Value]:
+        return self.merged().values()
+
+    def merged(self) -> dict[Key, Value]:
+        merged = dict(self.base)
+        for key, value in self.layer.items():
+            if isinstance(value, Removed):
+                merged.pop(key, None)
+            else:
+                merged[key] = value
+        return merged
+
+
+def copy_of(mapping: Mapping[Key, Value]) -> MutableMapping[Key, Value]:
+    """A copy that may be changed. `mapping` must not change afterwards."""
+    if isinstance(mapping, Layered):
+        if len(mapping.layer) < MAX_LAYER:
+            return Layered(mapping.base, dict(mapping.layer), len(mapping))
+        mapping = mapping.merged()
+    return dict(mapping) if len(mapping) < MIN_SHARED else Layered(mapping, {}, len(mapping))
