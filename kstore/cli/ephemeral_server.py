@@ -35,6 +35,8 @@ def run_ephemeral(options: argparse.Namespace, parent_pid: int) -> int:
             contextlib.closing(_open(options)) as brokers,
             ControlServer(brokers, options.control_port or 0) as control,
         ):
+            for name, size in dict(options.create_topic).items():
+                brokers.create_topic(name, partitions=size.partitions, replicas=size.replication_factor)
             addresses = {"bootstrap_servers": brokers.bootstrap_servers, "brokers": brokers.brokers}
             print(json.dumps({**addresses, "control_url": control.url, "pid": os.getpid()}), flush=True)
             control.timeout = CHECK_INTERVAL_S

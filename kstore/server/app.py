@@ -13,7 +13,7 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 import uvloop
@@ -25,6 +25,7 @@ from kstore.clock import Clock
 from kstore.cluster.access.acl import CLUSTER_NAME, ResourceType
 from kstore.cluster.access.rules import AccessRules
 from kstore.cluster.image import BROKER_RESOURCE, ClusterImage
+from kstore.cluster.topic_changes import TopicSize
 from kstore.cluster.topic_names import GROUPS_TOPIC, TRANSACTIONS_TOPIC
 from kstore.errors import ConfigError, KafkaStorageError
 from kstore.log.dirs.manager import LogManager
@@ -333,7 +334,12 @@ def no_garbage_collection() -> Iterator[None]:
         gc.enable()
 
 
-async def serve(config: ServerConfig, started: float, metrics_at: tuple[str, int] | None) -> None:
+async def serve(
+    config: ServerConfig,
+    started: float,
+    metrics_at: tuple[str, int] | None,
+    topics: Mapping[str, TopicSize] | None = None,
+) -> None:
     metrics = None
     if metrics_at is not None:
         # Imported only with --metrics-port.
@@ -343,6 +349,16 @@ async def serve(config: ServerConfig, started: float, metrics_at: tuple[str, int
     gc.set_threshold(COLLECTED_OBJECTS)
     app = App(config)
     await app.start(loading=no_garbage_collection())
+    creation = None
+    if topics:
+        # Imported only with --create-topic.
+        from kstore.server.first_topics import begin_first_topics
+
+        try:
+            creation = await begin_first_topics(app.context, topics)
+        except ConfigError:
+            await app.stop()
+            raise
     loop = asyncio.get_running_loop()
     if metrics is not None:
         from kstore.server.metrics.broker_metrics import collect
@@ -365,6 +381,8 @@ async def serve(config: ServerConfig, started: float, metrics_at: tuple[str, int
     await app.stopping.wait()
     log.info("stopping")
     notify("STOPPING=1")
+    if creation is not None:
+        creation.cancel()
     if metrics is not None:
         metrics.not_ready()
     await app.stop()
@@ -375,11 +393,13 @@ async def serve(config: ServerConfig, started: float, metrics_at: tuple[str, int
     log.info("stopped")
 
 
-def run(config: ServerConfig, metrics_at: tuple[str, int] | None = None) -> None:
-    """Runs a broker until it is stopped. `metrics_at` is the host and port of its metrics."""
+def run(
+    config: ServerConfig, metrics_at: tuple[str, int] | None = None, topics: Mapping[str, TopicSize] | None = None
+) -> None:
+    """Runs a broker until it is stopped. `metrics_at` is the host and port of its metrics. It creates `topics`."""
     started = time.monotonic()
     configure_logging()
     for note in config.notes:
         log.info("%s", note)
     raise_descriptor_limit()
-    uvloop.run(serve(config, started, metrics_at))
+    uvloop.run(serve(config, started, metrics_at, topics))

@@ -9,6 +9,8 @@ import sys
 from collections.abc import Sequence
 
 from kstore import __version__
+from kstore.cluster.topic_changes import TopicSize
+from kstore.cluster.topic_names import INTERNAL_TOPICS, validate_topic_name
 from kstore.errors import ConfigError, KstoreError
 from kstore.server.config.config_keys import without_secrets
 from kstore.server.config.server_config import ServerConfig
@@ -28,6 +30,14 @@ def new_parser() -> argparse.ArgumentParser:
         type=metrics_address,
         metavar="[HOST:]PORT",
         help="serve /metrics (Prometheus), /healthz and /readyz there; on localhost without a host",
+    )
+    parser.add_argument(
+        "--create-topic",
+        type=topic_with_size,
+        action="append",
+        default=[],
+        metavar="NAME[:PARTITIONS[:REPLICAS]]",
+        help="create this topic at the start, unless it exists; repeatable",
     )
     parser.add_argument("--check", action="store_true", help="only check and print the configuration, and open nothing")
     parser.add_argument("--version", action="version", version=f"kstore-server {__version__}")
@@ -50,6 +60,20 @@ def metrics_address(text: str) -> tuple[str, int]:
     if not port.isascii() or not port.isdigit() or int(port) > 65535:
         raise argparse.ArgumentTypeError(f"{text!r} is not PORT or HOST:PORT with a port from 0 to 65535")
     return host.strip("[]") or "localhost", int(port)
+
+
+def topic_with_size(text: str) -> tuple[str, TopicSize]:
+    """Raises argparse.ArgumentTypeError."""
+    name, *counts = text.split(":")
+    try:
+        validate_topic_name(name)
+    except KstoreError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+    if name in INTERNAL_TOPICS:
+        raise argparse.ArgumentTypeError(f"{name} is an internal topic")
+    if len(counts) > 2 or not all(each.isascii() and each.isdigit() and 0 < int(each) < 2**15 for each in counts):
+        raise argparse.ArgumentTypeError(f"{text!r} is not NAME[:PARTITIONS[:REPLICAS]] with numbers from 1 to 32767")
+    return name, TopicSize(*map(int, counts))
 
 
 def load_config(options: argparse.Namespace) -> ServerConfig:
@@ -102,7 +126,7 @@ def run_broker(options: argparse.Namespace) -> int:
     from kstore.server.app import run
 
     try:
-        run(config, options.metrics_port)
+        run(config, options.metrics_port, dict(options.create_topic))
     except (KstoreError, OSError) as error:
         print(f"kstore-server: {error}", file=sys.stderr)
         return 1
