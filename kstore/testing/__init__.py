@@ -5,8 +5,8 @@
 
 pytest imports this package at every start, so it loads no name before its first use.
 
-The files, in dependency order: waiting, releases, records, record_files, difference, znodes, node, node_config, nodes,
-topics, coordinators, expiry, snapshot, faults, ephemeral, control_api, pytest_plugin.
+The files, in dependency order: waiting, releases, records, record_files, matchers, difference, refusals, znodes, node,
+node_config, nodes, topics, coordinators, expiry, snapshot, faults, ephemeral, control_api, pytest_plugin.
 """
 
 TYPE_CHECKING = False

@@ -70,7 +70,8 @@ class Commands:
 
 
 def _methods(prefix: str, owner: object) -> dict[str, Callable[..., object]]:
-    return {prefix + name: method for name, method in inspect.getmembers(owner, inspect.ismethod) if name[0] != "_"}
+    methods = inspect.getmembers(owner, inspect.ismethod)
+    return {prefix + name: method for name, method in methods if name[0] != "_" and not name.endswith("_async")}
 
 
 def _check_types(function: Callable[..., object], arguments: dict[str, object]) -> None:

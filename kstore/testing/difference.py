@@ -2,15 +2,18 @@
 
 Both sides become one line for each record, and the lines are compared. A line has the value, and each field that any
 expected record sets. If any expected value is JSON, spaces and the order of names in JSON values do not count. The
-same holds for keys.
+same holds for keys. A matcher that fits is first replaced by the field of the found record.
 """
 
 import contextlib
 import difflib
 import json
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from itertools import takewhile
 
-from kstore.testing.records import TopicRecord, header_bytes, is_json, to_bytes
+from kstore.testing.matchers import filled, has_matcher, pairing, plain
+from kstore.testing.records import TopicRecord, header_pairs, is_json, to_bytes
 
 MAX_LINES = 60
 CONTEXT_LINES = 2
@@ -19,6 +22,7 @@ CONTEXT_LINES = 2
 def difference(expected: Sequence[TopicRecord], found: Sequence[TopicRecord], *, ordered: bool) -> str:
     """Empty if the records are equal."""
     line_of = LineFormat(expected)
+    expected = _without_matchers(expected, found, line_of, ordered=ordered)
     arrange = list[str] if ordered else sorted
     expected_lines, found_lines = arrange(map(line_of, expected)), arrange(map(line_of, found))
     if expected_lines == found_lines:
@@ -29,6 +33,32 @@ def difference(expected: Sequence[TopicRecord], found: Sequence[TopicRecord], *,
     if sorted(expected_lines) == sorted(found_lines):
         lines.append("Only the order differs. Pass ordered=False if it does not matter.")
     return "\n".join(lines)
+
+
+def _without_matchers(
+    expected: Sequence[TopicRecord], found: Sequence[TopicRecord], line_of: "LineFormat", *, ordered: bool
+) -> list[TopicRecord]:
+    """Each record with a matcher gets the fields of its partner. A record without a partner keeps its matchers."""
+    loose = [index for index, record in enumerate(expected) if has_matcher(plain(record))]
+    result = list(expected)
+    if ordered or not loose:
+        for index in takewhile(lambda index: index < len(found), loose):
+            result[index] = filled(expected[index], found[index])
+        return result
+    exact = Counter(line_of(record) for record in expected if not has_matcher(plain(record)))
+    left = []
+    for record in found:
+        line = line_of(record)
+        exact[line] -= 1
+        if exact[line] < 0:
+            left.append((record, line))
+    fitting = [
+        [place for place, (record, line) in enumerate(left) if line_of(filled(expected[index], record)) == line]
+        for index in loose
+    ]
+    for number, place in pairing(fitting).items():
+        result[loose[number]] = left[place][0]
+    return result
 
 
 class LineFormat:
@@ -42,15 +72,20 @@ class LineFormat:
         self._has_json_keys = any(is_json(each.key) for each in expected)
 
     def __call__(self, record: TopicRecord) -> str:
-        value = _text(to_bytes(record.value), as_json=self._has_json_values)
-        shown = record._replace(
-            key=_text(to_bytes(record.key), as_json=self._has_json_keys), headers=header_bytes(record)
-        )
+        value, shown = _text(record.value, as_json=self._has_json_values), record
+        if isinstance(record.headers, Mapping | list | tuple | None):
+            pairs = header_pairs(record)
+            shown = shown._replace(
+                headers=[(name, each if has_matcher(plain(each)) else to_bytes(each)) for name, each in pairs]
+            )
+        shown = shown._replace(key=_text(record.key, as_json=self._has_json_keys))
         return "  ".join([value, *(f"{name}={getattr(shown, name)}" for name in self._fields)])
 
 
-def _text(data: bytes | None, *, as_json: bool) -> str:
-    if data is None:
+def _text(value: object, *, as_json: bool) -> str:
+    if has_matcher(wanted := plain(value)):
+        return f"matching {wanted!r}"
+    if (data := to_bytes(value)) is None:
         return "None"
     try:
         text = data.decode()

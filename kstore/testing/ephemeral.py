@@ -22,7 +22,7 @@ from kstore.testing.nodes import Nodes
 from kstore.testing.releases import api_versions
 from kstore.testing.snapshot import Snapshot, empty_snapshot, restore_snapshot, take_snapshot
 from kstore.testing.topics import TopicHelpers
-from kstore.testing.waiting import CLIENT_TIMEOUT_S
+from kstore.testing.waiting import CLIENT_TIMEOUT_S, in_thread
 
 if TYPE_CHECKING:
     from kstore.testing.znodes.tree import ZnodeTree
@@ -38,7 +38,8 @@ class Ephemeral(TopicHelpers):
         if release is not None:
             config = of_release(config, release)
         fault_list = FaultList()
-        super().__init__(Nodes(size, config, znodes, lambda context: FaultDispatcher(context, fault_list, release)))
+        nodes = Nodes(size, config, znodes, lambda context: FaultDispatcher(context, fault_list, release))
+        super().__init__(nodes, fault_list.refusals)
         self._empty = empty_snapshot(self._nodes)
         self.faults = Faults(self._nodes, fault_list)
         self.time = Expiry(self._nodes)
@@ -85,7 +86,13 @@ class Ephemeral(TopicHelpers):
 
     def wait_for_group(self, group: str, members: int = 1, *, timeout_s: float = CLIENT_TIMEOUT_S) -> list[str]:
         """Waits until the group is stable with so many members, and returns their ids. Raises AssertionError."""
-        return [each.member_id for each in coordinators.stable_group(self._nodes, group, timeout_s, members).members]
+        try:
+            found = coordinators.stable_group(self._nodes, group, timeout_s, members)
+        except AssertionError as error:
+            raise AssertionError("\n".join([str(error), *self._refusals.lines(self._nodes.image.topics)])) from None
+        return [each.member_id for each in found.members]
+
+    wait_for_group_async = in_thread(wait_for_group)
 
     # --- state ---
 
@@ -100,6 +107,7 @@ class Ephemeral(TopicHelpers):
     def reset(self) -> None:
         """Removes all faults, topics, groups, transactions, ACLs, quotas and changes of the configuration."""
         self.faults.clear()
+        self._refusals.clear()
         self.restore(self._empty)
 
     # --- the end ---
@@ -149,6 +157,7 @@ class EphemeralBroker(Ephemeral):
         # Faster than a restart, and connections stay. Groups and transactions end with their internal topics.
         self.faults.clear()
         node.host.run(node.context.topics.change(lambda image: delete_topics(list(image.topics.values()))))
+        self._refusals.clear()
 
     def heal(self) -> None:
         """Undoes all faults, `stop_broker` and `advertise`. The data stays."""

@@ -10,7 +10,7 @@ from pathlib import Path
 from kstore.testing.records import TopicRecord
 from kstore.text_file import decode_text
 
-DELIMITERS = ",;\t"
+DELIMITERS = ",;\t|"
 # Not str.splitlines, which also splits at characters that a JSON string may contain.
 LINE_END = re.compile(r"\r\n|\r|\n")
 
@@ -42,7 +42,7 @@ def _csv_rows(text: str, key: str | None) -> Iterator[TopicRecord]:
     delimiter = max(DELIMITERS, key=re.sub(r'"[^"]*"', "", first_line).count)
     if first_line == f"sep={delimiter}":  # Excel's hint
         text = text.replace(first_line, "", 1)
-    reader = csv.reader(io.StringIO(text, newline=""), delimiter=delimiter, skipinitialspace=True, strict=True)
+    reader = csv.reader(io.StringIO(_without_padding(text, delimiter), newline=""), delimiter=delimiter, strict=True)
     rows = (row for row in reader if "".join(row).strip())
     try:
         names = _column_names(next(rows, []))
@@ -53,6 +53,13 @@ def _csv_rows(text: str, key: str | None) -> Iterator[TopicRecord]:
             yield TopicRecord(fields, _key_of(fields, key, reader.line_num))
     except csv.Error as error:
         raise ValueError(f"line {reader.line_num}: {error}") from None
+
+
+def _without_padding(text: str, delimiter: str) -> str:
+    """Removes the spaces on both sides of each cell. Those within quotes stay."""
+    inner = f"[^{re.escape(delimiter)}\r\n]"
+    cell = rf'(?<!{inner}) *(?:("(?:[^"]|"")*+") *(?!{inner})|({inner}*))'
+    return re.sub(cell, lambda found: found[1] or found[2].rstrip(" "), text)
 
 
 def _column_names(header: list[str]) -> list[str]:

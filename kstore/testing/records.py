@@ -1,8 +1,13 @@
 """Records as tests write and read them, and the bytes of Python values."""
 
+import dataclasses
 import json
 from collections.abc import Iterable, Mapping
-from typing import Any, NamedTuple
+from datetime import date, datetime, time
+from decimal import Decimal
+from enum import Enum
+from typing import Any, NamedTuple, cast
+from uuid import UUID
 
 from kstore._native.batches.record import Record
 from kstore.embedded.message import Message
@@ -36,9 +41,26 @@ def as_records(items: Iterable[object]) -> list[TopicRecord]:
 
 def _as_record(item: object) -> TopicRecord:
     if isinstance(item, Message | Record):
-        time = None if item.timestamp_ms is None else timestamp_ms_of("timestamp_ms", item.timestamp_ms)
-        return TopicRecord(item.value, item.key, item.headers or None, time)
+        timestamp_ms = None if item.timestamp_ms is None else timestamp_ms_of("timestamp_ms", item.timestamp_ms)
+        return TopicRecord(item.value, item.key, item.headers or None, timestamp_ms)
+    if isinstance(item, TopicRecord) and isinstance(item.headers, Iterable) and not isinstance(item.headers, Mapping):
+        item = item._replace(headers=list(item.headers))  # an iterator can be read only once
+    if isinstance(item, TopicRecord) and isinstance(moment := cast("object", item.timestamp_ms), datetime):
+        return item._replace(timestamp_ms=timestamp_ms_of("timestamp_ms", moment))
     return item if isinstance(item, TopicRecord) else TopicRecord(item)
+
+
+def json_form(value: object) -> object:
+    """The JSON for a type that the module json does not know. Raises TypeError."""
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return {each.name: getattr(value, each.name) for each in dataclasses.fields(value)}
+    if isinstance(value, date | time):
+        return value.isoformat()
+    if isinstance(value, Enum):
+        return value.value
+    if isinstance(value, Decimal | UUID):
+        return str(value)
+    raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
 
 
 def is_json(value: object) -> bool:
@@ -51,10 +73,13 @@ def to_bytes(value: Any) -> bytes | None:
     if value is None:
         return None
     if is_json(value):
-        value = json.dumps(value, ensure_ascii=False)
+        value = json.dumps(value, ensure_ascii=False, default=json_form)
     return value.encode() if isinstance(value, str) else bytes(value)
 
 
+def header_pairs(record: TopicRecord) -> list[tuple[str, Any]]:
+    return list(record.headers.items() if isinstance(record.headers, Mapping) else record.headers or ())
+
+
 def header_bytes(record: TopicRecord) -> list[tuple[str, bytes | None]]:
-    pairs = record.headers.items() if isinstance(record.headers, Mapping) else record.headers or ()
-    return [(name, to_bytes(value)) for name, value in pairs]
+    return [(name, to_bytes(value)) for name, value in header_pairs(record)]

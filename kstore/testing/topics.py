@@ -3,6 +3,7 @@
 import contextlib
 import os
 from collections.abc import Iterable, Iterator
+from functools import partial
 
 from kstore._native.batches.batch import NONE
 from kstore.cluster.image import ClusterImage
@@ -14,12 +15,13 @@ from kstore.embedded.options import OptionValue, topic_configs
 from kstore.embedded.partitioner import partition_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.errors import NotEnoughReplicasError, TopicAlreadyExistsError
-from kstore.model import TopicPartition
+from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol import schema
 from kstore.replica.partition import Partition
 from kstore.testing.nodes import Nodes
 from kstore.testing.records import TopicRecord, as_records, header_bytes, to_bytes
-from kstore.testing.waiting import CLIENT_TIMEOUT_S, poll, wait_for
+from kstore.testing.refusals import Refusals
+from kstore.testing.waiting import CLIENT_TIMEOUT_S, in_thread, poll, wait_for
 
 BROKER_DEFAULT = -1
 # The default batch.size of Java's producer.
@@ -31,8 +33,9 @@ BATCH_OVERHEAD, FIELD_OVERHEAD = 61, 32
 class TopicHelpers:
     """The methods for topics that brokers and clusters share."""
 
-    def __init__(self, nodes: Nodes) -> None:
+    def __init__(self, nodes: Nodes, refusals: Refusals) -> None:
         self._nodes = nodes
+        self._refusals = refusals
 
     @property
     def topics(self) -> dict[str, int]:
@@ -125,7 +128,8 @@ class TopicHelpers:
         __tracebackhide__ = True
         found = self._wait_for_records(topic, partition, isolation, at_least, timeout_s)
         if len(found) < at_least:
-            raise AssertionError(f"{self._describe(topic, found)}, expected at least {at_least} within {timeout_s:g} s")
+            text = f"{self._describe(topic, found)}, expected at least {at_least} within {timeout_s:g} s"
+            raise self._failure(text, topic, isolation)
         return found
 
     def assert_topic(
@@ -151,9 +155,29 @@ class TopicHelpers:
         if quiet_s:
             found = self._wait_for_records(topic, partition, isolation, len(wanted) + 1, quiet_s)
         if topic not in self._nodes.image.topics:
-            raise AssertionError(self._describe(topic, found))
+            raise self._failure(self._describe(topic, found), topic, isolation)
         if lines := difference(wanted, found, ordered=ordered):
-            raise AssertionError(f"{self._describe(topic, found)}, expected {len(wanted)}:\n{lines}")
+            raise self._failure(f"{self._describe(topic, found)}, expected {len(wanted)}:\n{lines}", topic, isolation)
+
+    read_async = in_thread(read)
+    assert_topic_async = in_thread(assert_topic)
+
+    def _failure(self, text: str, topic: str, isolation: Isolation) -> AssertionError:
+        """With the probable causes: open transactions and refused requests."""
+        hidden = self._open_transactions(topic) if isolation == READ_COMMITTED else ()
+        return AssertionError("\n".join([text, *hidden, *self._refusals.lines(self._nodes.image.topics, topic)]))
+
+    def _open_transactions(self, topic: str) -> Iterator[str]:
+        known = self._nodes.image.topics.get(topic)
+        for index, state in known.partitions.items() if known else ():
+            if state.leader == NO_LEADER:
+                continue
+            node, replica = self._nodes.leader(TopicPartition(topic, index))
+            log = Log(node.host, replica, compression=NONE)
+            offset = node.host.do(partial(getattr, replica.log, "last_stable_offset"))
+            if count := sum(1 for _ in log.read(offset)):
+                records = f"{count} record{'' if count == 1 else 's'} of partition {index} from offset {offset} on"
+                yield f'An open transaction hides {records}. Commit it, or pass isolation="read_uncommitted".'
 
     def _describe(self, topic: str, found: list[TopicRecord]) -> str:
         if topic not in self._nodes.image.topics:

@@ -1,12 +1,15 @@
 """Waits in the thread of a test for something that brokers or clients do in other threads."""
 
+import asyncio
+import functools
 import threading
-from collections.abc import Callable
-from typing import TypeVar
+from collections.abc import Callable, Coroutine
+from typing import ParamSpec, TypeVar
 
 from kstore._native.system_clock import SystemClock
 
 Value = TypeVar("Value")
+Arguments = ParamSpec("Arguments")
 
 # Default time for clients, and the time for the brokers' own work, which takes milliseconds on an idle machine.
 CLIENT_TIMEOUT_S = 10.0
@@ -31,3 +34,14 @@ def wait_for(what: str, find: Callable[[], Value | None], timeout_s: float = BRO
     if not found:
         raise AssertionError(f"waited {timeout_s:g} s for {what}")
     return found
+
+
+def in_thread(call: Callable[Arguments, Value]) -> Callable[Arguments, Coroutine[None, None, Value]]:
+    """The async form of a waiting call. The test's event loop goes on meanwhile, with the tested code."""
+
+    @functools.wraps(call)
+    async def wait(*arguments: Arguments.args, **options: Arguments.kwargs) -> Value:
+        __tracebackhide__ = True
+        return await asyncio.to_thread(call, *arguments, **options)
+
+    return wait

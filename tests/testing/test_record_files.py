@@ -6,6 +6,7 @@ FILES = {
     "a.jsonl": '{"id": "1", "city": "서울, \u2028;"}\n\n {"id": "2", "city": ""} ',
     "comma.csv": 'id, city\n1, "서울, \u2028;"\n2,\n\n',
     "excel.CSV": 'sep=;\nid;city;;\n1;"서울, \u2028;";;\n2;;;\n;;;\n',
+    "pipes.csv": ' id | city \n 1 | "서울, \u2028;" \n2 | \n',
     "tabs.tsv": "\nid\tcity\n1\t서울, \u2028;\n2\t",
 }
 
@@ -17,6 +18,12 @@ def test_files_are_read_as_people_save_them(kstore_broker, tmp_path, name, encod
     kstore_broker.fill_from("t", tmp_path / name, key="id")
     rows = [{"id": "1", "city": "서울, \u2028;"}, {"id": "2", "city": ""}]
     kstore_broker.assert_topic("t", [TopicRecord(row, key=row["id"]) for row in rows])
+
+
+def test_spaces_stay_only_within_quotes(kstore_broker, tmp_path):
+    (tmp_path / "a.csv").write_text('a,b,c\n x y , " 1 , ""2"" \n 3 " , 5" disk \n')
+    kstore_broker.fill_from("t", tmp_path / "a.csv")
+    kstore_broker.assert_topic("t", [{"a": "x y", "b": ' 1 , "2" \n 3 ', "c": '5" disk'}])
 
 
 def test_other_encodings_can_be_named(kstore_broker, tmp_path):

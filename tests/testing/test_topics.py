@@ -1,7 +1,17 @@
+import asyncio
+from dataclasses import dataclass
+from datetime import UTC, date, datetime
+from decimal import Decimal
+from unittest.mock import ANY
+from uuid import UUID
+
 import pytest
+from confluent_kafka import KafkaError
 
 import kstore
+from kstore.error_names import ERROR_NAMES
 from kstore.testing import TopicRecord
+from kstore.testing.faults.fault import error_code_of
 from tests.testing.helpers import member, new_producer, send
 
 
@@ -95,3 +105,102 @@ def test_read_says_how_many_records_are_there(kstore_broker):
     kstore_broker.fill("t", ["a"])
     with pytest.raises(AssertionError, match="has 1 record, expected at least 2"):
         kstore_broker.read("t", at_least=2, timeout_s=0)
+
+
+@dataclass
+class Order:
+    id: object
+    price: object
+    day: object = date(2024, 5, 1)
+
+
+NOON = datetime(2024, 5, 1, 12, tzinfo=UTC)
+
+
+def test_dataclasses_and_datetimes_become_json(kstore_broker):
+    records = [
+        TopicRecord(Order(UUID(int=1), Decimal("1.10")), timestamp_ms=NOON),
+        TopicRecord({"at": NOON}, timestamp_ms=1),
+    ]
+    kstore_broker.fill("t", records)
+    first, second = kstore_broker.read("t")
+    assert first.json() == {"id": str(UUID(int=1)), "price": "1.10", "day": "2024-05-01"}
+    assert (first.timestamp_ms, second.json()) == (1714564800000, {"at": "2024-05-01T12:00:00+00:00"})
+    kstore_broker.assert_topic("t", records)
+
+
+@pytest.mark.parametrize(
+    ("expected", "ordered"),
+    [
+        ([ANY, ANY, ANY], True),
+        ([Order(ANY, pytest.approx(0.3)), pytest.approx(2.0001, abs=0.01), "text"], True),
+        ([ANY, {"id": 1, "price": ANY, "day": ANY}, 2], False),
+        (
+            [
+                TopicRecord(ANY, "k", {"h": ANY}, ANY),
+                TopicRecord(2, ANY, ANY, ANY),
+                TopicRecord("text", None, None, ANY),
+            ],
+            True,
+        ),
+    ],
+)
+def test_matchers_fit_values_and_fields(kstore_broker, expected, ordered):
+    kstore_broker.fill("t", [TopicRecord(Order(1, 0.1 + 0.2), "k", {"h": b"\xff"}), 2, "text"])
+    kstore_broker.assert_topic("t", expected, ordered=ordered)
+
+
+@pytest.mark.parametrize("ordered", [True, False])
+@pytest.mark.parametrize(
+    ("expected", "message"),
+    [
+        ([ANY, {"id": ANY, "price": pytest.approx(5)}], r"-matching \{'id': <ANY>, 'price': 5 ± "),
+        ([ANY], "has 2 records, expected 1"),
+        ([ANY, ANY, ANY], "-matching <ANY>"),
+        ([TopicRecord(ANY, key="k"), ANY], "key='k'"),
+    ],
+)
+def test_matchers_that_do_not_fit_are_shown(kstore_broker, expected, message, ordered):
+    kstore_broker.fill("t", [{"id": 1, "price": 1}, {"id": 2, "price": 2}])
+    with pytest.raises(AssertionError, match=message):
+        kstore_broker.assert_topic("t", expected, ordered=ordered, timeout_s=0)
+
+
+def test_async_forms_let_the_tested_code_run(kstore_broker):
+    async def write():
+        send(new_producer(kstore_broker), "t", b"v")
+
+    async def check():
+        waits = (fault.wait_async(60), kstore_broker.read_async("t", at_least=1, timeout_s=60))
+        await asyncio.gather(*waits, kstore_broker.assert_topic_async("t", ["v"], timeout_s=60), write())
+        with pytest.raises(AssertionError, match="expected Stable"):
+            await kstore_broker.wait_for_group_async("g", timeout_s=0)
+
+    fault = kstore_broker.faults.error("NOT_LEADER_FOR_PARTITION", api="Produce")
+    asyncio.run(check())
+
+
+def test_all_errors_of_librdkafka_that_kstore_has_are_known_by_their_names():
+    codes = {name: getattr(KafkaError, name) for name in dir(KafkaError) if name[0].isupper() and name != "NO_ERROR"}
+    for name, code in codes.items():
+        if code in ERROR_NAMES:
+            assert error_code_of(name) == error_code_of(f"RD_KAFKA_RESP_ERR_{name}") == code
+    with pytest.raises(ValueError, match="no broker can send"):
+        error_code_of("_MSG_TIMED_OUT")
+
+
+def test_failure_names_an_open_transaction_and_refused_requests(brokers):
+    brokers.create_topic("t", max_message_bytes=200)
+    assert send(new_producer(brokers, client_id="large"), "t", bytes(300)) == "MSG_SIZE_TOO_LARGE"
+    producer = new_producer(brokers, transactional_id="writer")
+    producer.init_transactions(60)
+    producer.begin_transaction()
+    send(producer, "t", b"v")
+    with pytest.raises(AssertionError) as failed:
+        brokers.assert_topic("t", ["v"], timeout_s=0)
+    assert "An open transaction hides 1 record of partition 0 from offset 0 on" in str(failed.value)
+    assert "The broker refused Produce of client 'large' for topic 't': MESSAGE_TOO_LARGE" in str(failed.value)
+    producer.abort_transaction(60)
+    brokers.reset()
+    with pytest.raises(AssertionError, match=r"within 0 s$"):
+        brokers.read("other", at_least=1, timeout_s=0)

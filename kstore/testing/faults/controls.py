@@ -27,7 +27,7 @@ from kstore.testing.faults.fault import (
 )
 from kstore.testing.node import BROKER_LISTENER, Node
 from kstore.testing.nodes import Nodes
-from kstore.testing.waiting import CLIENT_TIMEOUT_S
+from kstore.testing.waiting import CLIENT_TIMEOUT_S, in_thread
 
 
 class Faults:
@@ -41,7 +41,7 @@ class Faults:
     # --- faults of requests ---
 
     def error(self, error: str | int, *, after_work: bool = False, **selection: Unpack[Selection]) -> Fault:
-        """Responds with an error, by Kafka's name or code. With `after_work` the request has its effect first."""
+        """Responds with an error, by name or code. With `after_work` the request has its effect first."""
         return self._add(Action(ERROR, after_work, error_code=error_code_of(error)), selection)
 
     def delay(self, seconds: float, *, after_work: bool = False, **selection: Unpack[Selection]) -> Fault:
@@ -122,6 +122,8 @@ class Faults:
             self._nodes, group, timeout_s, lambda shard, monotonic_ms: shard.force_rebalance(group, monotonic_ms)
         )
         self._done["rebalance"] += 1
+
+    rebalance_async = in_thread(rebalance)
 
     # --- what has happened ---
 

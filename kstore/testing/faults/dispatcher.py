@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from kstore._native.network.connection import PENDING, Request
 from kstore.errors import InvalidRequestError, UnsupportedVersionError
-from kstore.protocol.api_keys import API_VERSIONS, DESCRIBE_QUORUM, PRODUCE, api_name
+from kstore.protocol.api_keys import API_VERSIONS, DESCRIBE_QUORUM, FETCH, PRODUCE, api_name
 from kstore.protocol.messages.api_versions import ApiVersionsResponse
 from kstore.server.context import Context
 from kstore.server.dispatch import Dispatcher
@@ -31,10 +31,14 @@ class FaultDispatcher:
         if request.connection in self._faults.unanswered:
             return PENDING  # Kafka reads no request of a connection before it has answered the one before
         if self._release is not None and request.api_version not in self._release.get(request.api_key, ()):
+            if request.api_key != API_VERSIONS:
+                reason = f"version {request.api_version} is not in the release of as_version"
+                self._faults.refusals.add(request.api_key, request.client_id, None, reason)
             return _refuse(request, self._release)
         if request.api_version not in self._versions.get(request.api_key, ()):
             return self._broker(request)  # which refuses it
-        if not any(fault.is_active for fault in self._faults.faults):
+        # An exchange also notes the errors of the response.
+        if request.api_key in (FETCH, API_VERSIONS) and not any(fault.is_active for fault in self._faults.faults):
             return self._dispatch(request)
         return Exchange(DecodedRequest(self._context, request), self._faults, self._dispatch).begin()
 

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from kstore._native.network.connection import PENDING, Request
 from kstore.errors import InvalidRequestError, error_of
-from kstore.protocol.api_keys import FETCH, METADATA, PRODUCE
+from kstore.protocol.api_keys import API_VERSIONS, FETCH, METADATA, PRODUCE
 from kstore.protocol.error_responses.building import add_error, whole_request_error
 from kstore.protocol.error_responses.targets import Target
 from kstore.protocol.messages import schema
@@ -64,6 +64,7 @@ class Exchange:
         try:
             frame = self._dispatch(copy)
         except InvalidRequestError as error:
+            self._faults.refusals.add(header.api_key, header.client_id, None, str(error))
             self._connection.close(str(error))
             return
         if frame is not PENDING:
@@ -88,6 +89,8 @@ class Exchange:
             return
         if header.api_key == FETCH:
             frame = with_wrong_checksum(self._request, self._faults, frame)
+        elif frame is not None and header.api_key != API_VERSIONS:
+            self._faults.refusals.add_response(header.api_key, header.client_id, decode_response(header, frame))
         self._copy = None
         if self._is_pending:
             header.complete(frame)

@@ -11,9 +11,24 @@ from kstore.protocol.api_keys import API_VERSIONS, METADATA, api_name
 from kstore.protocol.error_responses.layouts import PARTITION, TOPIC, WITHOUT_ERRORS, has_level
 from kstore.server.metadata.apis import APIS
 from kstore.testing.faults.targets import DecodedRequest
-from kstore.testing.waiting import CLIENT_TIMEOUT_S, poll
+from kstore.testing.refusals import Refusals
+from kstore.testing.waiting import CLIENT_TIMEOUT_S, in_thread, poll
 
 ERROR, DELAY, NO_ANSWER, DISCONNECT, WRONG_CHECKSUM = "error", "delay", "no_answer", "disconnect", "wrong_checksum"
+# The errors that librdkafka and confluent-kafka name otherwise than Kafka (rdkafka.h).
+LIBRDKAFKA_NAMES = {
+    name: ERROR_CODES[kafka_name]
+    for name, kafka_name in (
+        ("INVALID_MSG", "CORRUPT_MESSAGE"),
+        ("INVALID_MSG_SIZE", "INVALID_FETCH_SIZE"),
+        ("MSG_SIZE_TOO_LARGE", "MESSAGE_TOO_LARGE"),
+        ("NOT_LEADER_FOR_PARTITION", "NOT_LEADER_OR_FOLLOWER"),
+        ("STALE_CTRL_EPOCH", "STALE_CONTROLLER_EPOCH"),
+        ("TOPIC_EXCEPTION", "INVALID_TOPIC_EXCEPTION"),
+        ("UNKNOWN", "UNKNOWN_SERVER_ERROR"),
+        ("UNKNOWN_TOPIC_OR_PART", "UNKNOWN_TOPIC_OR_PARTITION"),
+    )
+}
 
 
 class Selection(TypedDict, total=False):
@@ -92,6 +107,8 @@ class Fault:
         if not poll(lambda: self.has_happened, timeout_s):
             raise AssertionError(f"after {timeout_s:g} s: {self}")
 
+    wait_async = in_thread(wait)
+
     def remove(self) -> None:
         """Ends the fault. The test still fails if it has not happened."""
         self._is_removed = True
@@ -121,6 +138,7 @@ class FaultList:
 
     def __init__(self) -> None:
         self.faults: list[Fault] = []
+        self.refusals = Refusals()
         # Connections that get no more responses.
         self.unanswered: set[Connection] = set()
         # Requests that have a fault, and no response yet.
@@ -145,7 +163,13 @@ class FaultList:
 
 
 def error_code_of(error: str | int) -> int:
-    code = error if isinstance(error, int) else look_up("error", error, ERROR_CODES)
+    if isinstance(error, str) and error.startswith(("_", "RD_KAFKA_RESP_ERR__")):
+        raise ValueError(f"error={error!r} is an error within librdkafka, which no broker can send")
+    code = (
+        error
+        if isinstance(error, int)
+        else look_up("error", str(error).removeprefix("RD_KAFKA_RESP_ERR_"), ERROR_CODES | LIBRDKAFKA_NAMES)
+    )
     if code == NONE or not -1 <= code < 2**15:
         raise ValueError(f"error={error!r} is not an error code of the protocol")
     return code
