@@ -25,6 +25,7 @@ pytest_plugins = [
 JUDGES = {
     "kafka": ("Kafka", home.why_kafka_cannot_run),
     "kcat": ("kcat", home.why_kcat_cannot_run),
+    "browser": ("Chromium", home.why_chromium_cannot_run),
     "fuse": ("FUSE", home.why_fuse_cannot_run),
 }
 NOT_RUN = pytest.StashKey[Counter[str]]()

@@ -7,24 +7,29 @@ acks=all, or all clients; 1 no broker responds.
 import argparse
 import sys
 import time
-from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Sequence
+from contextlib import closing
+from typing import TYPE_CHECKING, NoReturn
 
 from kstore.cli.access.close_zookeeper import add_close_zookeeper
 from kstore.cli.after_restore import add_after_restore
 from kstore.cli.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.broker_epochs import broker_epochs
 from kstore.cli.connection import Connection, add_connection
-from kstore.cli.output import Column, count_text, heading, print_json, print_table
-from kstore.model import JsonObject
+from kstore.cli.errors import CommandError, UsageError
+from kstore.cli.figures.health import Status, as_json, partitions_of, status_of, summary, with_quorum
+from kstore.cli.output import Column, count_text, heading, one_line, print_json, print_table, size_text
 
 if TYPE_CHECKING:
     from confluent_kafka.admin import AdminClient
 
-    from kstore.cli.quorum import Quorum
+    from kstore.cli.figures.monitor import Figures
+    from kstore.cli.figures.quorum import Quorum
 
-UNDER_REPLICATED, UNAVAILABLE = 3, 4
 POLL_S = 0.2
+CLEAR_SCREEN = "\x1b[H\x1b[2J"
+# So many partitions with a problem fit on the screen of --watch.
+WATCHED_PARTITIONS = 10
 
 BROKER_COLUMNS = (
     Column("BROKER", "broker", right=True),
@@ -35,6 +40,10 @@ BROKER_COLUMNS = (
     Column("PREFERRED", "preferred", right=True),
     Column("REPLICAS", "replicas", right=True),
     Column("OUT OF SYNC", "out_of_sync", right=True),
+)
+SIZE_COLUMNS = (
+    Column("SIZE", "size", right=True, text=size_text),
+    Column("DISK FREE", "free", right=True, text=size_text),
 )
 EPOCH_COLUMN = Column("EPOCH", "epoch", right=True)
 PARTITION_COLUMNS = (
@@ -47,10 +56,9 @@ PARTITION_COLUMNS = (
     Column("MIN ISR", "min_isr", right=True),
 )
 
-OFFLINE, UNDER_MIN_ISR, SHORT = "offline", "under min ISR", "under-replicated"
-
 EXAMPLES = """
 kstore cluster status
+kstore cluster status --watch
 kstore cluster status --wait 120 && echo the next broker may be restarted
 kstore cluster status --zookeeper 127.0.0.1:2181/kafka
 kstore cluster status --json | jq '.partitions[] | select(.state == "offline")'
@@ -74,6 +82,9 @@ def add_commands(commands: Commands) -> None:
         "--wait", type=float, default=0, metavar="S", help="wait up to S seconds until all replicas are in sync"
     )
     status.add_argument(
+        "--watch", action="store_true", help="repeat until Ctrl-C, with records per second, lag and disk use"
+    )
+    status.add_argument(
         "--zookeeper", metavar="HOST:PORT[/PATH]", help="also show broker epochs, which are only in ZooKeeper"
     )
     add_json(status)
@@ -82,54 +93,15 @@ def add_commands(commands: Commands) -> None:
     add_after_restore(group)
 
 
-class Partition(NamedTuple):
-    """The metadata of a partition. `leader` is None if there is none."""
-
-    topic: str
-    number: int
-    leader: int | None
-    replicas: list[int]
-    isr: list[int]
-
-    @property
-    def lacks_replicas(self) -> bool:
-        return self.leader is None or len(self.isr) < len(self.replicas)
-
-    def state(self, min_isr: int) -> str | None:
-        """The problem of the partition, or None. `min_isr` has no effect above the number of replicas."""
-        if self.leader is None:
-            return OFFLINE
-        if len(self.isr) < min(min_isr, len(self.replicas)):
-            return UNDER_MIN_ISR
-        return SHORT if self.lacks_replicas else None
-
-
-class Status(NamedTuple):
-    cluster_id: str
-    controller: int | None
-    brokers: list[JsonObject]
-    partition_count: int
-    # Rows of the partitions with a problem.
-    failing: list[JsonObject]
-    not_preferred: int
-    quorum: "Quorum | None" = None
-
-    def count_failing(self, state: str) -> int:
-        return sum(row["state"] == state for row in self.failing)
-
-    @property
-    def exit_status(self) -> int:
-        if not self.failing:
-            return UNDER_REPLICATED if self.quorum is not None and self.quorum.leader is None else 0
-        return UNAVAILABLE if any(row["state"] != SHORT for row in self.failing) else UNDER_REPLICATED
-
-
 def run_status(options: argparse.Namespace) -> int:
+    if options.watch:
+        return watch(options)
     connection = Connection(options)
     admin = connection.admin()
     deadline = time.monotonic() + options.wait
     while True:
-        status = with_quorum(read_status(connection, admin), options)
+        status = read_status(connection, admin)
+        status = with_quorum(status, quorum_of(status, options))
         if status.exit_status == 0 or time.monotonic() >= deadline:
             break
         time.sleep(POLL_S)
@@ -140,44 +112,34 @@ def run_status(options: argparse.Namespace) -> int:
     if options.json:
         print_json(as_json(status))
     else:
-        print_status(status, with_epochs=epochs is not None)
+        print_status(status, () if epochs is None else (EPOCH_COLUMN,))
     return status.exit_status
 
 
-def with_quorum(status: Status, options: argparse.Namespace) -> Status:
-    """Under KRaft controllers the metadata names any broker as the controller, because all of them forward."""
-    from kstore.cli.quorum import read_quorum
+def quorum_of(status: Status, options: argparse.Namespace) -> "Quorum | None":
+    from kstore.cli.broker_connection import parse_address
+    from kstore.cli.figures.pool import Pool
+    from kstore.cli.figures.quorum import read_quorum
 
-    quorum = read_quorum(options)
-    if quorum is None or (len(quorum.voters) == 1 and quorum.leader == status.controller):
-        return status
-    brokers = [row | {"controls": row["broker"] == quorum.leader} for row in status.brokers]
-    return status._replace(controller=quorum.leader, brokers=brokers, quorum=quorum)
+    address = next((row["address"] for row in status.brokers if row["alive"]), None)
+    try:
+        with closing(Pool.from_options(options)) as pool:
+            return None if address is None else read_quorum(pool, parse_address(address))
+    except CommandError:
+        return None  # -X may have settings that only librdkafka can use
 
 
 def read_status(connection: Connection, admin: "AdminClient") -> Status:
     metadata = connection.metadata(admin)
     with connection.errors():
         described = admin.describe_cluster(request_timeout=connection.timeout).result()
-    partitions = [
-        Partition(name, index, found.leader if found.leader >= 0 else None, list(found.replicas), list(found.isrs))
-        for name, topic in sorted(metadata.topics.items())
-        for index, found in sorted(topic.partitions.items())
-    ]
+    partitions = [each for _, topic in sorted(metadata.topics.items()) for each in partitions_of(topic)]
     # Fetch min.insync.replicas only for topics that lack replicas, because it matters for no others.
     min_isr = min_isr_of(
         connection, admin, sorted({partition.topic for partition in partitions if partition.lacks_replicas})
     )
     nodes = {node.id: (f"{node.host}:{node.port}", node.rack) for node in described.nodes}
-    controller = metadata.controller_id if metadata.controller_id in nodes else None
-    return Status(
-        described.cluster_id,
-        controller,
-        broker_rows(nodes, controller, partitions),
-        len(partitions),
-        [row for row in (row_of(partition, min_isr) for partition in partitions) if row["state"] is not None],
-        sum(bool(each.replicas) and each.leader not in (None, each.replicas[0]) for each in partitions),
-    )
+    return status_of(described.cluster_id, nodes, metadata.controller_id, partitions, min_isr)
 
 
 def min_isr_of(connection: Connection, admin: "AdminClient", topics: Sequence[str]) -> dict[str, int]:
@@ -199,81 +161,20 @@ def min_isr_of(connection: Connection, admin: "AdminClient", topics: Sequence[st
     return found
 
 
-def row_of(partition: Partition, min_isr: Mapping[str, int]) -> JsonObject:
-    needed = min_isr.get(partition.topic, 1)
-    return {
-        "topic": partition.topic,
-        "partition": partition.number,
-        "state": partition.state(needed),
-        "leader": partition.leader,
-        "replicas": partition.replicas,
-        "isr": partition.isr,
-        "min_isr": needed,
-    }
-
-
-def broker_rows(
-    nodes: Mapping[int, tuple[str, str | None]], controller: int | None, partitions: Sequence[Partition]
-) -> list[JsonObject]:
-    """One row for each live broker, and for each other broker that has replicas."""
-    rows: dict[int, JsonObject] = {
-        broker: {
-            "broker": broker,
-            "address": nodes[broker][0] if broker in nodes else None,
-            "rack": nodes[broker][1] if broker in nodes else None,
-            "alive": broker in nodes,
-            "controls": broker == controller,
-            "leads": 0,
-            "preferred": 0,
-            "replicas": 0,
-            "out_of_sync": 0,
-        }
-        for broker in sorted(nodes.keys() | {replica for each in partitions for replica in each.replicas})
-    }
-    for partition in partitions:
-        for place, replica in enumerate(partition.replicas):
-            row = rows[replica]
-            row["replicas"] += 1
-            row["preferred"] += place == 0
-            row["leads"] += replica == partition.leader
-            row["out_of_sync"] += replica not in partition.isr
-    return list(rows.values())
-
-
-def summary(status: Status) -> JsonObject:
-    return {
-        "partition_count": status.partition_count,
-        "offline": status.count_failing(OFFLINE),
-        "under_min_isr": status.count_failing(UNDER_MIN_ISR),
-        "under_replicated": sum(row["leader"] is not None for row in status.failing),
-        "not_preferred": status.not_preferred,
-    }
-
-
-def as_json(status: Status) -> JsonObject:
-    return {
-        "cluster_id": status.cluster_id,
-        "controller": status.controller,
-        **({} if status.quorum is None else {"quorum": status.quorum.voters}),
-        "brokers": status.brokers,
-        **summary(status),
-        "partitions": status.failing,
-    }
-
-
-def print_status(status: Status, *, with_epochs: bool) -> None:
+def print_status(status: Status, more_columns: Sequence[Column], most: int | None = None) -> None:
     node = "broker" if status.quorum is None else "node"
     controller = "no controller" if status.controller is None else f"{node} {status.controller} controls"
     print(f"{heading(f'cluster {status.cluster_id}', sys.stdout)}: {controller}")
     if status.quorum is not None and status.quorum.voters:
-        from kstore.cli.quorum import COLUMNS
+        from kstore.cli.figures.quorum import COLUMNS
 
         print_table(COLUMNS, status.quorum.voters)
     rows = [
-        row | {"address": row["address"] or "not there", "controls": "yes" if row["controls"] else None}
+        row
+        | {"address": row["address"] if row["alive"] else "not there", "controls": "yes" if row["controls"] else None}
         for row in status.brokers
     ]
-    print_table((*BROKER_COLUMNS, EPOCH_COLUMN) if with_epochs else BROKER_COLUMNS, rows)
+    print_table((*BROKER_COLUMNS, *more_columns), rows)
     found = summary(status)
     state = (
         f"{found['offline']} offline, {found['under_min_isr']} under min.insync.replicas,"
@@ -281,4 +182,39 @@ def print_status(status: Status, *, with_epochs: bool) -> None:
     )
     print(f"{count_text(status.partition_count, 'partition')}: {state}")
     if status.failing:
-        print_table(PARTITION_COLUMNS, status.failing)
+        print_table(PARTITION_COLUMNS, status.failing[:most])
+    if most is not None and len(status.failing) > most:
+        print(f"and {len(status.failing) - most} more")
+
+
+def watch(options: argparse.Namespace) -> NoReturn:
+    """Goes on while no broker answers. A terminal is redrawn, and a pipe gets one status after the other."""
+    from kstore.cli.figures.monitor import Monitor
+    from kstore.cli.figures.pool import Pool
+
+    if options.wait or options.zookeeper:
+        raise UsageError("--watch cannot be used with --wait or --zookeeper")
+    with closing(Pool.from_options(options)) as pool:
+        monitor = Monitor(pool)
+        while True:
+            pause_s = monitor.refresh()
+            figures = None if monitor.error else monitor.figures
+            if options.json:
+                print_json({"error": monitor.error} if figures is None else figures.overview())
+            else:
+                print(CLEAR_SCREEN if sys.stdout.isatty() else "", end=time.strftime("%X\n"))
+                if figures is None:
+                    print(one_line(monitor.error or ""))
+                else:
+                    print_figures(figures)
+            sys.stdout.flush()
+            time.sleep(pause_s)
+
+
+def print_figures(figures: "Figures") -> None:
+    print_status(figures.status, SIZE_COLUMNS, WATCHED_PARTITIONS)
+    rate, lag = ("-" if value is None else f"{value:,.0f}" for value in (figures.rate, figures.lag))
+    groups, moves = count_text(len(figures.groups or ()), "group"), count_text(len(figures.moves), "move")
+    print(f"{rate} records/s, lag {lag} in {groups}, {moves} in progress")
+    for notice in figures.notices:
+        print(one_line(notice))

@@ -1,25 +1,21 @@
 """Sends requests that librdkafka does not support, such as elections and reassignments, over a blocking socket."""
 
 import argparse
-import socket
 import time
 from collections.abc import Callable, Sequence
 from types import TracebackType
-from typing import TYPE_CHECKING, NamedTuple, Protocol, Self
+from typing import TYPE_CHECKING, Protocol, Self
 
-from kstore.cli.connection import NO_SUCH_TOPIC
-from kstore.cli.errors import CommandError, UsageError
-from kstore.client.connection import ClientConnection
-from kstore.errors import InvalidRequestError, SaslAuthenticationError
-from kstore.protocol.api_keys import api_name
-from kstore.protocol.messages.api_versions import ApiVersionsRequest
+from kstore.cli.broker_connection import Address, BrokerConnection, parse_addresses
+from kstore.cli.connection import NO_SUCH_TOPIC, bootstrap_of, client_properties, no_broker_text, security_hint
+from kstore.cli.errors import CommandError
+from kstore.error_names import error_name
 from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from kstore.protocol.schema import Message, RequestMessage, ResponseType
 
 if TYPE_CHECKING:
     from kstore.security.client_security import ClientSecurity
 
-DEFAULT_PORT = 9092
 METADATA_VERSION = 9
 UNKNOWN_TOPIC = 3
 NOT_CONTROLLER = 41
@@ -46,7 +42,7 @@ def reason(code: int, message: str | None) -> str:
     known = REASONS.get(code)
     if known and message and message.lower().rstrip(".") != known:
         return f"{known} ({message})"
-    return known or message or f"error {code}"
+    return known or message or error_name(code)
 
 
 class HasError(Protocol):
@@ -70,88 +66,6 @@ def raise_if_refused(*results: HasError) -> None:
             raise CommandError(reason(result.error_code, result.error_message))
 
 
-class Address(NamedTuple):
-    host: str
-    port: int
-
-    def __str__(self) -> str:
-        return f"{self.host}:{self.port}"
-
-
-def parse_address(text: str) -> Address:
-    """Parses `host`, `host:port` or `[::1]:port`. Raises UsageError."""
-    host, colon, port = text.strip().rpartition(":")
-    if not colon or text.endswith("]"):
-        host, port = text.strip(), str(DEFAULT_PORT)
-    host = host.strip("[]")
-    if not host or not port.isdecimal() or not 0 < int(port) < 65536:
-        raise UsageError(f"--bootstrap-server: {text!r} is not HOST:PORT")
-    return Address(host, int(port))
-
-
-class BrokerConnection:
-    """A connection to one broker. Raises OSError, CommandError."""
-
-    def __init__(self, address: Address, timeout: float, security: "ClientSecurity | None" = None) -> None:
-        self._name = str(address)
-        self._connection = ClientConnection("kstore-cli")
-        self._socket = socket.create_connection(address, timeout)
-        try:
-            if security is not None:
-                self._authenticate(address.host, security)
-            self.versions = {
-                each.api_key: (each.min_version, each.max_version)
-                for each in self.send(ApiVersionsRequest(), 0).api_keys
-            }
-        except BaseException:
-            self.close()
-            raise
-
-    def _authenticate(self, host: str, security: "ClientSecurity") -> None:
-        import ssl
-
-        from kstore.client.login import VERSION, LoginRequests
-        from kstore.security.tls import describe_error
-
-        try:
-            if security.tls is not None:
-                self._socket = security.tls.wrap_socket(self._socket, server_hostname=host)
-            if security.login is not None:
-                login, response = LoginRequests(security.mechanism, security.login), None
-                while (request := login.next_request(response)) is not None:
-                    response = self.send(request, VERSION)
-        except ssl.SSLError as error:
-            raise CommandError(f"{self._name}: TLS failed: {describe_error(error)}") from None
-        except SaslAuthenticationError as error:
-            raise CommandError(f"{self._name}: login failed: {error}") from None
-
-    def send(self, request: RequestMessage[ResponseType], version: int) -> ResponseType:
-        self._socket.sendall(self._connection.request(request, version))
-        while True:
-            data = self._socket.recv(1 << 16)
-            if not data:
-                raise OSError(f"{self._name} closed the connection; a listener with TLS or a login needs --config")
-            try:
-                answers = self._connection.feed(data)
-            except InvalidRequestError as error:
-                raise CommandError(f"invalid response from {self._name}: {error}") from None
-            if answers:
-                response: ResponseType = answers[0]
-                return response
-
-    def supports(self, request: Message, version: int) -> bool:
-        lowest, highest = self.versions.get(type(request).api_key, (0, -1))
-        return lowest <= version <= highest
-
-    def check(self, request: Message, version: int) -> None:
-        """Raises CommandError if the broker does not support this version of the API."""
-        if not self.supports(request, version):
-            raise CommandError(f"{self._name} does not support {api_name(type(request).api_key)} version {version}")
-
-    def close(self) -> None:
-        self._socket.close()
-
-
 class ClusterClient:
     """A client for one cluster. Requests go to any broker, or to the controller."""
 
@@ -159,17 +73,13 @@ class ClusterClient:
         self._security = security
         self._bootstrap = bootstrap
         self._timeout = timeout
-        self._broker = self._connect([parse_address(text) for text in bootstrap.split(",") if text.strip()])
+        self._broker = self._connect(parse_addresses(bootstrap))
 
     @classmethod
     def from_options(cls, options: argparse.Namespace) -> Self:
         """Creates a client from the command line options of `add_connection`."""
-        if options.client_config is None:
-            return cls(options.bootstrap_server, options.timeout)
-        from kstore.cli.client_config import ClientProperties
-
-        properties = ClientProperties(options.client_config, is_for_librdkafka=False)
-        return cls(options.bootstrap_server, options.timeout, properties.security)
+        properties = client_properties(options, is_for_librdkafka=False)
+        return cls(bootstrap_of(options), options.timeout, None if properties is None else properties.security)
 
     @property
     def timeout_ms(self) -> int:
@@ -184,10 +94,11 @@ class ClusterClient:
                 failed = f"{address.host!r} is not a valid host name"
             except OSError as error:
                 failed = f"{address}: {error.strerror or error}"
-        raise CommandError(
-            f"no broker answers at {self._bootstrap} ({failed}): start one there, or give another address with"
-            " --bootstrap-server"
-        )
+            except CommandError as error:
+                if self._security is not None:
+                    raise
+                failed = str(error)  # the response may be an alert of TLS
+        raise CommandError(no_broker_text(self._bootstrap, failed, has_security=self._security is not None))
 
     def supports(self, request: Message, version: int) -> bool:
         return self._broker.supports(request, version)
@@ -197,7 +108,8 @@ class ClusterClient:
         try:
             return self._broker.send(request, version)
         except OSError as error:
-            raise CommandError(f"{self._bootstrap}: {error}") from None
+            hint = None if self._security else security_hint(self._bootstrap)
+            raise CommandError(hint or f"{self._bootstrap}: {error}") from None
 
     def send_to(self, broker: HasAddress, request: RequestMessage[ResponseType], version: int) -> ResponseType:
         """Sends a request to a broker of a response. Raises CommandError."""

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
     from confluent_kafka import Consumer, KafkaError, Producer
     from confluent_kafka.admin import AdminClient, ClusterMetadata
 
+    from kstore.cli.client_config import ClientProperties
+
     Client: TypeAlias = AdminClient | Consumer | Producer
 
 # Configuration of librdkafka. A value is text, a number or a callback.
@@ -59,8 +61,16 @@ FAILOVER_ERRORS = frozenset(
 CONNECT_FAILED = re.compile(r"^.*?/bootstrap: |^\S+: (?=Connect)| \(after \d+ms in state \w+.*\)$")
 
 
+class DefaultAddress(str):
+    """An address that neither -b nor the environment has named."""
+
+
 def add_connection(
-    parser: argparse.ArgumentParser, *, client_options: bool = True, outlasts_failover: bool = False
+    parser: argparse.ArgumentParser,
+    *,
+    client_options: bool = True,
+    outlasts_failover: bool = False,
+    timeout: float = DEFAULT_TIMEOUT,
 ) -> None:
     """Adds the options for the connection. `client_options` adds -X for commands that use librdkafka.
 
@@ -71,15 +81,19 @@ def add_connection(
         "-b",
         "--bootstrap-server",
         metavar="HOST:PORT",
-        default=os.environ.get(BOOTSTRAP_VARIABLE, "").strip() or DEFAULT_BOOTSTRAP,
-        help=f"a broker, or several separated by commas (${BOOTSTRAP_VARIABLE}, else {DEFAULT_BOOTSTRAP})",
+        default=os.environ.get(BOOTSTRAP_VARIABLE, "").strip() or DefaultAddress(DEFAULT_BOOTSTRAP),
+        help=(
+            f"a broker, or several separated by commas (${BOOTSTRAP_VARIABLE}, else bootstrap.servers of --config,"
+            f" else {DEFAULT_BOOTSTRAP})"
+        ),
     )
     group.add_argument(
         "--timeout",
         type=seconds,
-        default=DEFAULT_TIMEOUT,
+        default=timeout,
         metavar="S",
-        help="how long to wait for a broker (10)" + (" and for a new leader (60)" if outlasts_failover else ""),
+        help=f"how long to wait for a broker ({timeout:g})"
+        + (" and for a new leader (60)" if outlasts_failover else ""),
         action=BothTimeouts if outlasts_failover else "store",
     )
     parser.set_defaults(failover_timeout=DEFAULT_FAILOVER_TIMEOUT if outlasts_failover else 0)
@@ -136,6 +150,36 @@ def key_values(words: list[str], option: str) -> dict[str, str]:
     return values
 
 
+def client_properties(options: argparse.Namespace, *, is_for_librdkafka: bool) -> "ClientProperties | None":
+    """The file of --config. It is read once, because reading prints remarks."""
+    if options.client_config is not None and not hasattr(options, "client_properties"):
+        from kstore.cli.client_config import ClientProperties
+
+        options.client_properties = ClientProperties(options.client_config, is_for_librdkafka=is_for_librdkafka)
+    return getattr(options, "client_properties", None)
+
+
+def bootstrap_of(options: argparse.Namespace) -> str:
+    if isinstance(options.bootstrap_server, DefaultAddress):
+        properties = client_properties(options, is_for_librdkafka=False)
+        if properties is not None and properties.bootstrap:
+            return properties.bootstrap
+    return str(options.bootstrap_server)
+
+
+def security_hint(bootstrap: str) -> str | None:
+    from kstore.cli.diagnosis import missing_security
+
+    return missing_security(bootstrap)
+
+
+def no_broker_text(bootstrap: str, reason: str | None, *, has_security: bool) -> str:
+    if not has_security and (hint := security_hint(bootstrap)):
+        return hint
+    detail = f" ({reason})" if reason else ""
+    return f"no broker answers at {bootstrap}{detail}: start one there, or give another address with --bootstrap-server"
+
+
 def confluent_kafka() -> ModuleType:
     """The client library. Raises CommandError if it is not installed."""
     try:
@@ -152,15 +196,12 @@ class Connection:
 
     def __init__(self, options: argparse.Namespace) -> None:
         self.kafka = confluent_kafka()
-        self.bootstrap: str = options.bootstrap_server
         self.timeout: float = options.timeout
         self.failover_timeout: float = getattr(options, "failover_timeout", 0)
         self._client_options = key_values(options.client_options, "-X")
-        if options.client_config is not None:
-            from kstore.cli.client_config import ClientProperties
-
-            properties = ClientProperties(options.client_config, is_for_librdkafka=True)
+        if (properties := client_properties(options, is_for_librdkafka=True)) is not None:
             self._client_options = properties.librdkafka_config() | self._client_options
+        self.bootstrap = bootstrap_of(options)
         self._security_error: str | None = None
         self.last_error: str | None = None
         self.is_refused = False
@@ -215,11 +256,8 @@ class Connection:
     def unreachable(self) -> str:
         if self._security_error:
             return f"{self.bootstrap}: {self._security_error}"
-        reason = f" ({self.last_error})" if self.last_error else ""
-        return (
-            f"no broker answers at {self.bootstrap}{reason}: start one there, or give another address with"
-            " --bootstrap-server"
-        )
+        has_security = self._client_options.get("security.protocol", "plaintext").lower() != "plaintext"
+        return no_broker_text(self.bootstrap, self.last_error, has_security=has_security)
 
     @contextmanager
     def errors(self, what: str = "") -> Iterator[None]:

@@ -2,6 +2,7 @@
 
 import argparse
 import sys
+from contextlib import closing
 from enum import Enum
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -11,13 +12,21 @@ from kstore.cli.connection import Connection, add_connection
 from kstore.cli.errors import FAILED, CommandError, UsageError
 from kstore.cli.offsets import bounds, chosen_partitions, parse_offset, parse_topic, resolve
 from kstore.cli.output import Column, count_text, heading, print_json, print_table
+from kstore.cli.reader import READER_CONFIG, Reader
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
     from confluent_kafka import KafkaError
     from confluent_kafka.admin import AdminClient, ConsumerGroupDescription, ConsumerGroupListing, MemberDescription
 
-LIST_COLUMNS = (Column("GROUP", "group"), Column("STATE", "state"), Column("TYPE", "type"))
+LIST_COLUMNS = (
+    Column("GROUP", "group"),
+    Column("STATE", "state"),
+    Column("TYPE", "type"),
+    Column("MEMBERS", "members", right=True),
+    Column("LAG", "lag", right=True),
+    Column("NO COMMIT", "uncommitted", right=True),
+)
 OFFSET_COLUMNS = (
     Column("TOPIC", "topic"),
     Column("PARTITION", "partition", right=True),
@@ -52,7 +61,14 @@ kstore groups reset-offsets billing --all-topics --by -100 --execute          re
 def add_commands(commands: Commands) -> None:
     group = add_group(commands, "groups", "list, describe and delete consumer groups, reset their offsets")
     examples = "kstore groups list\nkstore groups list --json"
-    listing = add_command(group, "list", run_list, summary="the groups and their states", examples=examples)
+    listing = add_command(
+        group,
+        "list",
+        run_list,
+        summary="the groups with their members and total lag",
+        description="A partition without a commit counts with all its records. NO COMMIT is their number.",
+        examples=examples,
+    )
     add_json(listing)
     describe = add_command(
         group,
@@ -80,7 +96,7 @@ def add_commands(commands: Commands) -> None:
     reset.add_argument("--topic", action="append", default=[], metavar="TOPIC[:PARTITIONS]", help="repeatable")
     reset.add_argument("--all-topics", action="store_true", help="all topics with committed offsets of the group")
     reset.add_argument("--to", type=parse_offset, metavar="WHERE", help="beginning, end, an offset, -N, or a time")
-    reset.add_argument("--by", type=int, metavar="N", help="move by N records from the committed offset (-N: back)")
+    reset.add_argument("--by", type=int, metavar="N", help="add N to the committed offsets (-N: back)")
     reset.add_argument("--execute", action="store_true", help="commit the offsets; without it they are only shown")
     add_json(reset)
     summary = "delete groups that have no members"
@@ -119,13 +135,26 @@ def group_state(group: "ConsumerGroupDescription | ConsumerGroupListing") -> str
 
 
 def run_list(options: argparse.Namespace) -> int:
+    """librdkafka reads the list, because -X may have a login that only it knows."""
+    from kstore.cli.figures.groups import read_groups
+    from kstore.cli.figures.offsets import read_bounds
+    from kstore.cli.figures.survey import optional_survey
+
     connection, admin = connect(options)
     with connection.errors():
         found = admin.list_consumer_groups(request_timeout=connection.timeout).result()
     if found.errors:
         raise CommandError(connection.explain(found.errors[0].args[0]))
+    figures: dict[str, JsonObject] = {}
+    with optional_survey(options, "members and lags") as survey:
+        if survey is not None:
+            groups = read_groups(survey)
+            offsets = read_bounds(survey, {key for each in groups.values() for key in each.partitions})
+            figures = {name: each.row(offsets) for name, each in groups.items()}
+    unknown = dict.fromkeys(column.key for column in LIST_COLUMNS)
     rows = [
-        {"group": group.group_id, "state": group_state(group), "type": state_name(group.type)}
+        figures.get(group.group_id, unknown)
+        | {"group": group.group_id, "state": group_state(group), "type": state_name(group.type)}
         for group in sorted(found.valid, key=lambda group: group.group_id)
     ]
     print_table(LIST_COLUMNS, rows, as_json=options.json)
@@ -208,7 +237,7 @@ def offset_rows(
                 "partition": number,
                 "committed": offset,
                 "end_offset": end and end.end_offset,
-                "lag": None if end is None or offset is None else max(0, end.end_offset - offset),
+                "lag": None if end is None or offset is None else end.lag(offset),
                 "member": owner and owner.member_id,
                 "host": owner and owner.host,
             }
@@ -257,7 +286,10 @@ def plan(
     partitions: list[tuple[str, int]],
     committed: dict[tuple[str, int], int],
 ) -> list[Move]:
-    if options.to is not None:
+    if options.to is not None and options.to.counts_from_end:
+        with closing(connection.consumer(READER_CONFIG)) as consumer:
+            new = Reader(connection, consumer).offsets_of_last(-options.to.number, partitions)
+    elif options.to is not None:
         new = resolve(connection, admin, options.to, partitions)
     else:
         known = bounds(connection, admin, partitions)

@@ -6,14 +6,29 @@ import sys
 from collections.abc import Sequence
 from typing import TextIO
 
-from kstore.cli import cluster, completion_command, consume, groups, log, produce, quotas, topics, transactions
+from kstore.cli import cluster, completion_command, consume, groups, habits, log, produce, quotas, topics, transactions
 from kstore.cli.access import acls, certs, users
 from kstore.cli.arguments import Parser
 from kstore.cli.completion import complete_if_asked
+from kstore.cli.console import command as console
 from kstore.cli.errors import CommandError
 from kstore.cli.output import one_line
 
-GROUPS = (topics, produce, consume, groups, transactions, cluster, acls, users, quotas, certs, log, completion_command)
+GROUPS = (
+    topics,
+    produce,
+    consume,
+    groups,
+    transactions,
+    cluster,
+    console,
+    acls,
+    users,
+    quotas,
+    certs,
+    log,
+    completion_command,
+)
 FAILED, USAGE = 1, 2
 SIGNAL_STATUS = 128  # plus the signal's number, like a shell's status of a process that a signal ended
 
@@ -74,8 +89,11 @@ def run(arguments: Sequence[str] | None) -> tuple[int, str]:
     try:
         parser = build_parser()
         complete_if_asked(parser)
-        options = parser.parse_args(arguments)
+        options = habits.parse(parser, sys.argv[1:] if arguments is None else arguments)
         return options.run(options), ""
+    except habits.NoCommandError as error:
+        print(error, file=sys.stderr)
+        return USAGE, ""
     except CommandError as error:
         return error.status, str(error)
     except UnicodeEncodeError as error:

@@ -3,10 +3,12 @@
 beginning, end        the first offset, and the one after the last record
 120                   an offset
 -10                   the tenth record from the end
+-1h                   the first record of the last hour; also s, m, d and w
 2024-05-01T12:00Z     the first record of that time or later; UTC if there is no zone
 """
 
 import argparse
+import time
 from collections.abc import Collection, Iterable
 from contextlib import closing
 from datetime import UTC, datetime
@@ -14,6 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.cli.connection import Connection
 from kstore.cli.errors import CommandError
+from kstore.cli.units import duration_ms_of
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 
 if TYPE_CHECKING:
@@ -34,6 +37,10 @@ class RequestedOffset(NamedTuple):
     kind: str
     number: int = 0
 
+    @property
+    def counts_from_end(self) -> bool:
+        return self.kind == "offset" and self.number < 0
+
 
 def parse_offset(text: str) -> RequestedOffset:
     """Parses an offset argument, such as the value of `--from`."""
@@ -43,15 +50,17 @@ def parse_offset(text: str) -> RequestedOffset:
         return RequestedOffset("offset", int(text))
     except ValueError:
         pass
+    if text.startswith("-") and (duration_ms := duration_ms_of(text[1:])) is not None:
+        return RequestedOffset("time", max(0, round(1000 * time.time()) - duration_ms))
     try:
         moment = datetime.fromisoformat(text)
     except ValueError:
         raise argparse.ArgumentTypeError(
-            f"'{text}' is neither beginning, end, an offset, nor a time such as 2024-05-01T12:00:00Z"
+            f"'{text}' is neither beginning, end, an offset, nor a time such as -1h or 2024-05-01T12:00:00Z"
         ) from None
     if moment.tzinfo is None:
         moment = moment.replace(tzinfo=UTC)
-    return RequestedOffset("time", round(moment.timestamp() * 1000))
+    return RequestedOffset("time", max(0, round(moment.timestamp() * 1000)))
 
 
 class Bounds(NamedTuple):
@@ -63,6 +72,10 @@ class Bounds(NamedTuple):
 
     def within(self, offset: int) -> int:
         return min(max(offset, self.first_offset), self.end_offset)
+
+    def lag(self, committed: int | None) -> int:
+        """The offsets that a group has not read. Deleted records do not count."""
+        return self.end_offset - self.within(committed or 0)
 
 
 def list_offsets(
@@ -108,10 +121,10 @@ def resolve(
         spec = connection.kafka.admin.OffsetSpec.for_timestamp(requested.number)
         found = list_offsets(connection, admin, dict.fromkeys(known, spec))
         at_time = {key: each.offset for key, each in found.items()}
-    return {key: _offset_in(bound, requested, at_time.get(key, -1)) for key, bound in known.items()}
+    return {key: offset_in(bound, requested, at_time.get(key, -1)) for key, bound in known.items()}
 
 
-def _offset_in(bound: Bounds, requested: RequestedOffset, offset_at_time: int) -> int:
+def offset_in(bound: Bounds, requested: RequestedOffset, offset_at_time: int) -> int:
     if requested.kind == BEGINNING:
         return bound.first_offset
     if requested.kind == END:
@@ -136,7 +149,7 @@ def start_offsets(
             return first
         end = offsets_at(connection, consumer, partitions, LATEST_TIMESTAMP)
         at_time = offsets_at(connection, consumer, partitions, requested.number) if requested.kind == "time" else {}
-    return {key: _offset_in(Bounds(first[key], end[key]), requested, at_time.get(key, -1)) for key in partitions}
+    return {key: offset_in(Bounds(first[key], end[key]), requested, at_time.get(key, -1)) for key in partitions}
 
 
 def offsets_at(

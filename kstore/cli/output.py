@@ -1,4 +1,4 @@
-"""Output of commands: tables for people, one JSON document per line for programs, and progress for long commands.
+"""Output of commands: tables for people, and one JSON document per line for programs.
 
 Rows are dictionaries. JSON has all fields of a row, a table has its columns. Libraries such as Rich are not used,
 because importing them would take two to five times as long as a whole command.
@@ -8,8 +8,7 @@ import json
 import os
 import re
 import sys
-import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 from typing import Any, NamedTuple, TextIO
@@ -71,12 +70,17 @@ def count_text(count: int, noun: str) -> str:
 
 
 class Column(NamedTuple):
-    """A column of a table: title, key in the row, minimum width, and right alignment for numbers."""
+    """A column of a table: title, key in the row, minimum width, right alignment, and a format for numbers."""
 
     title: str
     key: str
     width: int = 0
     right: bool = False
+    text: Callable[[int], str] | None = None
+
+    def cell(self, row: Row) -> str:
+        value = row.get(self.key)
+        return cell_text(value if value is None or self.text is None else self.text(value))
 
 
 def cell_text(value: object) -> str:
@@ -121,7 +125,7 @@ def print_table(columns: Sequence[Column], rows: Iterable[Row], *, as_json: bool
         for row in rows:
             print_json(row)
         return
-    cells = [[cell_text(row.get(column.key)) for column in columns] for row in rows]
+    cells = [[column.cell(row) for column in columns] for row in rows]
     widths = [
         max([len(column.title), column.width, *(len(line[index]) for line in cells)])
         for index, column in enumerate(columns)
@@ -131,35 +135,5 @@ def print_table(columns: Sequence[Column], rows: Iterable[Row], *, as_json: bool
         out.write(format_line(line, columns, widths) + "\n")
 
 
-class Progress:
-    """Shows the progress of a long command on standard error, if that is a terminal, at most five times per second."""
-
-    INTERVAL = 0.2
-
-    def __init__(self, what: str, total: int, *, enabled: bool = True) -> None:
-        self.what = what
-        self.total = total
-        self.done = 0
-        self._enabled = enabled and sys.stderr.isatty()
-        self._shown = time.monotonic()
-        self._width = 0
-
-    def advance(self, done: int, what: str | None = None) -> None:
-        self.done += done
-        if not self._enabled:
-            return
-        now = time.monotonic()
-        if now - self._shown < self.INTERVAL:
-            return
-        self._shown = now
-        share = f"{min(100, 100 * self.done // self.total)} % of {size_text(self.total)}" if self.total else ""
-        line = f"{self.what}: {share}  {what or ''}"[:120]
-        sys.stderr.write("\r" + line.ljust(self._width))
-        sys.stderr.flush()
-        self._width = len(line)
-
-    def clear(self) -> None:
-        if self._width:
-            sys.stderr.write("\r" + " " * self._width + "\r")
-            sys.stderr.flush()
-            self._width = 0
+def warn(text: str) -> None:
+    print(f"kstore: {one_line(text)}", file=sys.stderr)

@@ -1,16 +1,20 @@
 """`kstore produce`: writes lines or JSON records from standard input or files into a topic."""
 
 import argparse
+import os
+import stat
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.cli.arguments import Commands, add_command, add_topic, integer
 from kstore.cli.connection import Connection, add_connection, key_values
 from kstore.cli.errors import CommandError, UsageError
+from kstore.cli.habits import did_you_mean
 from kstore.cli.held_signals import HeldSignals
-from kstore.cli.output import Progress, count_text, print_json
+from kstore.cli.output import count_text, print_json, warn
+from kstore.cli.progress import Progress
 from kstore.cli.records import RecordToSend, parse_record
 from kstore.text_file import EncodingError, read_lines
 
@@ -19,6 +23,7 @@ if TYPE_CHECKING:
 
 EXAMPLES = """
 echo hello | kstore produce greetings
+echo paid | kstore produce orders -k order-17
 kstore produce orders --key-separator : < orders.txt           key:value lines
 kstore produce files --whole -f picture.png -f notes.txt       each file is a record
 kstore consume orders -e --json | kstore produce copy --json   records with keys, headers and times
@@ -53,6 +58,7 @@ def add_commands(commands: Commands) -> None:
         "--json", action="store_true", help="read JSON lines, and print topic, partition and offset of each record"
     )
     parser.add_argument("--whole", action="store_true", help="each file is one record")
+    parser.add_argument("-k", "--key", metavar="KEY", help="the key of each record")
     parser.add_argument("-K", "--key-separator", metavar="TEXT", help="text between key and value")
     parser.add_argument("-H", "--header", action="append", default=[], metavar="KEY=VALUE", help="of each record")
     parser.add_argument(
@@ -71,6 +77,8 @@ def run(options: argparse.Namespace) -> int:
         raise UsageError("--whole cannot be used with --json or --key-separator")
     if options.keep_partitions and (options.partition is not None or not options.json):
         raise UsageError("--keep-partitions needs --json and cannot be used with --partition")
+    if options.key is not None and (options.json or options.key_separator):
+        raise UsageError("--key cannot be used with --json or --key-separator")
     if options.key_separator == "":
         raise UsageError("--key-separator: give at least one character")
     connection = Connection(options)
@@ -85,7 +93,11 @@ def run(options: argparse.Namespace) -> int:
         "linger.ms": 5,
     }
     producer = connection.producer(config)
-    connection.metadata(producer)
+    topics = connection.metadata(producer).topics
+    if options.topic not in topics:
+        warn(f"{options.topic} does not exist, so the broker may create it{did_you_mean(options.topic, topics)}")
+    if is_typed(options):
+        print("Type one record per line. Ctrl-D ends.", file=sys.stderr)
     with HeldSignals() as signals:
         sending = Sending(connection, producer, options, signals)
         try:
@@ -102,11 +114,28 @@ def run(options: argparse.Namespace) -> int:
     return 0
 
 
+def is_typed(options: argparse.Namespace) -> bool:
+    return "-" in (options.files or ["-"]) and sys.stdin.isatty()
+
+
+def new_progress(options: argparse.Namespace) -> Progress:
+    """No progress is shown in a terminal that has typed lines or results. A pipe has no total."""
+    sizes = []
+    for name in options.files or ["-"]:
+        try:
+            found = os.stat(sys.stdin.fileno() if name == "-" else name)
+            sizes.append(found.st_size if stat.S_ISREG(found.st_mode) else None)
+        except (OSError, ValueError):
+            sizes.append(None)  # reading reports the error
+    is_shown = not is_typed(options) and not (options.json and sys.stdout.isatty())
+    return Progress("producing", 0 if None in sizes else sum(filter(None, sizes)), enabled=is_shown)
+
+
 def send_all(sending: "Sending", signals: HeldSignals, options: argparse.Namespace) -> None:
     """Sends all records. Returns after each was acknowledged or has failed. Raises CommandError, KeyboardInterrupt."""
     stopped: CommandError | None = None
     try:
-        for where, record in signals.read(read_records(options)):
+        for where, record in signals.read(read_records(options, sending.progress)):
             sending.send(record, where)
     except CommandError as error:
         stopped = error
@@ -134,13 +163,21 @@ class Sending:
             text.encode()  # refuse invalid UTF-8 here, because it crashes the client library
         self._headers = [(key, value.encode()) for key, value in headers.items()]
         self._prints_results: bool = options.json
-        self._progress = Progress("producing", 0)
+        self.progress = new_progress(options)
+        self._key = None if options.key is None else options.key.encode()
+        self._warned: set[str] = set()
         self._last_sent = ""  # source of the last record that was sent
         self.sent = self.written = self.failed = 0
         self.reason = ""
 
     def send(self, record: RecordToSend, where: str) -> None:
         """Sends a record. `where` is its source, for the message of CommandError."""
+        for warning in record.warnings:
+            if warning not in self._warned:
+                self._warned.add(warning)
+                self.progress.clear()
+                warn(f"{where}: {warning}")
+        key = record.key if self._key is None else self._key
         partition = record.partition if self._keeps_partitions else self._partition
         arguments: dict[str, int] = {} if partition is None else {"partition": partition}
         if record.timestamp is not None:
@@ -149,7 +186,7 @@ class Sending:
         while True:
             try:
                 self._producer.produce(
-                    self._topic, record.value, record.key, on_delivery=self._delivered, headers=headers, **arguments
+                    self._topic, record.value, key, on_delivery=self._delivered, headers=headers, **arguments
                 )
                 break
             except BufferError:
@@ -161,7 +198,7 @@ class Sending:
         self.sent += 1
         self._last_sent = where
         self._producer.poll(0)
-        self._progress.advance(1, f"{self.sent} records")
+        self.progress.advance(0, f"{self.sent:,} records")
 
     def _delivered(self, error: "KafkaError | None", message: "Message") -> None:
         if error is not None:
@@ -201,8 +238,8 @@ class Sending:
         while self._producer.flush(1) and time.monotonic() < deadline:
             if self._signals.is_asked:
                 deadline = min(deadline, time.monotonic() + self._connection.timeout)
-            self._progress.advance(0, f"{len(self._producer)} records wait for a response")
-        self._progress.clear()
+            self.progress.advance(0, f"{len(self._producer)} records wait for a response")
+        self.progress.clear()
 
 
 class Input(NamedTuple):
@@ -210,7 +247,13 @@ class Input(NamedTuple):
     record: RecordToSend
 
 
-def read_records(options: argparse.Namespace) -> Iterator[Input]:
+def counted(chunks: Iterable[bytes], progress: Progress) -> Iterator[bytes]:
+    for chunk in chunks:
+        progress.done += len(chunk)
+        yield chunk
+
+
+def read_records(options: argparse.Namespace, progress: Progress) -> Iterator[Input]:
     names = options.files or ["-"]
     separator = options.key_separator.encode() if options.key_separator else None
     for name in names:
@@ -218,9 +261,10 @@ def read_records(options: argparse.Namespace) -> Iterator[Input]:
         try:
             with sys.stdin.buffer if name == "-" else open(name, "rb") as file:
                 if options.whole:
-                    yield Input(source, RecordToSend(None, file.read(), []))
+                    progress.done += len(content := file.read())
+                    yield Input(source, RecordToSend(None, content, []))
                     continue
-                for number, line in enumerate(read_lines(file), 1):
+                for number, line in enumerate(read_lines(counted(file, progress) if progress.is_enabled else file), 1):
                     where = f"{source}, line {number}"
                     if not is_blank(line, separator, as_json=options.json):
                         yield Input(where, parse_line(line, separator, where, as_json=options.json))

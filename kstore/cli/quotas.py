@@ -1,15 +1,16 @@
 """`kstore quotas`: byte rates of users and client ids (KIP-546)."""
 
 import argparse
-import re
 from collections.abc import Callable
 
+from kstore.cli import units
 from kstore.cli.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.cluster_client import ClusterClient, raise_if_refused
 from kstore.cli.completion import COMPLETION_TIMEOUT
 from kstore.cli.connection import add_connection
 from kstore.cli.errors import CommandError, UsageError
 from kstore.cli.output import Column, one_line, print_table
+from kstore.cli.units import SIZE_UNITS
 from kstore.cluster.quotas.entity import (
     CLIENT_ID,
     DEFAULT,
@@ -30,11 +31,6 @@ from kstore.protocol.messages.describe_client_quotas import DescribeClientQuotas
 VERSION = 0
 COLUMNS = (Column("ENTITY", "entity"), Column("KEY", "key"), Column("VALUE", "value", right=True))
 METAVARS = {USER: "NAME", CLIENT_ID: "ID", IP: "ADDRESS"}
-
-UNITS = {"B": 1, "kB": 10**3, "KB": 10**3, "MB": 10**6, "GB": 10**9, "KiB": 2**10, "MiB": 2**20, "GiB": 2**30}
-RATE = re.compile(rf"([0-9]{{1,30}})(?:\.([0-9]{{1,30}}))? ?({'|'.join(UNITS)})?(?:/s)?")
-# A request has the rate as a float, which is exact up to here.
-MAX_RATE = 2**53
 
 SET_EXAMPLES = """
 kstore quotas set --user alice --producer-byte-rate 1MB --consumer-byte-rate 5MB   all clients of alice together
@@ -110,26 +106,18 @@ def name_completer(entity_type: str) -> Callable[..., list[str]]:
 
 
 def parse_rate(text: str) -> int:
-    """An argument type for bytes per second."""
-    found = RATE.fullmatch(text.strip())
-    if found is None:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a size: give a number with B, kB, MB, GB, KiB, MiB or GiB")
-    whole, fraction, unit = found[1], found[2] or "", found[3] or "B"
-    rate: int = int(whole + fraction) * UNITS[unit] // 10 ** len(fraction)
-    if rate < 1:
+    if units.amount_of(text.strip().removesuffix("/s"), SIZE_UNITS | {"": 1}) == 0:
         raise argparse.ArgumentTypeError(f"{text!r} is less than 1 byte; `kstore quotas delete` removes a quota")
-    if rate > MAX_RATE:
-        raise argparse.ArgumentTypeError(f"{text!r} is more than {MAX_RATE} bytes")
-    return rate
+    return units.parse_rate(text)
 
 
 def value_text(key: str, value: float) -> str:
-    """A byte rate is shown in the unit that gives the shortest whole number. UNITS has the order for a tie."""
+    """A byte rate is shown in the unit that gives the shortest whole number. SIZE_UNITS has the order for a tie."""
     if key not in BYTE_RATES or value < 1 or not value.is_integer():
         return f"{value:g}"
-    exact = [unit for unit, size in UNITS.items() if value % size == 0]
-    unit = min(exact, key=lambda unit: len(str(int(value) // UNITS[unit])))
-    return f"{int(value) // UNITS[unit]} {unit}/s"
+    exact = [unit for unit, size in SIZE_UNITS.items() if value % size == 0]
+    unit = min(exact, key=lambda unit: len(str(int(value) // SIZE_UNITS[unit])))
+    return f"{int(value) // SIZE_UNITS[unit]} {unit}/s"
 
 
 def run_list(options: argparse.Namespace) -> int:

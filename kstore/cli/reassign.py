@@ -5,6 +5,7 @@ import json
 import sys
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -13,14 +14,18 @@ from kstore.cli.cluster_client import ClusterClient, reason
 from kstore.cli.connection import add_connection
 from kstore.cli.elect import named_partitions
 from kstore.cli.errors import FAILED, CommandError, UsageError
-from kstore.cli.output import Column, count_text, print_table
+from kstore.cli.offsets import parse_topic
+from kstore.cli.output import Column, count_text, print_table, warn
 from kstore.cli.placement import Key, Placement, spread
+from kstore.cli.progress import Progress
+from kstore.cli.units import parse_rate
 from kstore.model import JsonObject
 from kstore.text_file import EncodingError, decode_text
 
 VERSION = 0
 NO_REASSIGNMENT = 85
 POLL_S = 0.2
+MEASURED_POLL_S = 1.0
 
 PLAN_COLUMNS = (
     Column("TOPIC", "topic"),
@@ -42,6 +47,7 @@ kstore topics reassign orders events --brokers 1,2,3,4              shows the pl
 kstore topics reassign orders events --brokers 1,2,3,4 --execute    does it
 kstore topics reassign orders --brokers 1,2,3 --copies 3 --execute    with another number of replicas
 kstore topics reassign orders:0,3 --replicas 3,1 --execute --wait 600
+kstore topics reassign orders --brokers 4,5,6 --execute --throttle 10MB --wait 3600
 kstore topics reassign --list
 kstore topics reassign orders --cancel
 """
@@ -70,6 +76,10 @@ def add_reassign(group: Commands) -> None:
     how.add_argument("--file", metavar="FILE", help="a reassignment file of Kafka; - for standard input")
     how.add_argument("--list", action="store_true", help="list reassignments in progress")
     how.add_argument("--cancel", action="store_true", help="cancel reassignments of these TOPICs, or all")
+    how.add_argument("--unthrottle", action="store_true", help="remove the throttles of these TOPICs, or of all")
+    reassign.add_argument(
+        "--throttle", type=parse_rate, metavar="RATE", help="bytes per second and broker for the copies, such as 10MB"
+    )
     reassign.add_argument(
         "--copies", type=integer(1, 2**15 - 1), metavar="N", help="with --brokers: replicas per partition"
     )
@@ -99,6 +109,9 @@ def run_reassign(options: argparse.Namespace) -> int:
             return 0
         if options.cancel:
             return cancel(client, options)
+        if options.unthrottle:
+            unthrottle(client, options.topics or [each.name or "" for each in client.metadata().topics])
+            return 0
         current, target = plan(client, options)
         rows = [
             {
@@ -111,15 +124,39 @@ def run_reassign(options: argparse.Namespace) -> int:
             for (topic, number), new in sorted(target.items())
             if list(current[topic, number]) != new
         ]
-        status = 0
-        if options.execute and rows:
-            status = alter(client, {(row["topic"], row["partition"]): row["new"] for row in rows})
+        moves = {key: new for key, new in target.items() if list(current[key]) != new}
+        is_throttled = options.throttle is not None and options.execute and bool(moves)
+        if is_throttled:
+            from kstore.cli.throttle import set_throttle
+
+            set_throttle(client, options.throttle, current, moves)
+        status = alter(client, moves) if options.execute and moves else 0
         print_table(PLAN_COLUMNS, rows, as_json=options.json)
         if not options.execute and not options.json:
             print("nothing was changed: add --execute to do so", file=sys.stderr)
-        if options.wait is not None and status == 0:
-            wait(client, [(row["topic"], row["partition"]) for row in rows], options.wait)
-        return status
+        stays = "; the throttle stays until `kstore topics reassign --unthrottle`" if is_throttled else ""
+        if options.wait is None or status:
+            if is_throttled:
+                warn(f"the moves go on in the background{stays}")
+            return status
+        try:
+            sys.stdout.flush()
+            wait(client, options, list(moves))
+        except KeyboardInterrupt as interrupt:
+            interrupt.args = (f"interrupted, but the moves go on: --list shows them, and --cancel ends them{stays}",)
+            raise
+        except CommandError as error:
+            raise CommandError(f"{error}{stays}") from None
+        if is_throttled:
+            unthrottle(client, [topic for topic, _ in moves])
+        return 0
+
+
+def unthrottle(client: ClusterClient, words: Sequence[str]) -> None:
+    from kstore.cli.throttle import remove_throttle
+
+    topics = {parse_topic(word)[0] for word in words}
+    remove_throttle(client, topics, is_last=all(row["topic"] in topics for row in list_reassignments(client, None)))
 
 
 def check(options: argparse.Namespace) -> None:
@@ -131,8 +168,10 @@ def check(options: argparse.Namespace) -> None:
         raise UsageError("--file has the partitions to move: name no topics")
     if options.copies is not None and not options.brokers:
         raise UsageError("--copies goes with --brokers")
-    if (options.list or options.cancel) and options.execute:
-        raise UsageError("--execute goes with --brokers, --replicas or --file")
+    if (options.list or options.cancel or options.unthrottle) and (options.execute or options.throttle):
+        raise UsageError(
+            f"{'--execute' if options.execute else '--throttle'} goes with --brokers, --replicas or --file"
+        )
     if options.wait is not None and not options.execute:
         raise UsageError("--wait goes with --execute")
 
@@ -278,21 +317,37 @@ def list_reassignments(client: ClusterClient, keys: Sequence[Key] | None) -> lis
     return sorted(rows, key=lambda row: (row["topic"], row["partition"]))
 
 
-def wait(client: ClusterClient, keys: Sequence[Key], seconds: float) -> None:
-    """Waits until the reassignments are complete. Raises CommandError after `seconds`."""
-    deadline = time.monotonic() + seconds
-    shown = ""
-    while keys:
-        rows = list_reassignments(client, keys)
-        done = len(keys) - len(rows)
-        line = f"{done} of {count_text(len(keys), 'partition')} moved"
-        if line != shown and sys.stderr.isatty():
-            print(f"\r{line}", end="" if rows else "\n", file=sys.stderr, flush=True)
-            shown = line
-        if not rows:
-            return
-        if time.monotonic() > deadline:
-            raise CommandError(
-                f"{count_text(len(rows), 'partition')} still being moved after {seconds:g} s; see --list"
-            )
-        time.sleep(POLL_S)
+def wait(client: ClusterClient, options: argparse.Namespace, keys: Sequence[Key]) -> None:
+    """Waits until the reassignments are complete. Raises CommandError after --wait."""
+    deadline = time.monotonic() + options.wait
+    progress, sizes = Progress("copying", 0), dict[Key, int]()
+    try:
+        while keys and (rows := list_reassignments(client, keys)):
+            if time.monotonic() > deadline:
+                moving = count_text(len(rows), "partition")
+                raise CommandError(f"{moving} still being moved after {options.wait:g} s; see --list")
+            if progress.is_enabled:
+                measure(options, rows, sizes, progress)
+                progress.advance(0, f"{len(keys) - len(rows)} of {count_text(len(keys), 'partition')} moved")
+            time.sleep(MEASURED_POLL_S if progress.is_enabled else POLL_S)
+    finally:
+        progress.clear()
+
+
+def measure(options: argparse.Namespace, rows: Sequence[JsonObject], sizes: dict[Key, int], progress: Progress) -> None:
+    """Sets the bytes of `progress`. `sizes` remembers the bytes to copy, also those of completed moves."""
+    from kstore.cli.figures.disks import read_disks
+    from kstore.cli.figures.moves import copy_progress
+    from kstore.cli.figures.pool import Pool
+    from kstore.cli.figures.survey import Survey
+
+    with closing(Pool.from_options(options)) as pool:
+        disks = read_disks(Survey(pool, []))
+    missing = 0
+    for row in rows:
+        key = (row["topic"], row["partition"])
+        found = copy_progress(key, row["adding"], disks)
+        sizes[key] = found["total"]
+        missing += found["total"] - found["copied"]
+    progress.total = sum(sizes.values())
+    progress.done = progress.total - missing

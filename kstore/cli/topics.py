@@ -3,15 +3,17 @@
 import argparse
 import sys
 from collections.abc import Callable, Mapping
+from contextlib import closing
 from typing import TYPE_CHECKING
 
 from kstore.cli.arguments import Commands, add_command, add_group, add_json, add_topic, integer
 from kstore.cli.connection import Connection, TopicOrClientConfig, add_connection, key_values
 from kstore.cli.elect import add_elect
 from kstore.cli.errors import FAILED, CommandError, UsageError
-from kstore.cli.offsets import bounds
-from kstore.cli.output import Column, heading, one_line, print_json, print_table
+from kstore.cli.offsets import bounds, parse_topic
+from kstore.cli.output import Column, count_text, heading, one_line, print_json, print_table, size_text
 from kstore.cli.reassign import add_reassign
+from kstore.cli.units import without_units
 
 if TYPE_CHECKING:
     from concurrent.futures import Future
@@ -22,6 +24,8 @@ LIST_COLUMNS = (
     Column("TOPIC", "topic"),
     Column("PARTITIONS", "partitions", right=True),
     Column("REPLICAS", "replicas", right=True),
+    Column("RECORDS", "records", right=True),
+    Column("SIZE", "size", right=True, text=size_text),
 )
 PARTITION_COLUMNS = (
     Column("PARTITION", "partition", right=True),
@@ -35,7 +39,7 @@ PARTITION_COLUMNS = (
 
 CREATE_EXAMPLES = """
 kstore topics create orders --partitions 6
-kstore topics create events audit --config retention.ms=86400000 --config compression.type=zstd
+kstore topics create events audit -p 12 -r 3 -c retention.ms=7d -c segment.bytes=100MiB
 kstore topics create orders --if-not-exists
 """
 ALTER_EXAMPLES = """
@@ -46,13 +50,13 @@ kstore topics alter orders --config retention.ms=3600000 --delete-config compres
 
 def add_commands(commands: Commands) -> None:
     group = add_group(
-        commands, "topics", "list, describe, create, alter and delete topics; elect leaders, move replicas"
+        commands, "topics", "list, describe, create, alter, empty and delete topics; elect leaders, move replicas"
     )
     listing = add_command(
         group,
         "list",
         run_list,
-        summary="list topics with their partitions and replicas",
+        summary="list topics with their partitions, records and size",
         examples="kstore topics list\nkstore topics list --internal --json -b broker:9092",
     )
     listing.add_argument("--internal", action="store_true", help="also list internal topics such as __consumer_offsets")
@@ -77,17 +81,23 @@ def add_changes(group: Commands) -> None:
     create = add_command(group, "create", run_create, summary="create topics", examples=CREATE_EXAMPLES)
     create.add_argument("topics", nargs="+", metavar="TOPIC")
     create.add_argument(
-        "--partitions", type=integer(1, 2**31 - 1), metavar="N", help="default: the broker's configuration"
+        "-p", "--partitions", type=integer(1, 2**31 - 1), metavar="N", help="default: the broker's configuration"
     )
     create.add_argument(
-        "--replicas", type=integer(1, 2**15 - 1), metavar="N", help="default: the broker's configuration"
+        "-r",
+        "--replicas",
+        "--replication-factor",
+        type=integer(1, 2**15 - 1),
+        metavar="N",
+        help="default: the broker's configuration",
     )
     create.add_argument(
+        "-c",
         "--config",
         action=TopicOrClientConfig,
         default=[],
         metavar="KEY=VALUE",
-        help="configuration of the topic; repeatable",
+        help="configuration of the topic, also with a unit such as 7d or 1GiB; repeatable",
     )
     create.add_argument("--if-not-exists", action="store_true", help="an existing topic is no error")
     add_json(create)
@@ -95,9 +105,11 @@ def add_changes(group: Commands) -> None:
         group, "alter", run_alter, summary="add partitions, change the configuration", examples=ALTER_EXAMPLES
     )
     add_topic(alter)
-    alter.add_argument("--partitions", type=integer(1, 2**31 - 1), metavar="N", help="the new number of partitions")
     alter.add_argument(
-        "--config", action=TopicOrClientConfig, default=[], metavar="KEY=VALUE", help="set this key; repeatable"
+        "-p", "--partitions", type=integer(1, 2**31 - 1), metavar="N", help="the new number of partitions"
+    )
+    alter.add_argument(
+        "-c", "--config", action=TopicOrClientConfig, default=[], metavar="KEY=VALUE", help="set this key; repeatable"
     )
     alter.add_argument(
         "--delete-config", action="append", default=[], metavar="KEY", help="reset this key to its default"
@@ -113,33 +125,43 @@ def add_changes(group: Commands) -> None:
     add_topic(delete, nargs="+")
     delete.add_argument("--if-exists", action="store_true", help="a missing topic is no error")
     add_json(delete)
+    empty = add_command(
+        group,
+        "empty",
+        run_empty,
+        summary="delete all records of topics, and keep their configuration and offsets",
+        examples="kstore topics empty orders\nkstore topics empty orders:0,3",
+    )
+    add_topic(empty, nargs="+")
+    add_json(empty)
 
 
 # --- list, describe ---
 
 
-def is_internal(topic: str) -> bool:
-    return topic.startswith("__")
-
-
 def run_list(options: argparse.Namespace) -> int:
+    """librdkafka reads the list, because -X may have a login that only it knows."""
+    from kstore.cli.figures.disks import partition_sizes, read_disks
+    from kstore.cli.figures.health import partitions_of
+    from kstore.cli.figures.offsets import read_bounds
+    from kstore.cli.figures.survey import optional_survey
+    from kstore.cli.figures.topics import is_internal, topic_row
+
     connection = Connection(options)
-    found = connection.metadata(connection.admin())
-    rows = [
-        {
-            "topic": name,
-            "partitions": len(topic.partitions),
-            "replicas": max((len(partition.replicas) for partition in topic.partitions.values()), default=0),
-            "internal": is_internal(name),
-        }
-        for name, topic in sorted(found.topics.items())
-        if options.internal or not is_internal(name)
-    ]
-    print_table(LIST_COLUMNS, rows, as_json=options.json)
+    found = connection.metadata(connection.admin()).topics
+    topics = {name: partitions_of(found[name]) for name in sorted(found) if options.internal or not is_internal(name)}
+    offsets, sizes = {}, {}
+    with optional_survey(options, "records and sizes") as survey:
+        if survey is not None:
+            offsets = read_bounds(survey, [key for key in survey.partitions if key[0] in topics])
+            sizes = partition_sizes(read_disks(survey))
+    print_table(LIST_COLUMNS, [topic_row(*each, offsets, sizes) for each in topics.items()], as_json=options.json)
     return 0
 
 
 def run_describe(options: argparse.Namespace) -> int:
+    from kstore.cli.figures.topics import is_internal
+
     connection = Connection(options)
     admin = connection.admin()
     for number, name in enumerate(options.topics):
@@ -185,12 +207,12 @@ def own_configs(connection: Connection, admin: "AdminClient", topic: str) -> dic
     return {name: entry.value for name, entry in sorted(entries.items()) if entry.source == own}
 
 
-# --- create, alter, delete ---
+# --- create, alter, empty, delete ---
 
 
 def run_create(options: argparse.Namespace) -> int:
     connection = Connection(options)
-    configs = key_values(options.config, "--config")
+    configs = without_units(key_values(options.config, "--config"))
     topics = [
         connection.kafka.admin.NewTopic(name, options.partitions or -1, options.replicas or -1, config=configs)
         for name in options.topics
@@ -211,6 +233,24 @@ def run_delete(options: argparse.Namespace) -> int:
         )
     missing = connection.kafka.KafkaError.UNKNOWN_TOPIC_OR_PART if options.if_exists else None
     return print_results(connection, futures, "deleted", tolerated=missing, was="missing", as_json=options.json)
+
+
+def run_empty(options: argparse.Namespace) -> int:
+    from kstore.cli.figures.changes import empty
+    from kstore.cli.figures.pool import Pool
+    from kstore.cli.figures.survey import Survey
+
+    wanted = list(map(parse_topic, options.topics))
+    with closing(Pool.from_options(options)) as pool:
+        survey = Survey(pool, [topic for topic, _ in wanted])
+        chosen = [survey.chosen(*each) for each in wanted]
+        for name, keys in zip(options.topics, chosen, strict=True):
+            count = empty(survey, keys)
+            if options.json:
+                print_json({"topic": name, "result": "emptied", "offsets": count})
+            else:
+                print(f"emptied {name}: {count_text(count, 'offset')} deleted")
+    return 0
 
 
 def connected_admin(connection: Connection) -> "AdminClient":
@@ -250,7 +290,7 @@ def print_results(
 
 
 def run_alter(options: argparse.Namespace) -> int:
-    configs = key_values(options.config, "--config")
+    configs = without_units(key_values(options.config, "--config"))
     if not configs and not options.delete_config and options.partitions is None:
         raise UsageError("nothing to alter: give --partitions, --config or --delete-config")
     connection = Connection(options)

@@ -4,6 +4,7 @@ import json
 from typing import Any, NamedTuple
 
 import pytest
+from confluent_kafka import Consumer, TopicPartition
 
 from kstore.cli.main import main
 
@@ -31,3 +32,11 @@ class Kstore:
         status = main([str(argument) for argument in arguments])
         out, err = self._capfd.readouterr()
         return Ran(status, out, err)
+
+
+def commit(bootstrap: str, group: str, topic: str, offsets: dict[int, int]) -> None:
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": group})
+    consumer.commit(
+        offsets=[TopicPartition(topic, partition, offset) for partition, offset in offsets.items()], asynchronous=False
+    )
+    consumer.close()

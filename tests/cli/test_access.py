@@ -148,3 +148,35 @@ def test_mistake_is_named(kstore, command, message):
     ran = kstore(*command.split())
     assert ran.status == 2
     assert message in ran.err
+
+
+COMMANDS = ["topics list", "consume t", "transactions list", "topics empty t"]
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_a_listener_with_tls_is_recognized(kstore, secured, monkeypatch, command):
+    monkeypatch.delenv("KSTORE_CLIENT_CONFIG")
+    ran = kstore(*command.split())
+    assert ran.status == 1
+    assert "needs TLS: give --config" in ran.err
+
+
+def test_tls_settings_of_librdkafka_serve_the_figures_too(kstore, secured, monkeypatch):
+    monkeypatch.delenv("KSTORE_CLIENT_CONFIG")
+    secured.log("t").append(b"v")
+    own = [f"-Xssl.{name}.location=certs/admin.pem" for name in ("certificate", "key")]
+    ran = kstore("topics", "list", "--json", "-Xsecurity.protocol=SSL", "-Xssl.ca.location=certs/ca.pem", *own)
+    assert (ran.err, ran.rows[0]["records"]) == ("", 1)
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_a_listener_with_a_login_is_recognized(kstore, command):
+    address = f"127.0.0.1:{free_port()}"
+    key = "listener.name.sasl_plaintext.scram-sha-512.sasl.jaas.config"
+    module = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
+    with Broker(
+        config={"listeners": f"SASL_PLAINTEXT://{address}", "sasl.enabled.mechanisms": "SCRAM-SHA-512", key: module}
+    ):
+        ran = kstore(*command.split(), "-b", address)
+    assert ran.status == 1
+    assert f"{address} needs a login with SCRAM-SHA-512: give --config" in ran.err

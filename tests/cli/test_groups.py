@@ -6,9 +6,9 @@ from contextlib import contextmanager
 from typing import Any
 
 import pytest
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import Consumer
 
-from tests.cli.run import Kstore
+from tests.cli.run import Kstore, commit
 from tests.judge.heartbeats import JOIN, GroupClient
 from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker
@@ -48,14 +48,6 @@ def member(bootstrap: str, group: str, topic: str, protocol: str = "classic") ->
     consumer.close()
 
 
-def commit(bootstrap: str, group: str, topic: str, offsets: dict[int, int]) -> None:
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": group})
-    consumer.commit(
-        offsets=[TopicPartition(topic, partition, offset) for partition, offset in offsets.items()], asynchronous=False
-    )
-    consumer.close()
-
-
 def committed(kstore: Kstore, bootstrap: str, group: str) -> dict[tuple[str, int], int]:
     (row,) = kstore("groups", "describe", group, "--json", "-b", bootstrap).rows
     return {(found["topic"], found["partition"]): found["committed"] for found in row["offsets"]}
@@ -86,13 +78,15 @@ def test_members_are_described(kstore: Kstore, bootstrap: str, filled: str, grou
         assert text.startswith(f"{group}: Stable, 1 member\nMEMBER ")
         assert found["member"] in text
         listed = kstore("groups", "list", "--json", "-b", bootstrap).rows
-        assert [row["state"] for row in listed if row["group"] == group] == ["Stable"]
+        figures = [(row["state"], row["members"], row["lag"]) for row in listed if row["group"] == group]
+        assert figures == [("Stable", 1, 20)]
 
 
 def test_groups_are_listed(kstore: Kstore, bootstrap: str, filled: str, group: str) -> None:
     commit(bootstrap, group, filled, {0: 1})
     rows = kstore("groups", "list", "--json", "-b", bootstrap).rows
-    assert [row["state"] for row in rows if row["group"] == group] == ["Empty"]
+    figures = {"state": "Empty", "type": "Classic", "members": 0, "lag": 19, "uncommitted": 1}
+    assert {"group": group, **figures} in [row | {"type": row["type"].replace("Unknown", "Classic")} for row in rows]
     assert group in kstore("groups", "list", "-b", bootstrap).out
 
 

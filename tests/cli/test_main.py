@@ -10,6 +10,7 @@ from importlib.metadata import entry_points
 
 import pytest
 
+from kstore.cli import habits
 from kstore.cli.main import build_parser, main
 from kstore.cli.output import Column, count_text, print_table, size_text, timestamp_text
 from tests.cli.run import Kstore
@@ -48,7 +49,7 @@ def test_examples_in_help_texts_are_valid_commands(words: tuple[str, ...]) -> No
         for part in re.split(r"(?<![\w/])kstore (?! )", line)[1:]:
             command = part.split("   ")[0].split("|")[0].split("<")[0].split(">")[0].split("&&")[0]
             arguments = command.replace('"', "").replace("$(", "").replace(")", "").split()
-            build_parser().parse_args(arguments)
+            habits.parse(build_parser(), arguments)
 
 
 def test_help_imports_no_client_library() -> None:
@@ -67,9 +68,9 @@ def test_the_command_is_installed() -> None:
 
 
 def test_unknown_command_gives_one_line(kstore: Kstore) -> None:
-    ran = kstore("topic", "list")
+    ran = kstore("topcis", "list")
     assert (ran.status, ran.out) == (2, "")
-    assert "invalid choice: 'topic'" in ran.err
+    assert "'topcis' is not a command; did you mean topics?" in ran.err
     assert "see `kstore --help`" in ran.err
     assert len(ran.err.splitlines()) == 1
 

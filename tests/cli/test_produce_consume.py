@@ -7,6 +7,7 @@ import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -34,7 +35,9 @@ def type_in(monkeypatch: pytest.MonkeyPatch) -> TypeIn:
 def test_lines_round_trip(kstore: Kstore, bootstrap: str, topic: str, type_in: TypeIn) -> None:
     type_in("one\n\nthree €\nno newline at the end".encode())
     ran = kstore("produce", topic, "-b", bootstrap)
-    assert (ran.status, ran.out, ran.err) == (0, "", f"wrote 4 records to {topic}\n")
+    assert (ran.status, ran.out) == (0, "")
+    assert ran.err.startswith(f"kstore: {topic} does not exist, so the broker may create it")
+    assert ran.err.endswith(f"\nwrote 4 records to {topic}\n")
     ran = kstore("consume", topic, "-e", "-b", bootstrap)
     assert (ran.status, ran.out) == (0, "one\n\nthree €\nno newline at the end\n")
 
@@ -223,7 +226,7 @@ def test_signal_during_the_last_flush_loses_no_record(
     kstore: Kstore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Connection, "producer", lambda *_: SlowProducer())
-    monkeypatch.setattr(Connection, "metadata", lambda *_: None)
+    monkeypatch.setattr(Connection, "metadata", lambda *_: SimpleNamespace(topics=["t"]))
     lines = tmp_path / "lines"
     lines.write_text("x\n" * 3)
     handler = signal.getsignal(signal.SIGINT)
@@ -272,7 +275,7 @@ def test_closed_pipe_ends_consume_without_an_error(kstore: Kstore, bootstrap: st
         ("[", "put each record on its own line, without a list"),
         ('{"value": "x",', "put each record on its own line"),
         ('{"val": "x"}', "'val' is not a field of a record"),
-        ('{"value": 5}', "value must be a string or null"),
+        ('{"value": "v", "headers": [{"key": "h", "Value": "7"}]}', "'Value' is not a field of a header"),
         ('{"value": "x", "value_base64": "eA=="}', "give value or value_base64, not both"),
         ('{"value_base64": "*"}', "value_base64: "),
         ('{"headers": ["h"]}', "a header must be an object"),
@@ -295,12 +298,17 @@ def test_error_names_the_line_of_an_invalid_json_record(line: str, expected: str
         (("produce", "t", "-K", ""), "--key-separator: give at least one character"),
         (("consume", "t", "--from", "tomorrow"), "'tomorrow' is neither beginning, end, an offset, nor a time"),
         (("consume", "t", "--group", "g", "--from", "end"), "leave out --from and --partition"),
+        (("produce", "t", "-k", "a", "-K", ":"), "--key cannot be used with"),
+        (("consume", "t", "--format", "%z"), "%z is not one of %t"),
+        (("consume", "t", "--format", "json"), "use --json"),
+        (("consume", "t", "--grep", "("), "'(' is no regular expression"),
         (("consume", "t", "-n", "0"), "0 is not in [1, "),
     ],
 )
 def test_wrong_command_line_gives_one_line(
     kstore: Kstore, kstore_server: KstoreServer, arguments: tuple[str, ...], expected: str
 ) -> None:
+    kstore("topics", "create", "t", "--if-not-exists", "-b", kstore_server.bootstrap)
     ran = kstore(*arguments, "-b", kstore_server.bootstrap)
     assert ran.status == 2
     assert expected in ran.err
@@ -310,6 +318,7 @@ def test_wrong_command_line_gives_one_line(
 def test_error_names_the_line_without_a_key(
     kstore: Kstore, kstore_server: KstoreServer, type_in: TypeIn, topic: str
 ) -> None:
+    kstore("topics", "create", topic, "-b", kstore_server.bootstrap)
     type_in(b"a:1\n\nb\nc:3\n")
     ran = kstore("produce", topic, "-K", ":", "-b", kstore_server.bootstrap)
     assert ran.status == 2
@@ -321,6 +330,7 @@ def test_error_names_the_line_without_a_key(
 def test_error_for_a_missing_file_says_how_many_records_were_written(
     kstore: Kstore, kstore_server: KstoreServer, topic: str, tmp_path: Path
 ) -> None:
+    kstore("topics", "create", topic, "-b", kstore_server.bootstrap)
     (tmp_path / "first").write_text("1\n2\n")
     files = ("-f", tmp_path / "first", "-f", tmp_path / "second")
     ran = kstore("produce", topic, *files, "-b", kstore_server.bootstrap)
@@ -332,6 +342,7 @@ def test_error_for_a_missing_file_says_how_many_records_were_written(
 def test_error_names_the_line_of_a_refused_record(
     kstore: Kstore, kstore_server: KstoreServer, topic: str, type_in: TypeIn
 ) -> None:
+    kstore("topics", "create", topic, "-b", kstore_server.bootstrap)
     type_in(b"small\n" + b"x" * 3000 + b"\n")
     ran = kstore("produce", topic, "-b", kstore_server.bootstrap, "-X", "message.max.bytes=2000")
     assert ran.status == 1
@@ -387,6 +398,7 @@ def test_invalid_text_in_arguments_is_reported(
     kstore: Kstore, kstore_server: KstoreServer, topic: str, type_in: TypeIn, arguments: tuple[str, ...]
 ) -> None:
     type_in(b"x\n")
+    kstore("topics", "create", topic, "-b", kstore_server.bootstrap)
     ran = kstore("produce", topic, "-b", kstore_server.bootstrap, *arguments)
     assert ran.status == 2
     assert "is not valid UTF-8 text" in ran.err
@@ -399,6 +411,7 @@ def test_closed_pipe_does_not_stop_produce(
     """Only 692 of 200,000 records used to be written, with exit status 0."""
     lines = tmp_path / "lines"
     lines.write_text('{"value": "x"}\n' * 20_000)
+    kstore("topics", "create", topic, "-b", kstore_server.bootstrap)
     program = f"{sys.executable} -m kstore.cli.main produce {topic} --json -f {lines} -b {kstore_server.bootstrap}"
     command = f"set -o pipefail; {program} | head -1"
     done = subprocess.run(["bash", "-c", command], capture_output=True, text=True, timeout=60)

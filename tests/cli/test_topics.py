@@ -1,5 +1,7 @@
 """`kstore topics` gives the same results with kstore and with Kafka."""
 
+from pathlib import Path
+
 import pytest
 from confluent_kafka.admin import AdminClient, ConfigResource
 
@@ -17,13 +19,21 @@ def own_configs(bootstrap: str, topic: str) -> dict[str, str]:
 
 def test_list_shows_topics_with_their_partitions(kstore: Kstore, bootstrap: str, topic: str) -> None:
     assert kstore("topics", "create", topic, "--partitions", 3, "-b", bootstrap).out == f"created {topic}\n"
+    kstore("produce", topic, "-f", __file__, "--whole", "-b", bootstrap)
     ran = kstore("topics", "list", "-b", bootstrap, "--json")
     assert ran.status == 0
-    row = {"topic": topic, "partitions": 3, "replicas": 1, "internal": False}
+    row = {
+        "topic": topic,
+        "partitions": 3,
+        "replicas": 1,
+        "internal": False,
+        "records": 1,
+        "size": pytest.approx(Path(__file__).stat().st_size, abs=100),
+    }
     assert [found for found in ran.rows if found["topic"] == topic] == [row]
     lines = [line.split() for line in kstore("topics", "list", "-b", bootstrap).out.splitlines()]
-    assert lines[0] == ["TOPIC", "PARTITIONS", "REPLICAS"]
-    assert [topic, "3", "1"] in lines
+    assert lines[0] == ["TOPIC", "PARTITIONS", "REPLICAS", "RECORDS", "SIZE"]
+    assert [topic, "3", "1", "1"] in [line[:4] for line in lines]
 
 
 def test_describe_shows_partitions_offsets_and_configuration(kstore: Kstore, bootstrap: str, topic: str) -> None:

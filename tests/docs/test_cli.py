@@ -12,7 +12,8 @@ from tests.fix_kstore import StartKstore
 
 ROOT = Path(__file__).parents[2]
 CLI = (ROOT / "docs" / "cli.md").read_text()
-TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z|(?<=\"timestamp\":)\d+|(?<=producer )\d{16}")
+# A size depends on how the producer has put the records into batches.
+TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z|(?<=\"timestamp\":)\d+|(?<=producer )\d{16}|(?<=3  )\d{3} B")
 
 
 def test_the_examples_do_what_they_show(start_kstore: StartKstore, tmp_path: Path) -> None:

@@ -44,6 +44,11 @@ def why_kafka_cannot_run() -> str | None:
     return f"Kafka's jars {', '.join(missing)} are not in {cache_directory()}: `make test` fetches them"
 
 
+def why_chromium_cannot_run() -> str | None:
+    is_there = shutil.which("chromium") and shutil.which("chromedriver")
+    return None if is_there else "no browser (apt-get install chromium chromium-driver)"
+
+
 def why_kcat_cannot_run() -> str | None:
     return None if shutil.which("kcat") else "no kcat"
 

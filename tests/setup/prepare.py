@@ -1,6 +1,6 @@
 """Installs the prerequisites of `make test` and `make bench-kafka`, other than the virtual environment.
 
-Debian packages (kcat, zookeeper, librdkafka's headers) where this is root or may use sudo, and Kafka's jars
+Debian packages (kcat, zookeeper, chromium, librdkafka's headers) where this is root or may use sudo, and Kafka's jars
 by Maven where `mvn` is present. A missing compiler or Python.h is named with the command that installs it.
 Idempotent, and quick when there is nothing to do. Standard library only: it runs before the virtual
 environment exists.
@@ -24,6 +24,8 @@ PACKAGES: dict[str, Callable[[], bool]] = {
     "curl": lambda: shutil.which("curl") is not None,
     "kcat": lambda: shutil.which("kcat") is not None,
     "zookeeper": lambda: Path("/usr/share/zookeeper/bin").exists(),
+    "chromium": lambda: shutil.which("chromium") is not None,
+    "chromium-driver": lambda: shutil.which("chromedriver") is not None,
     "bindfs": lambda: shutil.which("bindfs") is not None,
     "librdkafka-dev": lambda: Path("/usr/include/librdkafka/rdkafka.h").exists(),
 }

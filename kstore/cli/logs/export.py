@@ -7,16 +7,36 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import BinaryIO
 
+from kstore._native.library.piece import Piece
 from kstore.cli.errors import CommandError, UsageError
 from kstore.cli.logs.export_formats import WRITERS
 from kstore.cli.offsets import BEGINNING, END, Bounds, RequestedOffset
 from kstore.cli.output import count_text, one_line
+from kstore.cli.progress import Progress
 from kstore.embedded.directories import has_segments
 from kstore.embedded.reading.scan import Scan
 from kstore.embedded.readonly.log import ReadonlyLog, open_readonly, partitions_in
 from kstore.errors import KstoreError
 
 FORMATS = {".parquet": "parquet", ".csv": "csv", ".jsonl": "jsonl", ".ndjson": "jsonl"}
+
+
+class ShownScan(Scan):
+    @contextmanager
+    def showing_progress(self, *, is_enabled: bool) -> Iterator[None]:
+        total = sum(max(0, each.until - each.offset) for each in self._ranges)
+        self._progress = Progress("exporting", total, enabled=is_enabled, amount_text="{:,} offsets".format)
+        try:
+            yield
+        finally:
+            self._progress.clear()
+
+    def _pieces(self) -> Iterator[tuple[int, Piece]]:
+        reached = {each.log._topic_partition.partition: each.offset for each in self._ranges}
+        for partition, piece in super()._pieces():
+            yield partition, piece
+            self._progress.advance(max(0, piece.next_offset - reached[partition]))
+            reached[partition] = max(piece.next_offset, reached[partition])
 
 
 def export(options: argparse.Namespace) -> None:
@@ -28,17 +48,18 @@ def export(options: argparse.Namespace) -> None:
     except KstoreError as error:
         raise UsageError(str(error)) from error
     try:
-        scan = Scan(
+        scan = ShownScan(
             [(log, offset_in(log, options.start), offset_in(log, options.until)) for log in logs],
             time_of(options.start),
             time_of(options.until),
             "read_uncommitted" if options.uncommitted else "read_committed",
         )
-        if options.output is None:
-            write(scan, sys.stdout.buffer)
-            return
-        with replacing(options.output) as out:
-            count = write(scan, out)
+        with scan.showing_progress(is_enabled=options.output is not None or not sys.stdout.isatty()):
+            if options.output is None:
+                write(scan, sys.stdout.buffer)
+                return
+            with replacing(options.output) as out:
+                count = write(scan, out)
     except KstoreError as error:
         raise CommandError(str(error)) from error
     print(f"{count_text(count, 'record')} written to {one_line(options.output)}", file=sys.stderr)

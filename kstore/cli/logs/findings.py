@@ -9,7 +9,8 @@ import io
 from collections import Counter
 from typing import TextIO
 
-from kstore.cli.output import Progress, encode_json, one_line
+from kstore.cli.output import encode_json, one_line
+from kstore.cli.progress import Progress
 from kstore.model import JsonObject
 
 DAMAGE = "damage"

@@ -16,7 +16,8 @@ from kstore.cli.logs.files import LogFile
 from kstore.cli.logs.findings import Findings
 from kstore.cli.logs.index_check import IndexCheck, OffsetIndexCheck, TimeIndexCheck
 from kstore.cli.logs.producers_check import ProducersCheck
-from kstore.cli.output import Progress, count_text, timestamp_text
+from kstore.cli.output import count_text, timestamp_text
+from kstore.cli.progress import Progress
 from kstore.errors import KafkaError
 
 MAX_DELTA = 2**31 - 1
@@ -93,8 +94,8 @@ class SegmentCheck:
                 path = index_names[kind]
                 label = self.label.removesuffix(".log") + f".{kind}"
                 indexes.append(check(path, label, self.file.base_offset, self.findings))
+        progress, before = self.log.progress, self.log.progress.done
         for position, found in self._walk():
-            self.log.progress.advance(max(0, position - self.end_position), self.label)
             self.end_position = position
             if isinstance(found, RecordBatch):
                 self._batch(position, found)
@@ -107,6 +108,7 @@ class SegmentCheck:
                     index.skip(position, position + max(found.size, 1))
             else:
                 self._old_message(position, found)
+            progress.advance(before + self.end_position - progress.done, self.label)
         if not self._old_messages:
             for index in indexes:
                 index.end(self.end_offset, self.end_position)

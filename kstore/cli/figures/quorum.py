@@ -1,16 +1,16 @@
-"""The KRaft controllers of a cluster, for `kstore cluster status`."""
+"""The KRaft controllers of a cluster."""
 
-import argparse
 from typing import NamedTuple
 
-from kstore.cli.cluster_client import ClusterClient
+from kstore.cli.broker_connection import Address
 from kstore.cli.errors import CommandError
+from kstore.cli.figures.pool import Pool, SilenceError
 from kstore.cli.output import Column
 from kstore.errors import ClusterAuthorizationError
 from kstore.model import JsonObject
 from kstore.protocol.messages.describe_quorum import DescribeQuorumRequest
 
-VERSION = 2
+VERSIONS = range(2, 3)
 COLUMNS = (
     Column("CONTROLLER", "controller", right=True),
     Column("ADDRESS", "address"),
@@ -27,21 +27,16 @@ class Quorum(NamedTuple):
     voters: list[JsonObject]
 
 
-def read_quorum(options: argparse.Namespace) -> Quorum | None:
+def read_quorum(pool: Pool, broker: Address) -> Quorum | None:
     """None with ZooKeeper, and if this client may not ask."""
     kind = DescribeQuorumRequest
     request = kind(topics=[kind.TopicData(topic_name="__cluster_metadata", partitions=[kind.PartitionData()])])
     try:
-        client = ClusterClient.from_options(options)
+        response = pool.ask(broker, request, VERSIONS)
+    except SilenceError:
+        return Quorum(None, [])  # the broker waits for a controller
     except CommandError:
-        return None  # --config may have settings that only librdkafka can use
-    with client:
-        if not client.supports(request, VERSION):
-            return None
-        try:
-            response = client.send(request, VERSION)
-        except CommandError:
-            return Quorum(None, [])
+        return None
     if response.error_code == ClusterAuthorizationError.code:
         return None
     if response.error_code or (found := response.topics[0].partitions[0]).error_code:

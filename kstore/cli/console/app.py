@@ -1,0 +1,134 @@
+"""The routes of the console, and the thread that keeps its figures fresh."""
+
+import json
+import logging
+import threading
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+
+from anyio import CapacityLimiter, to_thread
+from starlette.applications import Starlette
+from starlette.requests import Request
+from starlette.responses import JSONResponse, Response
+from starlette.routing import Mount, Route
+from starlette.staticfiles import StaticFiles
+
+from kstore.cli.console import arguments, browsing, views
+from kstore.cli.console.writes import WRITES
+from kstore.cli.errors import CommandError, UsageError
+from kstore.cli.figures.monitor import MIN_PAUSE_S, Monitor
+from kstore.cli.figures.pool import Pool
+from kstore.model import JsonObject
+
+log = logging.getLogger(__name__)
+
+STATIC = Path(__file__).with_name("static")
+MAX_BODY_BYTES = 8 * 1024 * 1024
+# Requests to the brokers at the same time. Each may hold some megabytes of records.
+MAX_WORKERS = 4
+
+
+class ReadOnlyError(CommandError):
+    pass
+
+
+STATUS: dict[type, int] = {UsageError: 400, ReadOnlyError: 403, views.NotFoundError: 404}
+REFUSED = 409
+
+
+class Console:
+    def __init__(self, pool: Pool, *, may_write: bool) -> None:
+        self._pool = pool
+        self._may_write = may_write
+        self._monitor = Monitor(pool)
+        self._is_due = threading.Event()
+        self._workers = CapacityLimiter(MAX_WORKERS)
+        self.app = Starlette(
+            routes=[
+                Route("/api/pages/{page}", self._page),
+                Route("/api/configuration", self._asking(self._configuration), methods=["POST"]),
+                Route("/api/locate", self._asking(browsing.locate), methods=["POST"]),
+                Route("/api/records", self._asking(browsing.step), methods=["POST"]),
+                Route("/api/write", self._asking(self._write), methods=["POST"]),
+                Mount("/", StaticFiles(directory=STATIC, html=True)),
+            ],
+            exception_handlers={CommandError: _error_response},
+        )
+
+    def watch(self) -> None:
+        """Runs in a thread of its own, and never returns."""
+        while True:
+            self._is_due.clear()
+            try:
+                pause_s = self._monitor.refresh()
+            except Exception as error:
+                log.exception("the figures were not read")
+                self._monitor.error, pause_s = f"the figures were not read: {error!r}", MIN_PAUSE_S
+            self._is_due.wait(pause_s)
+
+    async def _page(self, request: Request) -> Response:
+        """`data` is null until the brokers have answered once."""
+        view, monitor = views.PAGES.get(request.path_params["page"]), self._monitor
+        if view is None:
+            raise views.NotFoundError("There is no such page.")
+        content: JsonObject = {"bootstrap": self._pool.bootstrap, "may_write": self._may_write, "error": monitor.error}
+        if (figures := monitor.figures) is not None:
+            content |= {"time_s": figures.time_s, "notices": figures.notices}
+            try:
+                content["data"] = view(monitor, figures, request.query_params.get("name", ""))
+            except views.NotFoundError as error:
+                content["missing"] = str(error)
+        return _json(content)
+
+    def _asking(self, work: Callable[[Pool, JsonObject], JsonObject]) -> Callable[[Request], Awaitable[Response]]:
+        """A route that asks the brokers, in a thread."""
+
+        async def route(request: Request) -> Response:
+            body = await _read_body(request)
+            return _json(await to_thread.run_sync(work, self._pool, body, limiter=self._workers))
+
+        return route
+
+    def _configuration(self, pool: Pool, body: JsonObject) -> JsonObject:
+        return views.configuration(pool, arguments.text(body, "topic"))
+
+    def _write(self, pool: Pool, body: JsonObject) -> JsonObject:
+        if not self._may_write:
+            raise ReadOnlyError("this console only reads; start it with --write")
+        if (action := arguments.text(body, "action")) not in WRITES:
+            raise UsageError(f"action must be one of {', '.join(WRITES)}")
+        plan = WRITES[action](pool, body)
+        if body.get("confirmed") is not True:
+            return {"question": plan.question}
+        try:
+            return {"result": plan.carry_out()}
+        finally:
+            self._is_due.set()
+
+
+async def _read_body(request: Request) -> JsonObject:
+    """A form of another page cannot send this content type."""
+    if request.headers.get("content-type", "").partition(";")[0] != "application/json":
+        raise UsageError("the content type must be application/json")
+    data = bytearray()
+    async for chunk in request.stream():
+        data += chunk
+        if len(data) > MAX_BODY_BYTES:
+            raise UsageError(f"the request is larger than {MAX_BODY_BYTES} bytes")
+    try:
+        body = json.loads(data)
+        json.dumps(body, ensure_ascii=False).encode()  # refuses half of a surrogate pair
+    except (ValueError, RecursionError) as error:
+        raise UsageError(f"the request is not JSON in UTF-8: {error}") from None
+    if not isinstance(body, dict):
+        raise UsageError("the request must be a JSON object")
+    return body
+
+
+def _json(content: JsonObject, status: int = 200) -> Response:
+    """In ASCII, because a name from a broker need not be valid UTF-8."""
+    return Response(json.dumps(content, separators=(",", ":")), status, media_type=JSONResponse.media_type)
+
+
+async def _error_response(_request: Request, error: Exception) -> Response:
+    return _json({"error": str(error)}, STATUS.get(type(error), REFUSED))

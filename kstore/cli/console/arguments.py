@@ -1,0 +1,63 @@
+"""Reads the fields of a request's JSON body. All functions raise UsageError with the name of the field."""
+
+import argparse
+from typing import TypeVar
+
+from kstore.cli.errors import UsageError
+from kstore.cli.offsets import RequestedOffset, parse_offset
+from kstore.model import JsonObject
+
+Value = TypeVar("Value", str, int, bool)
+
+KINDS = {str: "text", int: "a whole number", bool: "true or false"}
+
+
+def optional(body: JsonObject, name: str, kind: type[Value]) -> Value | None:
+    value = body.get(name)
+    if value is not None and type(value) is not kind:
+        raise UsageError(f"{name} must be {KINDS[kind]}, not {value!r:.60}")
+    return value
+
+
+def text(body: JsonObject, name: str) -> str:
+    if not (value := optional(body, name, str)):
+        raise UsageError(f"{name} is missing")
+    return value
+
+
+def count(body: JsonObject, name: str, most: int) -> int | None:
+    value = optional(body, name, int)
+    if value is not None and not 1 <= value <= most:
+        raise UsageError(f"{name} must be from 1 to {most}, not {value}")
+    return value
+
+
+def place(body: JsonObject, name: str) -> RequestedOffset:
+    try:
+        found = parse_offset(text(body, name).strip())
+    except argparse.ArgumentTypeError as error:
+        raise UsageError(str(error)) from None
+    if abs(found.number) >= 2**63:
+        raise UsageError(f"{name} is too large: {found.number}")
+    return found
+
+
+def offsets(body: JsonObject, name: str) -> dict[int, int]:
+    """Partition -> offset, from a list of pairs."""
+    pairs = body.get(name)
+    if not isinstance(pairs, list) or not all(map(_is_pair, pairs)):
+        raise UsageError(f"{name} must be a list of [partition, offset]")
+    return dict(pairs)
+
+
+def _is_pair(pair: object) -> bool:
+    return isinstance(pair, list) and len(pair) == 2 and all(type(each) is int and 0 <= each < 2**63 for each in pair)
+
+
+def lines(body: JsonObject, name: str) -> list[tuple[str, str]]:
+    """One KEY=VALUE in each line of a text."""
+    pairs = [line.partition("=") for line in (optional(body, name, str) or "").splitlines() if line.strip()]
+    for key, equals, _ in pairs:
+        if not equals or not key.strip():
+            raise UsageError(f"{name}: {key!r} is not KEY=VALUE")
+    return [(key.strip(), value.strip()) for key, _, value in pairs]

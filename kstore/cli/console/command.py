@@ -1,0 +1,61 @@
+"""The command line of `kstore console`."""
+
+import argparse
+
+from kstore.cli.arguments import Commands, add_command
+from kstore.cli.connection import add_connection
+from kstore.cli.errors import CommandError
+
+DEFAULT_PORT = 8092
+TOKEN_VARIABLE = "KSTORE_CONSOLE_TOKEN"
+TIMEOUT_S = 5
+
+EXAMPLES = """
+kstore console
+kstore console -b kafka1:9092 --config admin.properties --write
+kstore console --listen 0.0.0.0:8092 --token-file token.txt
+"""
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_command(
+        commands,
+        "console",
+        run,
+        summary="show the cluster in a browser",
+        description=(
+            "Serves a page with brokers, topics, records and groups, and prints its address. It only reads, unless"
+            "\n--write is given. On any address but loopback, the page needs a token."
+        ),
+        examples=EXAMPLES,
+    )
+    parser.add_argument(
+        "--listen",
+        type=listen_address,
+        metavar="[HOST:]PORT",
+        help=f"default: 127.0.0.1, and port {DEFAULT_PORT} if that is free; port 0 is any",
+    )
+    parser.add_argument("--write", action="store_true", help="allow to produce, create, empty and reset offsets")
+    parser.add_argument(
+        "--token-file", metavar="FILE", help=f"the token (${TOKEN_VARIABLE}, else a random one where one is needed)"
+    )
+    parser.add_argument(
+        "--allow-host", action="append", default=[], metavar="NAME", help="another name of this machine; repeatable"
+    )
+    add_connection(parser, timeout=TIMEOUT_S)
+
+
+def listen_address(text: str) -> tuple[str, int]:
+    host, _, port = text.rpartition(":")
+    if not (port.isascii() and port.isdigit() and int(port) < 2**16):
+        raise argparse.ArgumentTypeError(f"{text!r} is not PORT or HOST:PORT with a port from 0 to 65535")
+    return host.strip("[]") or "127.0.0.1", int(port)
+
+
+def run(options: argparse.Namespace) -> int:
+    try:
+        from kstore.cli.console.server import serve
+    except ModuleNotFoundError as error:
+        raise CommandError(f"the console needs the extra console ({error}): pip install starlette uvicorn") from None
+    serve(options, DEFAULT_PORT, TOKEN_VARIABLE)
+    return 0

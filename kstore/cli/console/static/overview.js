@@ -1,0 +1,106 @@
+// Is the cluster well, how fast does it run, and how much do its groups lag?
+
+import { count, link, number, rate, size, text } from "./format.js";
+import { html } from "./lib.js";
+import { Plot } from "./plot.js";
+import { Badge, Card, Meter, Table, Tile, numeric } from "./widgets.js";
+
+export const TOPIC = { title: "Topic", key: "topic", cell: (row) => html`<a href=${link("topics", row.topic)}>${row.topic}</a>` };
+export const PARTITION = numeric("Partition", "partition", text);
+export const partitionId = (row) => `${row.topic}-${row.partition}`;
+
+export const REPLICAS = {
+  title: "Replicas",
+  key: "replicas",
+  cell: (row) => row.replicas.map((id) => {
+    if (!row.isr.includes(id)) return html`<${Badge} tone="bad">${id} out of sync<//>`;
+    return id === row.leader ? html`<${Badge} tone="accent">${id} leads<//>` : html`<${Badge}>${id}<//>`;
+  }),
+};
+
+const BROKERS = [
+  { title: "Broker", key: "broker" },
+  {
+    title: "State",
+    key: "alive",
+    cell: (row) => html`
+      <${Badge} tone=${row.alive ? "good" : "bad"}>${row.alive ? "up" : "down"}<//>
+      ${row.alive && row.controls && html`<${Badge} tone="accent">controller<//>`}`,
+  },
+  { title: "Address", key: "address" },
+  { title: "Rack", key: "rack" },
+  numeric("Leads", "leads"),
+  numeric("Replicas", "replicas"),
+  numeric("Out of sync", "out_of_sync"),
+  numeric("Logs", "size", size),
+  {
+    title: "Disk",
+    key: "free",
+    hint: "The fullest disk of the broker",
+    cell: ({ disk, free }) => (disk ? html`<${Meter} value=${disk - free} max=${disk} label="${size(free)} free" />` : "–"),
+  },
+];
+
+const CONTROLLERS = [
+  { title: "Controller", key: "controller" },
+  { title: "Role", key: "role", cell: (row) => html`<${Badge} tone=${row.role === "leader" ? "accent" : ""}>${row.role}<//>` },
+  { title: "Address", key: "address" },
+  numeric("Lag", "lag"),
+  numeric("Silent, ms", "silent_ms"),
+];
+
+const FAILING = [
+  TOPIC,
+  PARTITION,
+  { title: "State", key: "state", cell: (row) => html`<${Badge} tone=${row.state === "under-replicated" ? "warn" : "bad"}>${row.state}<//>` },
+  REPLICAS,
+];
+
+const MOVES = [
+  TOPIC,
+  PARTITION,
+  { title: "To brokers", key: "adding", cell: (row) => row.adding.join(", ") },
+  { title: "From brokers", key: "removing", cell: (row) => row.removing.join(", ") },
+  { title: "Copied", key: "copied", cell: (row) => html`<${Meter} value=${row.copied} max=${row.total} label="${size(row.copied)} of ${size(row.total)}" />` },
+];
+
+/** The worst fault, and its tone. */
+function verdict(data, down) {
+  if (down === data.brokers.length) return ["Unreachable", "bad"];
+  if (data.offline) return ["Partitions offline", "bad"];
+  if (data.under_min_isr) return ["Writes refused", "bad"];
+  if (data.controller == null) return ["No controller", "bad"];
+  if (down) return [`${count(down, "broker")} down`, "warn"];
+  return data.under_replicated ? ["Out of sync", "warn"] : ["Healthy", "good"];
+}
+
+export function Overview({ data }) {
+  const down = data.brokers.filter((each) => !each.alive).length;
+  const [state, tone] = verdict(data, down);
+  return html`
+    <h1>Overview <small>cluster ${data.cluster_id}</small></h1>
+    <dl class="tiles">
+      <${Tile} label="State" value=${state} tone=${tone} detail="${number(data.offline)} offline, ${number(data.under_replicated)} out of sync" />
+      <${Tile} label="Brokers" value="${data.brokers.length - down} of ${data.brokers.length}" detail="controller ${text(data.controller)}" />
+      <${Tile} label="Topics" value=${number(data.topic_count)} detail=${count(data.partition_count, "partition")} />
+      <${Tile} label="Records per second" value=${rate(data.records_per_s)} detail="without internal topics" />
+      <${Tile} label="Lag" value=${number(data.lag)} detail="in ${count(data.group_count, "group")}" />
+    </dl>
+    <div class="columns">
+      <${Plot} label="Records per second" history=${data.rate_history} />
+      <${Plot} label="Lag of all groups" history=${data.lag_history} tone="second" />
+    </div>
+    <${Card} title="Brokers"><${Table} columns=${BROKERS} rows=${data.brokers} id=${(row) => row.broker} /><//>
+    ${data.quorum && html`
+      <${Card} title="KRaft controllers">
+        <${Table} columns=${CONTROLLERS} rows=${data.quorum} id=${(row) => row.controller} empty="No controller responds." />
+      <//>`}
+    <div class=${data.partitions.length || data.moves.length ? "" : "columns"}>
+      <${Card} title="Partitions offline or out of sync">
+        <${Table} columns=${FAILING} rows=${data.partitions} id=${partitionId} empty="All partitions have a leader and are in sync." />
+      <//>
+      <${Card} title="Moves in progress">
+        <${Table} columns=${MOVES} rows=${data.moves} id=${partitionId} empty="No partition is being moved." />
+      <//>
+    </div>`;
+}

@@ -1,0 +1,93 @@
+"""The changes of `--write`. Each first returns its plan, and is carried out only when a request has `confirmed`."""
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from kstore.cli.console import arguments
+from kstore.cli.errors import CommandError
+from kstore.cli.figures import changes
+from kstore.cli.figures.groups import read_groups
+from kstore.cli.figures.offsets import read_bounds, require
+from kstore.cli.figures.pool import Pool
+from kstore.cli.figures.records import start_offsets
+from kstore.cli.figures.survey import Survey
+from kstore.cli.output import count_text, size_text
+from kstore.cli.units import without_units
+from kstore.model import JsonObject
+
+BROKER_DEFAULT = -1
+
+
+class Plan(NamedTuple):
+    """`carry_out` returns the text for the user."""
+
+    question: str
+    carry_out: Callable[[], str]
+
+
+def produce(pool: Pool, body: JsonObject) -> Plan:
+    topic, partition = arguments.text(body, "topic"), arguments.optional(body, "partition", int)
+    key, value = (arguments.optional(body, name, str) for name in ("key", "value"))
+    key_bytes, value_bytes = (None if each is None else each.encode() for each in (key, value))
+    headers = [(name, text.encode()) for name, text in arguments.lines(body, "headers")]
+    survey = Survey(pool, [topic])
+    survey.chosen(topic, [] if partition is None else [partition])
+
+    def carry_out() -> str:
+        place = changes.produce(survey, topic, partition, key_bytes, value_bytes, headers)
+        return f"Written to partition {place['partition']} at offset {place['offset']}."
+
+    record = "a tombstone" if value_bytes is None else f"a record of {size_text(len(value_bytes))}"
+    return Plan(
+        f"Write {record} {'without a key' if key is None else f'with the key {key:.80}'} to {topic}?", carry_out
+    )
+
+
+def create(pool: Pool, body: JsonObject) -> Plan:
+    topic, configs = arguments.text(body, "topic").strip(), without_units(dict(arguments.lines(body, "configs")))
+    partitions, replicas = arguments.count(body, "partitions", 2**31 - 1), arguments.count(body, "replicas", 2**15 - 1)
+
+    def carry_out() -> str:
+        changes.create_topic(Survey(pool, []), topic, partitions or BROKER_DEFAULT, replicas or BROKER_DEFAULT, configs)
+        return f"Created {topic}."
+
+    sizes = [
+        f"the default number of {noun}s" if count is None else count_text(count, noun)
+        for count, noun in ((partitions, "partition"), (replicas, "replica"))
+    ]
+    settings = "".join(f", {key}={value}" for key, value in configs.items())
+    return Plan(f"Create {topic} with {' and '.join(sizes)}{settings}?", carry_out)
+
+
+def empty(pool: Pool, body: JsonObject) -> Plan:
+    topic = arguments.text(body, "topic")
+    survey = Survey(pool, [topic])
+    keys = survey.chosen(topic, [])
+    count = sum(each.end_offset - each.first_offset for each in read_bounds(survey, keys).values())
+    return Plan(
+        f"Delete all records of {topic} ({count_text(count, 'offset')})? This cannot be undone.",
+        lambda: f"Emptied {topic}: {count_text(changes.empty(survey, keys), 'offset')} deleted.",
+    )
+
+
+def reset(pool: Pool, body: JsonObject) -> Plan:
+    name, topic, place = arguments.text(body, "group"), arguments.text(body, "topic"), arguments.place(body, "to")
+    survey = Survey(pool, [topic])
+    group = read_groups(survey).get(name)
+    if group is not None and group.members:
+        raise CommandError(f"{name} has {count_text(len(group.members), 'member')}: stop them first")
+    keys = survey.chosen(topic, [])
+    bounds = read_bounds(survey, keys)
+    require(keys, bounds)
+    offsets, committed = start_offsets(survey, bounds, place), (group.committed if group else None) or {}
+    before, after = (sum(bounds[key].lag(each.get(key)) for key in keys) for each in (committed, offsets))
+
+    def carry_out() -> str:
+        changes.commit_offsets(survey, name, offsets)
+        return f"Reset {count_text(len(keys), 'offset')} of {name}."
+
+    partitions = count_text(len(keys), "partition")
+    return Plan(f"Reset {name} in {partitions} of {topic}? Its lag there goes from {before:,} to {after:,}.", carry_out)
+
+
+WRITES = {each.__name__: each for each in (produce, create, empty, reset)}

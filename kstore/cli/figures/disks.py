@@ -1,0 +1,46 @@
+"""The sizes of replicas, and the space on the disks of the brokers (DescribeLogDirs)."""
+
+from typing import NamedTuple
+
+from kstore.cli.figures.survey import Key, Survey
+from kstore.protocol.messages.describe_log_dirs import DescribeLogDirsRequest
+
+VERSIONS = range(1, 5)
+
+
+class Disks(NamedTuple):
+    """The log directories of one broker. `total` and `free` are those of the fullest, and None before Kafka 3.3."""
+
+    replicas: dict[Key, int]
+    total: int | None
+    free: int | None
+
+
+def read_disks(survey: Survey) -> dict[int, Disks]:
+    found = {}
+    for broker, response in survey.ask_all(DescribeLogDirsRequest(topics=None), VERSIONS).items():
+        if response.error_code or not response.results:
+            survey.notices.add("sizes are unknown without the right Describe on the cluster")
+            continue
+        for each in response.results:
+            if each.error_code:
+                survey.notices.add(f"broker {broker}: the log directory {each.log_dir} is offline")
+        replicas = {
+            (topic.name, each.partition_index): each.partition_size
+            for directory in response.results
+            for topic in directory.topics
+            for each in topic.partitions
+            if not each.is_future_key
+        }
+        spaces = [(each.total_bytes, each.usable_bytes) for each in response.results if each.total_bytes > 0]
+        found[broker] = Disks(replicas, *min(spaces, key=lambda each: each[1] / each[0]) if spaces else (None, None))
+    return found
+
+
+def partition_sizes(disks: dict[int, Disks]) -> dict[Key, int]:
+    """The size of the largest replica of each partition."""
+    sizes: dict[Key, int] = {}
+    for each in disks.values():
+        for key, size in each.replicas.items():
+            sizes[key] = max(size, sizes.get(key, 0))
+    return sizes

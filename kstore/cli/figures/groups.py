@@ -1,0 +1,170 @@
+"""Consumer groups with their members, committed offsets and lag."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from kstore.cli.figures.survey import Key, Survey
+from kstore.cli.figures.topics import total
+from kstore.cli.offsets import Bounds
+from kstore.error_names import error_name
+from kstore.errors import InvalidRequestError
+from kstore.model import JsonObject
+from kstore.protocol.messages.consumer_group_describe import ConsumerGroupDescribeRequest
+from kstore.protocol.messages.consumer_protocol import ConsumerProtocolAssignment, decode_versioned
+from kstore.protocol.messages.describe_groups import DescribeGroupsRequest
+from kstore.protocol.messages.list_groups import ListGroupsRequest
+from kstore.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
+
+LIST_VERSIONS = range(6)
+DESCRIBE_VERSIONS = range(6)
+CONSUMER_DESCRIBE_VERSIONS = range(1)
+ONE_GROUP_VERSIONS, MANY_GROUPS_VERSIONS = range(2, 8), range(8, 9)
+
+
+class Member(NamedTuple):
+    id: str
+    client: str
+    host: str
+    partitions: list[Key]
+
+
+@dataclass
+class Group:
+    """`members` and `committed` are None if the coordinator has not sent them."""
+
+    name: str
+    coordinator: int
+    state: str
+    type: str
+    members: list[Member] | None = None
+    committed: dict[Key, int] | None = None
+    # The partitions of all topics that the group has a commit or an assignment in.
+    partitions: list[Key] = field(default_factory=list)
+
+    def lag_of(self, key: Key, bounds: Mapping[Key, Bounds]) -> int | None:
+        return None if self.committed is None or key not in bounds else bounds[key].lag(self.committed.get(key))
+
+    def row(self, bounds: Mapping[Key, Bounds]) -> JsonObject:
+        """A partition without a commit counts with all its records."""
+        committed = self.committed
+        return {
+            "group": self.name,
+            "state": self.state,
+            "type": self.type,
+            "members": None if self.members is None else len(self.members),
+            "lag": None if committed is None else total(self.lag_of(key, bounds) for key in self.partitions),
+            "uncommitted": None if committed is None else sum(key not in committed for key in self.partitions),
+        }
+
+    def partition_rows(self, bounds: Mapping[Key, Bounds]) -> list[JsonObject]:
+        owners = {key: member for member in self.members or () for key in member.partitions}
+        return [
+            {
+                "topic": key[0],
+                "partition": key[1],
+                "committed": (self.committed or {}).get(key),
+                "end_offset": bounds[key].end_offset if key in bounds else None,
+                "lag": self.lag_of(key, bounds),
+                "member": owners[key].id if key in owners else None,
+            }
+            for key in self.partitions
+        ]
+
+
+def read_groups(survey: Survey) -> dict[str, Group]:
+    groups = {}
+    for broker, response in survey.ask_all(ListGroupsRequest(), LIST_VERSIONS).items():
+        if response.error_code:
+            survey.notices.add(f"the groups of broker {broker} may be missing: {error_name(response.error_code)}")
+        for each in response.groups:
+            kind = (each.group_type or "classic").capitalize()
+            groups[each.group_id] = Group(each.group_id, broker, each.group_state, kind)
+    _describe_classic(survey, groups)
+    _describe_consumer(survey, groups)
+    _read_commits(survey, groups)
+    for group in groups.values():
+        keys = [*(group.committed or ()), *(key for member in group.members or () for key in member.partitions)]
+        topics = sorted({topic for topic, _ in keys})
+        group.partitions = [(topic, each.number) for topic in topics for each in survey.topics.get(topic, ())]
+    return dict(sorted(groups.items()))
+
+
+def _by_coordinator(groups: Iterable[Group], kind: str | None = None) -> Iterator[tuple[int, list[str]]]:
+    names: dict[int, list[str]] = {}
+    for group in groups:
+        if kind in (None, group.type):
+            names.setdefault(group.coordinator, []).append(group.name)
+    return iter(names.items())
+
+
+def _describe_classic(survey: Survey, groups: Mapping[str, Group]) -> None:
+    requests = {id: DescribeGroupsRequest(groups=names) for id, names in _by_coordinator(groups.values(), "Classic")}
+    for response in survey.ask_each(requests, DESCRIBE_VERSIONS).values():
+        for each in response.groups:
+            if not each.error_code:
+                is_consumer, group = each.protocol_type == "consumer", groups[each.group_id]
+                group.state = each.group_state
+                group.members = [
+                    Member(
+                        one.member_id,
+                        one.client_id,
+                        one.client_host,
+                        _assigned(bytes(one.member_assignment)) if is_consumer else [],
+                    )
+                    for one in each.members
+                ]
+
+
+def _assigned(assignment: bytes) -> list[Key]:
+    """An assignment is empty during a rebalance."""
+    with suppress(InvalidRequestError):
+        topics = decode_versioned(ConsumerProtocolAssignment, assignment)[0].assigned_partitions
+        return [(each.topic, number) for each in topics for number in each.partitions]
+    return []
+
+
+def _describe_consumer(survey: Survey, groups: Mapping[str, Group]) -> None:
+    asked = _by_coordinator(groups.values(), "Consumer")
+    requests = {id: ConsumerGroupDescribeRequest(group_ids=names) for id, names in asked}
+    for response in survey.ask_each(requests, CONSUMER_DESCRIBE_VERSIONS).values():
+        for each in response.groups:
+            if not each.error_code:
+                groups[each.group_id].members = [
+                    Member(
+                        one.member_id,
+                        one.client_id,
+                        one.client_host,
+                        [(t.topic_name, number) for t in one.assignment.topic_partitions for number in t.partitions],
+                    )
+                    for one in each.members
+                ]
+
+
+def _read_commits(survey: Survey, groups: Mapping[str, Group]) -> None:
+    """Kafka before 3.0 needs one request for each group."""
+    kind = OffsetFetchRequest
+    requests = {
+        broker: kind(groups=[kind.OffsetFetchRequestGroup(group_id=name, topics=None) for name in names])
+        for broker, names in _by_coordinator(groups.values())
+    }
+    responses = survey.ask_each(requests, MANY_GROUPS_VERSIONS)
+    results: dict[str, OffsetFetchResponse | OffsetFetchResponse.OffsetFetchResponseGroup] = {
+        each.group_id: each for response in responses.values() for each in response.groups
+    }
+    for group in groups.values():
+        if group.coordinator not in responses:
+            request = {group.coordinator: kind(group_id=group.name, topics=None)}
+            for response in survey.ask_each(request, ONE_GROUP_VERSIONS).values():
+                results[group.name] = response
+    for name, result in results.items():
+        if result.error_code:
+            survey.notices.add(f"the lag of some groups is unknown: {error_name(result.error_code)}")
+            continue
+        groups[name].committed = {
+            (topic.name, each.partition_index): each.committed_offset
+            for topic in result.topics
+            for each in topic.partitions
+            if each.committed_offset >= 0
+        }

@@ -1,0 +1,144 @@
+"""The health of a cluster: its brokers, and the partitions without a leader or with replicas out of sync."""
+
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from kstore.model import JsonObject
+
+if TYPE_CHECKING:
+    from confluent_kafka.admin import TopicMetadata
+
+    from kstore.cli.figures.quorum import Quorum
+
+UNDER_REPLICATED, UNAVAILABLE = 3, 4
+OFFLINE, UNDER_MIN_ISR, SHORT = "offline", "under min ISR", "under-replicated"
+# Broker id -> its address and rack.
+Nodes = Mapping[int, tuple[str, str | None]]
+
+
+class Partition(NamedTuple):
+    """The metadata of a partition. `leader` is None if there is none."""
+
+    topic: str
+    number: int
+    leader: int | None
+    replicas: list[int]
+    isr: list[int]
+
+    @property
+    def lacks_replicas(self) -> bool:
+        return self.leader is None or len(self.isr) < len(self.replicas)
+
+    def state(self, min_isr: int) -> str | None:
+        """The problem of the partition, or None. `min_isr` has no effect above the number of replicas."""
+        if self.leader is None:
+            return OFFLINE
+        if len(self.isr) < min(min_isr, len(self.replicas)):
+            return UNDER_MIN_ISR
+        return SHORT if self.lacks_replicas else None
+
+
+class Status(NamedTuple):
+    cluster_id: str
+    controller: int | None
+    brokers: list[JsonObject]
+    partition_count: int
+    # Rows of the partitions with a problem.
+    failing: list[JsonObject]
+    not_preferred: int
+    quorum: "Quorum | None" = None
+
+    def count_failing(self, state: str) -> int:
+        return sum(row["state"] == state for row in self.failing)
+
+    @property
+    def exit_status(self) -> int:
+        if not self.failing:
+            return UNDER_REPLICATED if self.quorum is not None and self.quorum.leader is None else 0
+        return UNAVAILABLE if any(row["state"] != SHORT for row in self.failing) else UNDER_REPLICATED
+
+
+def partitions_of(topic: "TopicMetadata") -> list[Partition]:
+    """From the metadata of librdkafka."""
+    return [
+        Partition(topic.topic, index, each.leader if each.leader >= 0 else None, list(each.replicas), list(each.isrs))
+        for index, each in sorted(topic.partitions.items())
+    ]
+
+
+def status_of(
+    cluster_id: str, nodes: Nodes, controller_id: int, partitions: Sequence[Partition], min_isr: Mapping[str, int]
+) -> Status:
+    """`min_isr` needs only the topics that lack replicas."""
+    controller = controller_id if controller_id in nodes else None
+    return Status(
+        cluster_id,
+        controller,
+        broker_rows(nodes, controller, partitions),
+        len(partitions),
+        [row_of(partition, min_isr) for partition in partitions if partition.lacks_replicas],
+        sum(bool(each.replicas) and each.leader not in (None, each.replicas[0]) for each in partitions),
+    )
+
+
+def with_quorum(status: Status, quorum: "Quorum | None") -> Status:
+    """Under KRaft controllers the metadata names any broker as the controller, because all of them forward."""
+    if quorum is None or (len(quorum.voters) == 1 and quorum.leader == status.controller):
+        return status
+    brokers = [row | {"controls": row["broker"] == quorum.leader} for row in status.brokers]
+    return status._replace(controller=quorum.leader, brokers=brokers, quorum=quorum)
+
+
+def row_of(partition: Partition, min_isr: Mapping[str, int]) -> JsonObject:
+    needed = min_isr.get(partition.topic, 1)
+    return {
+        "topic": partition.topic,
+        "partition": partition.number,
+        "state": partition.state(needed),
+        "leader": partition.leader,
+        "replicas": partition.replicas,
+        "isr": partition.isr,
+        "min_isr": needed,
+    }
+
+
+def broker_row(broker: int, nodes: Nodes, controller: int | None) -> JsonObject:
+    address, rack = nodes.get(broker, (None, None))
+    counts = dict.fromkeys(("leads", "preferred", "replicas", "out_of_sync"), 0)
+    state = {"alive": broker in nodes, "controls": broker == controller}
+    return {"broker": broker, "address": address, "rack": rack, **state, **counts}
+
+
+def broker_rows(nodes: Nodes, controller: int | None, partitions: Sequence[Partition]) -> list[JsonObject]:
+    """One row for each live broker, and for each other broker that has replicas."""
+    ids = sorted(nodes.keys() | {replica for each in partitions for replica in each.replicas})
+    rows = {broker: broker_row(broker, nodes, controller) for broker in ids}
+    for partition in partitions:
+        for place, replica in enumerate(partition.replicas):
+            row = rows[replica]
+            row["replicas"] += 1
+            row["preferred"] += place == 0
+            row["leads"] += replica == partition.leader
+            row["out_of_sync"] += replica not in partition.isr
+    return list(rows.values())
+
+
+def summary(status: Status) -> JsonObject:
+    return {
+        "partition_count": status.partition_count,
+        "offline": status.count_failing(OFFLINE),
+        "under_min_isr": status.count_failing(UNDER_MIN_ISR),
+        "under_replicated": sum(row["leader"] is not None for row in status.failing),
+        "not_preferred": status.not_preferred,
+    }
+
+
+def as_json(status: Status) -> JsonObject:
+    return {
+        "cluster_id": status.cluster_id,
+        "controller": status.controller,
+        **({} if status.quorum is None else {"quorum": status.quorum.voters}),
+        "brokers": status.brokers,
+        **summary(status),
+        "partitions": status.failing,
+    }

@@ -1,0 +1,114 @@
+"""Reads committed records with single Fetch requests, so that a reader needs no state but its offsets."""
+
+from array import array
+from collections.abc import Iterator, Mapping
+from functools import partial
+
+from kstore._native.batches.batch import iter_batches
+from kstore._native.batches.record import ABORT_MARKER, Record
+from kstore.cli.errors import CommandError
+from kstore.cli.figures.offsets import READ_COMMITTED, resolve
+from kstore.cli.figures.survey import ByTopic, Key, Survey
+from kstore.cli.last_records import offsets_of_last
+from kstore.cli.offsets import Bounds, RequestedOffset
+from kstore.error_names import error_codes, error_name
+from kstore.errors import KstoreError, OffsetOutOfRangeError
+from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
+
+VERSIONS = range(4, 12)
+MAX_BYTES = 2 * 1024 * 1024
+MIN_PARTITION_BYTES = 32 * 1024
+# A compressed batch may unpack to this size.
+MAX_BATCH_BYTES = 32 * 1024 * 1024
+FAILOVER = error_codes("NOT_LEADER_OR_FOLLOWER", "LEADER_NOT_AVAILABLE", "OFFSET_NOT_AVAILABLE", "KAFKA_STORAGE_ERROR")
+
+
+class Chunk:
+    """The response for one partition. After the last record of `records`, `next_offset` is the place to continue."""
+
+    def __init__(self, key: Key, offset: int, result: "FetchResponse.PartitionData") -> None:
+        self.key = key
+        self.next_offset = offset
+        self.is_out_of_range = result.error_code == OffsetOutOfRangeError.code
+        self.end_offset = result.last_stable_offset
+        self._data = result.records or b""
+        # The latest first, because they are taken from the end.
+        self._aborted = sorted(
+            ((each.first_offset, each.producer_id) for each in result.aborted_transactions or ()), reverse=True
+        )
+
+    def records(self) -> Iterator[Record]:
+        """Skips markers and aborted transactions, as CompletedFetch.java does. Raises CommandError."""
+        aborted_producers: set[int] = set()
+        try:
+            for batch in iter_batches(self._data, allow_partial_tail=True):
+                batch.ensure_valid()
+                while self._aborted and self._aborted[-1][0] <= batch.last_offset:
+                    aborted_producers.add(self._aborted.pop()[1])
+                if batch.is_control:
+                    if (marker := batch.control_record()) is not None and marker[0] == ABORT_MARKER:
+                        aborted_producers.discard(batch.producer_id)
+                elif not (batch.is_transactional and batch.producer_id in aborted_producers):
+                    for record in batch.records(MAX_BATCH_BYTES):
+                        if record.offset >= self.next_offset:
+                            self.next_offset = record.offset
+                            yield record
+                            self.next_offset = record.offset + 1
+                self.next_offset = max(self.next_offset, batch.next_offset)
+        except KstoreError as error:
+            raise CommandError(f"{self.key[0]}-{self.key[1]} at offset {self.next_offset}: {error}") from None
+
+
+def fetch(survey: Survey, offsets: Mapping[Key, int], *, wait_ms: int = 0, max_bytes: int = MAX_BYTES) -> list[Chunk]:
+    """Leaves out partitions whose leader does not serve them at the moment. Raises CommandError."""
+    partition_bytes = max(MIN_PARTITION_BYTES, max_bytes // max(1, len(offsets)))
+
+    def request_for(topics: ByTopic) -> FetchRequest:
+        part = partial(FetchRequest.FetchPartition, partition_max_bytes=partition_bytes)
+        asked = [
+            FetchRequest.FetchTopic(
+                topic=name, partitions=[part(partition=each, fetch_offset=offsets[name, each]) for each in numbers]
+            )
+            for name, numbers in topics.items()
+        ]
+        return FetchRequest(
+            max_wait_ms=wait_ms, min_bytes=1, max_bytes=max_bytes, isolation_level=READ_COMMITTED, topics=asked
+        )
+
+    chunks = []
+    for response in survey.ask_leaders(offsets, request_for, VERSIONS):
+        for topic in response.responses:
+            for result in topic.partitions:
+                key = (topic.topic, result.partition_index)
+                if result.error_code in (0, OffsetOutOfRangeError.code):
+                    chunks.append(Chunk(key, offsets[key], result))
+                elif result.error_code not in FAILOVER:
+                    raise CommandError(f"{key[0]}-{key[1]} cannot be read: {error_name(result.error_code)}")
+    return chunks
+
+
+def start_offsets(survey: Survey, bounds: dict[Key, Bounds], requested: RequestedOffset) -> dict[Key, int]:
+    """As `resolve`, but -N counts records and not offsets. Raises CommandError."""
+    if not requested.counts_from_end:
+        return resolve(survey, bounds, requested)
+    logs = {key: range(each.first_offset, each.end_offset) for key, each in bounds.items()}
+    return offsets_of_last(-requested.number, logs, partial(_record_offsets, survey))
+
+
+def _record_offsets(survey: Survey, ranges: dict[Key, range]) -> "dict[Key, array[int]]":
+    found = {key: array("q") for key in ranges}
+    positions = {key: each.start for key, each in ranges.items()}
+    while positions:
+        before = dict(positions)
+        for chunk in fetch(survey, before):
+            wanted = ranges[chunk.key]
+            for record in chunk.records():
+                if record.offset >= wanted.stop:
+                    break
+                found[chunk.key].append(record.offset)
+            positions[chunk.key] = chunk.next_offset
+            if chunk.is_out_of_range or chunk.next_offset >= min(wanted.stop, chunk.end_offset):
+                del positions[chunk.key]
+        if positions == before:
+            raise CommandError("no leader sends the records of {}-{}".format(*min(positions)))
+    return found

@@ -1,0 +1,163 @@
+"""The requests of the page, with kstore and with Kafka, and the requests that the console refuses."""
+
+from collections.abc import Iterator
+
+import pytest
+from confluent_kafka import Producer
+
+from kstore.cli.console import browsing, writes
+from kstore.cli.errors import CommandError
+from kstore.cli.figures.monitor import Monitor
+from kstore.cli.figures.pool import Pool
+from tests.cli.run import commit
+from tests.judge.browser import Console, running_console
+from tests.judge.java import free_port, wait_until
+
+
+@pytest.fixture
+def pool(bootstrap: str) -> Iterator[Pool]:
+    yield (opened := Pool(bootstrap, 30))
+    opened.close()
+
+
+def read_all(pool: Pool, limit: int = 100, **query: object) -> list[dict]:
+    """As the page does."""
+    ranges, records = browsing.locate(pool, query)["ranges"], []
+    positions, ends = ({each[0]: each[index] for each in ranges} for index in (1, 2))
+    while left := [[number, offset] for number, offset in positions.items() if offset < ends[number]]:
+        found = browsing.step(pool, query | {"positions": left, "limit": limit})
+        positions |= dict(found["positions"])
+        records += found["records"]
+    return records
+
+
+def values(records: list[dict]) -> list[str]:
+    return [each["value"]["text"] for each in records]
+
+
+def test_only_committed_records_are_read_and_the_open_transaction_is_named(kstore, pool, bootstrap, topic):
+    kstore("topics", "create", topic, "-p", 2, "-b", bootstrap)
+    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": topic, "compression.type": "zstd"})
+    producer.init_transactions(60)
+    for number in range(5):
+        producer.begin_transaction()
+        for partition in (0, 1):
+            timestamp = 1_700_000_000_000 + 1000 * number + partition
+            headers = {"City": "Straße"} if number == 2 else {}
+            producer.produce(topic, f"{number}{partition}", partition=partition, timestamp=timestamp, headers=headers)
+        producer.flush(30)
+        if number < 4:
+            (producer.abort_transaction if number == 1 else producer.commit_transaction)(30)
+    committed = ["00", "01", "20", "21", "30", "31"]
+    for limit in (1, 100):
+        assert values(read_all(pool, limit, topic=topic, **{"from": "beginning"})) == committed
+    assert values(read_all(pool, topic=topic, partition=1, **{"from": "-3"})) == ["01", "21", "31"]
+    assert values(read_all(pool, topic=topic, **{"from": "2023-11-14 22:13:20.001"})) == committed[1:]
+    assert values(read_all(pool, topic=topic, search="city=STRASSE", **{"from": "0"})) == ["20", "21"]
+    (monitor := Monitor(pool)).refresh()
+    held = [each for each in monitor.figures.transactions if each["topic"] == topic]
+    assert [(each["transactional_id"], each["first_offset"], each["held_back"]) for each in held] == [(topic, 8, 1)] * 2
+    producer.abort_transaction(30)
+
+
+def test_changes_show_in_the_figures(pool, bootstrap, topic):
+    def look():
+        monitor.refresh()
+        return monitor.figures
+
+    monitor = Monitor(pool)
+    writes.create(pool, {"topic": topic, "partitions": 2, "configs": "retention.ms = 7d"}).carry_out()
+    wait_until(lambda: look().topics.get(topic, {}).get("records") == 0, timeout=30, what="the topic has leaders")
+    commit(bootstrap, topic, topic, {0: 0})
+    assert look().group_rows[topic]["lag"] == 0
+    for _ in range(3):
+        writes.produce(pool, {"topic": topic, "partition": 1, "value": "v"}).carry_out()
+    found = look()
+    assert (found.topics[topic]["records"], found.topics[topic]["size"], found.status.exit_status) == (3, 207, 0)
+    assert (found.group_rows[topic]["lag"], found.group_rows[topic]["uncommitted"]) == (3, 1)
+    assert found.topics[topic]["rate"] > 0
+    assert found.group_rows[topic]["trend"] > 0
+    assert monitor.history(("group", topic))[1][-2:] == [0, 3]
+    writes.reset(pool, {"group": topic, "topic": topic, "to": "-1"}).carry_out()
+    assert look().groups[topic].committed == {(topic, 0): 0, (topic, 1): 2}
+    writes.empty(pool, {"topic": topic}).carry_out()
+    found = look()
+    assert (found.topics[topic]["records"], found.group_rows[topic]["lag"], found.notices) == (0, 0, [])
+    assert browsing.step(pool, {"topic": topic, "positions": [[1, 0]]})["positions"] == [[1, 3]]
+    with pytest.raises(CommandError, match="already"):
+        writes.create(pool, {"topic": topic}).carry_out()
+
+
+def test_a_silent_broker_costs_only_its_own_figures(kstore_cluster):
+    kstore_cluster.create_topic("orders", partitions=3)
+    kstore_cluster.faults.no_answer(broker=3, times=None)
+    (monitor := Monitor(Pool(kstore_cluster.bootstrap_servers, 1))).refresh()
+    assert [row["alive"] for row in monitor.figures.status.brokers] == [True, True, False]
+    assert "broker 3 is in the cluster, but sends no figures" in monitor.figures.notices[0]
+    assert (len(monitor.figures.bounds), monitor.figures.topics["orders"]["records"]) == (2, None)
+
+
+@pytest.fixture(scope="module")
+def console(kstore_server) -> Iterator[Console]:
+    with running_console(kstore_server.bootstrap) as started:
+        yield started
+
+
+@pytest.mark.parametrize(
+    ("headers", "status"),
+    [
+        ({"Host": "localhost:1234", "Origin": "http://localhost:1234"}, 200),
+        ({"Host": "[::1]:1234"}, 200),
+        ({"Host": "other.example"}, 403),
+        ({"Host": "127.0.0.1.other.example"}, 403),
+        ({"Host": "10.1.2.3"}, 403),
+        ({"Host": "["}, 403),
+        ({"Origin": "http://other.example"}, 403),
+        ({"Origin": "http://127.0.0.1:1"}, 403),
+        ({"Origin": "null"}, 403),
+    ],
+)
+def test_foreign_hosts_and_origins_are_refused(console, headers, status):
+    assert console.request("pages/overview", **headers)[0] == status
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "status", "message"),
+    [
+        ("write", {"action": "create", "topic": "t", "confirmed": True}, 403, "start it with --write"),
+        ("locate", [], 400, "must be a JSON object"),
+        ("locate", {"topic": 5}, 400, "topic must be text, not 5"),
+        ("locate", {"topic": "\ud800"}, 400, "not JSON in UTF-8"),
+        ("locate", {"topic": "missing", "from": "0"}, 409, "there is no such topic"),
+        ("records", {"topic": "t", "positions": [[0, -1]]}, 400, "positions must be a list"),
+        ("pages/other", None, 404, "no such page"),
+    ],
+)
+def test_bad_requests_get_a_clear_error(console, path, body, status, message):
+    found_status, content = console.request(path, body)
+    assert found_status == status
+    assert message in content["error"]
+
+
+def test_a_form_of_another_page_is_refused(console):
+    assert console.request("locate", {"topic": "t"}, **{"Content-Type": "text/plain"})[0] == 400
+
+
+def test_another_address_needs_the_printed_token_and_a_missing_broker_is_named():
+    with running_console(f"127.0.0.1:{free_port()}", "--listen", "0.0.0.0:0") as console:
+        login = {"Authorization": f"Bearer {console.url.partition('#token=')[2]}"}
+        assert console.request("pages/overview")[0] == 401
+        assert console.request("pages/overview", Authorization="Bearer é")[0] == 401
+        assert console.request("pages/overview", Host="other.example", **login)[0] == 403
+        wait_until(
+            lambda: "no broker answers at" in str(console.request("pages/overview", Host="10.1.2.3", **login)[1]),
+            timeout=60,
+            what="the error",
+        )
+
+
+def test_a_port_in_use_and_a_short_token_give_one_line(kstore, console, monkeypatch):
+    ran = kstore("console", "--listen", console.port)
+    assert (ran.status, ran.err) == (1, f"kstore: --listen 127.0.0.1:{console.port}: Address already in use\n")
+    monkeypatch.setenv("KSTORE_CONSOLE_TOKEN", "short")
+    assert "at least 16" in kstore("console").err
