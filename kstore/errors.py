@@ -332,10 +332,6 @@ class OutOfOrderSequenceError(KafkaError):
     code = 45
 
 
-class DuplicateSequenceError(KafkaError):
-    code = 46
-
-
 class InvalidProducerEpochError(KafkaError):
     code = 47
 
@@ -394,10 +390,6 @@ class SaslAuthenticationError(KafkaError):
     """A failed login. The message never contains a password or a token."""
 
     code = 58
-
-
-class UnknownProducerIdError(KafkaError):
-    code = 59
 
 
 class ReassignmentInProgressError(KafkaError):
@@ -504,10 +496,6 @@ class UnstableOffsetCommitError(RetriableError):
     """The commit of this offset is in an open transaction (KIP-447)."""
 
     code = 88
-
-
-class ThrottlingQuotaExceededError(RetriableError):
-    code = 89
 
 
 class ProducerFencedError(KafkaError):

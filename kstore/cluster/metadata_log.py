@@ -30,13 +30,13 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.disk_space import SMALL_LOAN_BYTES
 from kstore.log.storage.log_dir import LogDir
-from kstore.model import TopicPartition
+from kstore.model import METADATA_TOPIC, TopicPartition
 from kstore.protocol.messages.metadata_records import AbortTransactionRecord, PartitionRecord, encode_record
 from kstore.protocol.schema import Message
 
 logger = logging.getLogger(__name__)
 
-METADATA_PARTITION = TopicPartition("__cluster_metadata", 0)
+METADATA_PARTITION = TopicPartition(METADATA_TOPIC, 0)
 METADATA_TOPIC_ID = bytes(15) + b"\x01"  # Uuid.METADATA_TOPIC_ID
 
 # Kafka's metadata.log.segment.bytes and metadata.log.max.record.bytes.between.snapshots.

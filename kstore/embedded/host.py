@@ -1,4 +1,4 @@
-"""Hosts own partitions: `LocalHost` for a log or a store, `BrokerHost` (in `broker`) for an event loop.
+"""Hosts own partitions: `LocalHost` for a log or a store, `BrokerHost` for an event loop.
 
 A partition has no lock of its own. The host lets one thread at a time use it. An fsync and reads from the disk run
 without the lock, so that other threads can read and append meanwhile.

@@ -8,9 +8,9 @@ throttled, because they would fall out of the ISR.
 
 from collections import deque
 
-from kstore.model import TopicPartition
+from kstore.model import LONG_MAX, TopicPartition
 
-UNLIMITED = 2**63 - 1
+UNLIMITED = LONG_MAX
 ALL_REPLICAS = "*"
 
 # replication.quota.window.num, replication.quota.window.size.seconds

@@ -42,7 +42,7 @@ class LazyThreads(Executor):
         else:
             work()
 
-    def submit(self, do: Callable[..., Any], /, *arguments: Any, **options: Any) -> Future[Any]:
+    def submit(self, do: Callable[..., object], /, *arguments: object, **options: object) -> Future[Any]:
         future: Future[Any] = Future()
         if self._end_threads.alive:
             self.start(partial(self._run, future, partial(do, *arguments, **options)))
@@ -64,7 +64,7 @@ class LazyThreads(Executor):
                 self._has_warned = True
                 logger.warning("cannot start a %s thread, so requests may be slower: %s", self._name, error)
 
-    def _run(self, future: Future[Any], do: Callable[[], Any]) -> None:
+    def _run(self, future: Future[Any], do: Callable[[], object]) -> None:
         if not self._end_threads.alive:
             future.cancel()
         if future.set_running_or_notify_cancel():

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from kstore._native.network.connection import Request
 from kstore.cluster.image import ClusterImage
-from kstore.embedded.broker import BrokerHost
+from kstore.embedded.broker_host import BrokerHost
 from kstore.embedded.memory_directory import memory_directory, remove_with
 from kstore.embedded.store import config_of
 from kstore.errors import ClosedError, ConfigError

@@ -241,7 +241,7 @@ def test_calls_that_began_before_the_broker_was_closed_end_as_they_would(
 
 
 def test_hanging_call_raises_closed_error_after_broker_close(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("kstore.embedded.broker.CALLS_END_S", 0.05)
+    monkeypatch.setattr("kstore.embedded.broker_host.CALLS_END_S", 0.05)
     broker = kstore.Broker()
     told: list[BaseException] = []
 

@@ -390,7 +390,7 @@ class MemoryOffsetIndex(MemoryIndex):
         return self._entries[n] if n < len(self._entries) else None
 
     def sanity_check(self, log_size: int | None = None, *, wait: bool = True) -> None:
-        """It cannot be damaged."""
+        """Does nothing, because an index in memory cannot be damaged."""
 
 
 class MemoryTimeIndex(MemoryIndex):
@@ -415,4 +415,4 @@ class MemoryTimeIndex(MemoryIndex):
         return self._floor(target) or (-1, self.base_offset)
 
     def sanity_check(self, *, wait: bool = True) -> None:
-        """It cannot be damaged."""
+        """Does nothing, because an index in memory cannot be damaged."""

@@ -218,7 +218,7 @@ def check_log(log: PartitionLog, damage: Damage, hit: Batch) -> None:
     if original.clean or hit.next_offset <= original.recovery_point:
         if damage.kind == FLIP and not damage.is_untold:
             assert len(seen.refused) <= HIDDEN
-        # Only the end of the log may be cut off, because appends must not follow garbage. It is kept in a file.
+        # Only the end of the log may be cut off, because appends must not follow garbage. A file keeps the cut bytes.
         if seen.gone and not damage.is_at_boundary:
             assert any(damage.data[hit.position :].endswith(data) for data in kept(log))
         if seen.gone and original.clean:

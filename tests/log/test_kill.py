@@ -114,4 +114,4 @@ def test_acknowledged_records_survive_kill_9(tmp_path: Path) -> None:
             directory = tmp_path / str(number)
         kill_one(directory, number, chance, acknowledged)
         check_all(directory, acknowledged)
-    assert total + len(acknowledged) > ROUNDS  # the victims did work
+    assert total + len(acknowledged) > ROUNDS  # the killed processes had appended records

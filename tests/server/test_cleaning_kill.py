@@ -15,7 +15,7 @@ KEYS = 40
 QUICK = {
     "log.cleaner.backoff.ms": "5",
     "log.cleaner.min.cleanable.ratio": "0",
-    "log.flush.offset.checkpoint.interval.ms": "200",  # only what is on the disk is compacted
+    "log.flush.offset.checkpoint.interval.ms": "200",  # only flushed segments are compacted
     "log.segment.bytes": "20000",
     "log.index.interval.bytes": "500",
     "log.segment.delete.delay.ms": "0",

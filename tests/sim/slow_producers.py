@@ -46,7 +46,7 @@ class SlowTransactionalProducer(TransactionalProducer):
     def __init__(self, world: "World", transactional_id: str) -> None:
         super().__init__(world, transactional_id, 0, transactions=1)
         self._timeout_ms = 20_000
-        self._late_share = 0.0  # a window goes over one connection, which keeps its order
+        self._late_share = 0.0  # no request is delayed: batches in flight share one connection
 
     async def _write(self, transaction: Transaction, keys: list[TopicPartition], gives_up_at_s: float) -> None:
         await self.leader_of(keys[0])

@@ -343,7 +343,7 @@ class TransactionalProducer(Client):
         book.check_offset(self.name, self.transactional_id, found, acknowledged)
 
     async def _ask_coordinator(self, kind: int, request: Any, version: int) -> Reply:
-        """Repeats the request until the coordinator has decided."""
+        """Repeats the request while the coordinator has moved, is busy or is silent."""
         is_repeated = False
         while True:
             host = await self._coordinator(kind)

@@ -23,7 +23,7 @@ from kstore.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from kstore.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
 from tests.sim.invariants import History, Violation
 
-# The only partition with offsets.
+# The simulated `__consumer_offsets` has only this partition.
 GROUPS_PARTITION = TopicPartition(GROUPS_TOPIC, 0)
 
 # Transactional id, number of the producer with that id, number of the transaction.

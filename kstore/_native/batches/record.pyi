@@ -35,7 +35,7 @@ class Record:
     def datetime(self) -> dt.datetime | None:
         """The timestamp in UTC. None if the record has none."""
 
-    def json(self, **options: Any) -> Any:
+    def json(self, **options: object) -> Any:
         """The value, decoded by `json.loads` with these options. None for a null value. Raises JSONDecodeError."""
 
     @property

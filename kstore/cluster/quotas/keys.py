@@ -5,6 +5,7 @@ from math import inf
 
 from kstore.cluster.quotas.entity import ABSENT, Entity
 from kstore.errors import InvalidRequestError
+from kstore.model import LONG_MAX
 
 PRODUCER_BYTE_RATE = "producer_byte_rate"
 CONSUMER_BYTE_RATE = "consumer_byte_rate"
@@ -13,7 +14,7 @@ CLIENT_KEYS = (*BYTE_RATES, "request_percentage", "controller_mutation_rate")
 IP_KEYS = ("connection_creation_rate",)
 
 # The keys whose values are whole numbers -> the largest value.
-LARGEST = dict.fromkeys(BYTE_RATES, 2**63 - 1) | dict.fromkeys(IP_KEYS, 2**31 - 1)
+LARGEST = dict.fromkeys(BYTE_RATES, LONG_MAX) | dict.fromkeys(IP_KEYS, 2**31 - 1)
 # A value is a float on the wire, so it may be this far above a whole number.
 EPSILON = 1e-6
 

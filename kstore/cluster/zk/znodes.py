@@ -11,7 +11,7 @@ from kstore.cluster.image import PROTOCOL_IDS, BrokerEndpoint, BrokerImage, Part
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.cluster.zk.security import is_sensitive
 from kstore.errors import CorruptMetadataError, InvalidTopicError
-from kstore.model import NO_LEADER, JsonObject, TopicPartition, uuid_from_text, uuid_to_text
+from kstore.model import LONG_MAX, NO_LEADER, JsonObject, TopicPartition, uuid_from_text, uuid_to_text
 
 BROKER_IDS = "/brokers/ids"
 TOPICS = "/brokers/topics"
@@ -26,6 +26,8 @@ REASSIGN_PARTITIONS = "/admin/reassign_partitions"
 PREFERRED_ELECTION = "/admin/preferred_replica_election"
 ISR_CHANGES = "/isr_change_notification"
 LOG_DIR_EVENTS = "/log_dir_event_notification"
+LOG_DIR_EVENT_PREFIX = f"{LOG_DIR_EVENTS}/log_dir_event_"
+LOG_DIR_FAILURE = 1
 PRODUCER_IDS = "/latest_producer_id_block"
 BROKER_SEQUENCE_ID = "/brokers/seqid"
 CHANGE_PREFIX = "/config/changes/config_change_"
@@ -56,7 +58,7 @@ INCARNATION = "kstore_incarnation"
 ISR_INCARNATIONS = "kstore_isr_incarnations"
 LOCK_IDS = "kstore_locks"
 
-INT32_MAX, INT64_MAX = 2**31 - 1, 2**63 - 1
+INT32_MAX = 2**31 - 1
 MAX_PORT = 2**16 - 1
 # The producer ids must not run out: there is room for one more block behind the last one.
 MAX_PRODUCER_ID_BLOCK = 1 << 20
@@ -259,7 +261,7 @@ def producer_ids_json(broker_id: int, start: int, end: int) -> bytes:
 
 def parse_producer_ids_end(data: bytes) -> int:
     try:
-        return _number(int(parse(PRODUCER_IDS, data)["block_end"]), high=INT64_MAX - MAX_PRODUCER_ID_BLOCK)
+        return _number(int(parse(PRODUCER_IDS, data)["block_end"]), high=LONG_MAX - MAX_PRODUCER_ID_BLOCK)
     except (KeyError, TypeError, ValueError, OverflowError):
         raise CorruptMetadataError(f"znode {PRODUCER_IDS} holds no block: {data[:64]!r}") from None
 
@@ -435,3 +437,12 @@ def parse_config_change(path: str, data: bytes) -> str:
     if not isinstance(found, str):
         raise CorruptMetadataError(f"znode {path} names no entity: {data[:64]!r}")
     return found
+
+
+def log_dir_event_json(broker_id: int) -> bytes:
+    """Tells the controller that a log directory has failed (ZkData.LogDirEventNotificationSequenceZNode).
+
+    The controller sends that broker a LeaderAndIsr request for all its partitions. The broker responds with
+    KAFKA_STORAGE_ERROR for those in the failed directory.
+    """
+    return json.dumps({"version": 1, "broker": broker_id, "event": LOG_DIR_FAILURE}, separators=(",", ":")).encode()

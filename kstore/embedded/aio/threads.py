@@ -33,7 +33,7 @@ class Opening(Coroutine[Any, Any, Opened]):
     def __await__(self) -> Generator[Any, None, Opened]:
         return self._opening.__await__()
 
-    def send(self, value: Any) -> Any:
+    def send(self, value: object) -> Any:
         return self._opening.send(value)
 
     def throw(self, *error: Any) -> Any:

@@ -22,7 +22,7 @@ from kstore.log.producers.producer_snapshots import (
     encode_snapshot,
 )
 from kstore.log.segment.transaction_index import AbortedTxn
-from kstore.model import TopicPartition
+from kstore.model import LONG_MAX, TopicPartition
 
 logger = logging.getLogger(__name__)
 
@@ -214,7 +214,7 @@ class ProducerState(ProducerStateCore):
         self._clear()
         self._load_latest_snapshot(log_start_offset, now_ms, offset)
 
-    def _load_latest_snapshot(self, log_start_offset: int, now_ms: int, limit: int = 2**63 - 1) -> None:
+    def _load_latest_snapshot(self, log_start_offset: int, now_ms: int, limit: int = LONG_MAX) -> None:
         while True:
             index = bisect_right(self.snapshots.offsets, limit)
             if not index or self.snapshots.offsets[index - 1] <= log_start_offset:

@@ -11,14 +11,13 @@ from collections.abc import Collection
 from kstore._native.network.connection import Request
 from kstore.errors import KafkaStorageError
 from kstore.log.storage.log_dir import LogDir
-from kstore.model import TopicPartition
+from kstore.model import LONG_MAX, TopicPartition
 from kstore.protocol.messages.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
 from kstore.server.access.actions import DESCRIBE_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, respond_later
 
 VOLUME_FROM = 4
-MAX_INT64 = 2**63 - 1
 
 
 def handle(context: Context, request: Request) -> object:
@@ -93,4 +92,4 @@ def volume_of(path: str) -> tuple[int, int] | None:
     except OSError:
         return None
     total, usable = volume.f_blocks * volume.f_frsize, volume.f_bavail * volume.f_frsize
-    return min(total, MAX_INT64), min(usable, MAX_INT64)
+    return min(total, LONG_MAX), min(usable, LONG_MAX)

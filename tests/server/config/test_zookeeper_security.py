@@ -131,7 +131,7 @@ def test_unsupported_system_property_is_refused_by_name(
         ("zookeeper.ssl.enabled.protocols=TLSv1.1", "kstore offers TLSv1.2 and TLSv1.3"),
         ("zookeeper.ssl.cipher.suites=TLS_AES_128_GCM_SHA256", "those that Python's ssl module does"),
         ("zookeeper.ssl.endpoint.identification.algorithm=LDAPS", "'LDAPS' is neither HTTPS nor empty"),
-        ("zookeeper.set.acl=true", "znodes can belong only to somebody"),
+        ("zookeeper.set.acl=true", "znodes with ACLs need an owner"),
         ("zookeeper.metadata.migration.enable=true", "kstore does not do this yet"),
     ],
 )

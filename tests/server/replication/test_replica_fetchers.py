@@ -54,7 +54,7 @@ def test_partitions_that_a_fetcher_gave_up_can_be_removed() -> None:
     fetchers.add(keys[0], 2)
     assert list(fetchers._tasks) == [FetcherKey(2, 0)]
     fetchers.stop()
-    fetchers.add(keys[1], 2)  # the controller's last request
+    fetchers.add(keys[1], 2)  # a late request of the controller starts no fetcher
     assert list(fetchers._tasks) == []
 
 

@@ -12,9 +12,9 @@ from kstore.client.broker_client import BrokerClient
 from kstore.cluster.image import BROKER_RESOURCE, BrokerEndpoint, BrokerImage, ClusterImage
 from kstore.cluster.zk.admin_znodes import AdminZnodes
 from kstore.cluster.zk.configs import ConfigStore
-from kstore.cluster.zk.log_dir_events import EVENT_PREFIX, log_dir_event_json
 from kstore.cluster.zk.session import CONNECTED, LOST, SUSPENDED, Session
 from kstore.cluster.zk.store import ClusterStore
+from kstore.cluster.zk.znodes import LOG_DIR_EVENT_PREFIX, log_dir_event_json
 from kstore.error_names import error_name
 from kstore.errors import (
     NONE,
@@ -375,7 +375,9 @@ class ClusterMember:
         async def notify() -> None:
             while not self.is_stopping:
                 try:
-                    await self.session.create(EVENT_PREFIX, log_dir_event_json(self._context.node_id), sequential=True)
+                    await self.session.create(
+                        LOG_DIR_EVENT_PREFIX, log_dir_event_json(self._context.node_id), sequential=True
+                    )
                 except SessionLostError as error:
                     log.warning("log directory failure not reported to the controller yet: %s", error)
                     await sleep(REGISTER_RETRY_S)

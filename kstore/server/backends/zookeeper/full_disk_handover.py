@@ -17,10 +17,9 @@ from collections.abc import Callable, Collection, Iterable
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import PartitionImage
-from kstore.cluster.zk.log_dir_events import EVENT_PREFIX, log_dir_event_json
 from kstore.cluster.zk.session import Session
 from kstore.cluster.zk.turns import Turns
-from kstore.cluster.zk.znodes import HANDOVER
+from kstore.cluster.zk.znodes import HANDOVER, LOG_DIR_EVENT_PREFIX, log_dir_event_json
 from kstore.errors import NONE, CorruptMetadataError, KafkaStorageError, SessionLostError, StaleControllerEpochError
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest
@@ -173,7 +172,7 @@ class FullDiskHandover:
             self._has_turn = False
 
     async def _notify_controller(self) -> None:
-        await self._session.create(EVENT_PREFIX, log_dir_event_json(self._context.node_id), sequential=True)
+        await self._session.create(LOG_DIR_EVENT_PREFIX, log_dir_event_json(self._context.node_id), sequential=True)
 
     async def _wait_while(self, is_pending: Callable[[], bool]) -> None:
         loop = self._context.loop

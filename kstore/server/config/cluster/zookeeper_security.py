@@ -91,7 +91,7 @@ def zookeeper_security(
     if set_acl and login is None and (tls is None or tls.keystore is None):
         fault(
             "zookeeper.set.acl",
-            "znodes can belong only to somebody: give a JAAS file with a Client section in KAFKA_OPTS, or"
+            "znodes with ACLs need an owner: give a JAAS file with a Client section in KAFKA_OPTS, or"
             " zookeeper.ssl.keystore.location",
         )
     return Security(tls, login, set_acl)
