@@ -56,10 +56,11 @@ run: build ## starts a broker: PORT=n DATA=dir
 	@$(BIN)/kstore-server --data-dir $(DATA) --port $(PORT)
 
 # tests/setup/prepare.py installs what is missing. KSTORE_CACHE names a cache of Kafka's jars to share between clones.
-# Three workers keep two cores busy, because many tests wait for other processes.
+# Three workers keep two cores busy, because many tests wait for other processes. The faulthandler ends a worker that hangs
+# within a client library, where pytest-timeout cannot interrupt it.
 test: $(VENV)/.test ## all tests but the slow ones
 	@$(PYTHON) tests/setup/prepare.py packages jars
-	$(BIN)/pytest -n 3 --dist worksteal -m "not slow"
+	$(BIN)/pytest -n 3 --dist worksteal -m "not slow" -o faulthandler_timeout=360 -o faulthandler_exit_on_timeout=true
 
 test-slow: $(VENV)/.test ## the tests that `make test` leaves out, except those of `make wheel-test`
 	@$(PYTHON) tests/setup/prepare.py packages jars

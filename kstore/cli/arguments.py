@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any, NoReturn
 
 from kstore.cli.errors import UsageError
+from kstore.model import LONG_MAX
 
 Run = Callable[[argparse.Namespace], int]
 # The type of add_subparsers(), for which argparse has no public name.
@@ -72,7 +73,7 @@ def add_topic(parser: argparse.ArgumentParser, *, nargs: str | None = None) -> N
     argument.completer = complete_topics  # type: ignore[attr-defined]
 
 
-def integer(least: int, most: int = 2**63 - 1) -> Callable[[str], int]:
+def integer(least: int, most: int = LONG_MAX) -> Callable[[str], int]:
     """An argument type for numbers from `least` to `most`."""
 
     def parse(text: str) -> int:

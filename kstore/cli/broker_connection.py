@@ -29,10 +29,11 @@ class Address(NamedTuple):
 
 
 def parse_address(text: str) -> Address:
-    """Parses `host`, `host:port` or `[::1]:port`. Raises UsageError."""
-    host, colon, port = text.strip().rpartition(":")
+    """Parses `host`, `host:port` or `[::1]:port`, also after `PLAINTEXT://`. Raises UsageError."""
+    text = text.strip().rpartition("://")[2]
+    host, colon, port = text.rpartition(":")
     if not colon or text.endswith("]"):
-        host, port = text.strip(), str(DEFAULT_PORT)
+        host, port = text, str(DEFAULT_PORT)
     host = host.strip("[]")
     if not host or not port.isdecimal() or not 0 < int(port) < 65536:
         raise UsageError(f"--bootstrap-server: {text!r} is not HOST:PORT")

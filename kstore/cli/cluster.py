@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, NoReturn
 from kstore.cli.access.close_zookeeper import add_close_zookeeper
 from kstore.cli.after_restore import add_after_restore
 from kstore.cli.arguments import Commands, add_command, add_group, add_json
-from kstore.cli.broker_epochs import broker_epochs
 from kstore.cli.connection import Connection, add_connection
 from kstore.cli.errors import CommandError, UsageError
 from kstore.cli.figures.health import Status, as_json, partitions_of, status_of, summary, with_quorum
@@ -100,8 +99,7 @@ def run_status(options: argparse.Namespace) -> int:
     admin = connection.admin()
     deadline = time.monotonic() + options.wait
     while True:
-        status = read_status(connection, admin)
-        status = with_quorum(status, quorum_of(status, options))
+        status = with_quorum(read_status(connection, admin), quorum_of(options))
         if status.exit_status == 0 or time.monotonic() >= deadline:
             break
         time.sleep(POLL_S)
@@ -116,17 +114,24 @@ def run_status(options: argparse.Namespace) -> int:
     return status.exit_status
 
 
-def quorum_of(status: Status, options: argparse.Namespace) -> "Quorum | None":
-    from kstore.cli.broker_connection import parse_address
+def quorum_of(options: argparse.Namespace) -> "Quorum | None":
     from kstore.cli.figures.pool import Pool
     from kstore.cli.figures.quorum import read_quorum
 
-    address = next((row["address"] for row in status.brokers if row["alive"]), None)
     try:
         with closing(Pool.from_options(options)) as pool:
-            return None if address is None else read_quorum(pool, parse_address(address))
+            return read_quorum(pool)
     except CommandError:
         return None  # -X may have settings that only librdkafka can use
+
+
+def broker_epochs(connect: str, timeout: float) -> dict[int, int]:
+    """Only ZooKeeper has them, because no response to a client contains them. Raises CommandError."""
+    from kstore.cli.zookeeper import in_session
+    from kstore.cluster.zk.store import ClusterStore
+
+    brokers = in_session(lambda session: ClusterStore(session).brokers(), connect, timeout)
+    return {broker.id: broker.epoch for broker in brokers.values()}
 
 
 def read_status(connection: Connection, admin: "AdminClient") -> Status:

@@ -1,4 +1,4 @@
-"""Sends requests that librdkafka does not support, such as elections and reassignments, over a blocking socket."""
+"""Sends requests of administrators over a blocking socket, so that their commands need no librdkafka."""
 
 import argparse
 import time
@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Protocol, Self
 
+from kstore import errors
 from kstore.cli.broker_connection import Address, BrokerConnection, parse_addresses
 from kstore.cli.connection import NO_SUCH_TOPIC, bootstrap_of, client_properties, no_broker_text, security_hint
 from kstore.cli.errors import CommandError
@@ -17,24 +18,24 @@ if TYPE_CHECKING:
     from kstore.security.client_security import ClientSecurity
 
 METADATA_VERSION = 9
-UNKNOWN_TOPIC = 3
-NOT_CONTROLLER = 41
+UNKNOWN_TOPIC = errors.UnknownTopicOrPartitionError.code
+NOT_CONTROLLER = errors.NotControllerError.code
 RETRY_S = 0.1
 
 # Messages for error codes without one in the response (Errors.java).
 REASONS = {
     UNKNOWN_TOPIC: "there is no such partition",
-    7: "no result within --timeout; the change may still happen",
-    17: "invalid topic name",
-    29: "not authorized",
-    31: "not authorized",
-    39: "invalid replica assignment",
+    errors.RequestTimedOutError.code: "no result within --timeout; the change may still happen",
+    errors.InvalidTopicError.code: "invalid topic name",
+    errors.TopicAuthorizationError.code: "not authorized",
+    errors.ClusterAuthorizationError.code: "not authorized",
+    errors.InvalidReplicaAssignmentError.code: "invalid replica assignment",
     NOT_CONTROLLER: "the broker is not the controller",
-    60: "a reassignment is in progress",
-    80: "its preferred replica is not live or not in sync",
-    83: "no live replica may become the leader",
-    84: "no election is needed",
-    85: "no reassignment is in progress",
+    errors.ReassignmentInProgressError.code: "a reassignment is in progress",
+    errors.PreferredLeaderNotAvailableError.code: "its preferred replica is not live or not in sync",
+    errors.EligibleLeadersNotAvailableError.code: "no live replica may become the leader",
+    errors.ElectionNotNeededError.code: "no election is needed",
+    errors.NoReassignmentInProgressError.code: "no reassignment is in progress",
 }
 
 

@@ -160,6 +160,10 @@ def client_properties(options: argparse.Namespace, *, is_for_librdkafka: bool) -
 
 
 def bootstrap_of(options: argparse.Namespace) -> str:
+    """-X wins, as it does within librdkafka."""
+    own = key_values(getattr(options, "client_options", []), "-X")
+    if named := own.get("metadata.broker.list") or own.get("bootstrap.servers"):
+        return named
     if isinstance(options.bootstrap_server, DefaultAddress):
         properties = client_properties(options, is_for_librdkafka=False)
         if properties is not None and properties.bootstrap:

@@ -5,17 +5,25 @@ import re
 import sys
 import time
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from itertools import chain
 from typing import TYPE_CHECKING
 
 from kstore.cli.arguments import Commands, add_command, add_json, add_topic, integer
 from kstore.cli.connection import Connection, add_connection
 from kstore.cli.errors import UsageError
-from kstore.cli.offsets import BEGINNING, RequestedOffset, chosen_partitions, offsets_at, parse_offset, start_offsets
+from kstore.cli.offsets import (
+    BEGINNING,
+    Key,
+    RequestedOffset,
+    chosen_partitions,
+    offsets_at,
+    parse_offset,
+    start_offsets,
+)
 from kstore.cli.output import timestamp_text, warn
 from kstore.cli.printers import printer
-from kstore.cli.reader import BATCH, READER_CONFIG, Key, Reader
+from kstore.cli.reader import BATCH, READER_CONFIG, Reader
 from kstore.cli.records import SECONDS
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, LONG_MAX
 
@@ -159,6 +167,8 @@ class Reading:
         self._partitions: set[Key] = set()
         self._at_end: set[Key] = set()
         self._finished: set[Key] = set()
+        # The offset and the leader epoch that a member of a group will commit.
+        self._stored: dict[Key, tuple[int, int | None]] = {}
         until: RequestedOffset | None = options.until
         self._until_ms = until.number if until is not None and until.kind == "time" else None
         self._until_offsets = {} if until is None or until.kind == "time" else self._limits(until)
@@ -167,10 +177,13 @@ class Reading:
         if until.counts_from_end:
             with closing(self._connection.consumer(READER_CONFIG)) as other:
                 return Reader(self._connection, other).offsets_of_last(-until.number, self._chosen)
-        if until.kind == "offset":
-            return dict.fromkeys(self._chosen, until.number)
         timestamp = EARLIEST_TIMESTAMP if until.kind == BEGINNING else LATEST_TIMESTAMP
-        return offsets_at(self._connection, self._consumer, self._chosen, timestamp)
+        limits = offsets_at(self._connection, self._consumer, self._chosen, timestamp)
+        if until.kind != "offset":
+            return limits
+        if until.number > (end_offset := max(limits.values())):
+            warn(f"offset {until.number} is beyond the end ({end_offset}), so reading ends there{as_time(until)}")
+        return {key: min(until.number, end) for key, end in limits.items()}
 
     def assign(self, place: RequestedOffset) -> None:
         self._partitions.update(self._chosen)
@@ -192,6 +205,7 @@ class Reading:
         gone = {(found.topic, found.partition) for found in partitions}
         self._partitions -= gone
         self._at_end -= gone
+        self._stored = {key: each for key, each in self._stored.items() if key not in gone}
 
     def run(self) -> None:
         while not self._is_done():
@@ -214,8 +228,9 @@ class Reading:
             self._on_record(key, message)
         elif self._reader.is_end(message):
             self._at_end.add(key)
-            # The end lies behind the markers of transactions, which would otherwise stay as the group's lag.
-            self._advance(key, message.offset())
+            if self._options.group and key in self._partitions:
+                self._store_end(key, message.offset())
+            self._check_until(key, message.offset())
 
     def _on_record(self, key: Key, message: "Message") -> None:
         offset, pattern = message.offset(), self._options.grep
@@ -228,11 +243,28 @@ class Reading:
             self._print(message)
             if self._left is not None:
                 self._left -= 1
-        self._advance(key, offset + 1)
+        if self._options.group:
+            self._consumer.store_offsets(message)
+            self._stored[key] = offset + 1, message.leader_epoch()
+        self._check_until(key, offset + 1)
 
-    def _advance(self, key: Key, next_offset: int) -> None:
-        if self._options.group and key in self._partitions:
-            self._consumer.store_offsets(offsets=[self._connection.kafka.TopicPartition(*key, next_offset)])
+    def _store_end(self, key: Key, end_offset: int) -> None:
+        """The end lies behind the markers of transactions, which would otherwise stay as the group's lag.
+
+        The leader epoch of the last record stays, because a later consumer finds a truncation with it (KIP-320).
+        """
+        partition = self._connection.kafka.TopicPartition
+        with suppress(self._connection.kafka.KafkaException):  # during a failover the lag stays
+            if key not in self._stored:
+                (found,) = self._consumer.committed([partition(*key)], self._connection.timeout)
+                self._stored[key] = max(0, found.offset), found.leader_epoch
+            offset, epoch = self._stored[key]
+            if end_offset > offset:
+                end = partition(*key, end_offset, leader_epoch=-1 if epoch is None else epoch)
+                self._consumer.store_offsets(offsets=[end])
+                self._stored[key] = end_offset, epoch
+
+    def _check_until(self, key: Key, next_offset: int) -> None:
         if next_offset >= self._until_offsets.get(key, LONG_MAX):
             self._finish(key)
 

@@ -6,6 +6,7 @@ import sys
 from kstore.cli.arguments import Commands, add_command, add_group, add_json, integer
 from kstore.cli.errors import FAILED, UsageError
 from kstore.cli.offsets import parse_offset
+from kstore.model import LONG_MAX
 
 KINDS = ("log", "index", "timeindex", "txnindex", "snapshot", "checkpoint", "epochs", "offsets", "properties")
 
@@ -105,7 +106,7 @@ def add_export(group: Commands) -> None:
 def offset_range(text: str) -> tuple[int, int]:
     first, colon, last = text.partition(":")
     try:
-        wanted = int(first or 0), int(last) if last else (2**63 - 1 if colon else int(first))
+        wanted = int(first or 0), int(last) if last else (LONG_MAX if colon else int(first))
     except ValueError:
         raise argparse.ArgumentTypeError(f"'{text}' is no range of offsets such as 100:120, 100: or 100") from None
     return wanted
@@ -123,7 +124,7 @@ def run_dump(options: argparse.Namespace) -> int:
     from kstore.cli.logs.dump import Dump, DumpOptions
     from kstore.cli.logs.files import find_files
 
-    first_offset, last_offset = options.offsets or (0, 2**63 - 1)
+    first_offset, last_offset = options.offsets or (0, LONG_MAX)
     dump = Dump(
         sys.stdout,
         DumpOptions(options.json, options.records, options.full, not options.raw, first_offset, last_offset),

@@ -25,6 +25,9 @@ if TYPE_CHECKING:
 
     from kstore.cli.connection import Client
 
+# A topic and the number of a partition.
+Key = tuple[str, int]
+
 BEGINNING = "beginning"
 END = "end"
 LEADER_NOT_AVAILABLE = 5
@@ -79,8 +82,8 @@ class Bounds(NamedTuple):
 
 
 def list_offsets(
-    connection: Connection, admin: "AdminClient", asked: "dict[tuple[str, int], OffsetSpec]"
-) -> "dict[tuple[str, int], ListOffsetsResultInfo]":
+    connection: Connection, admin: "AdminClient", asked: "dict[Key, OffsetSpec]"
+) -> "dict[Key, ListOffsetsResultInfo]":
     """Sends ListOffsets. Returns (topic, partition) -> result for the given OffsetSpec. Raises CommandError."""
     from concurrent.futures import wait  # it imports logging, which `--help` does not need
 
@@ -100,9 +103,7 @@ def list_offsets(
     return results
 
 
-def bounds(
-    connection: Connection, admin: "AdminClient", partitions: Iterable[tuple[str, int]]
-) -> dict[tuple[str, int], Bounds]:
+def bounds(connection: Connection, admin: "AdminClient", partitions: Iterable[Key]) -> dict[Key, Bounds]:
     """First and end offset and leader epoch of each partition."""
     spec = connection.kafka.admin.OffsetSpec
     partitions = list(partitions)
@@ -112,8 +113,8 @@ def bounds(
 
 
 def resolve(
-    connection: Connection, admin: "AdminClient", requested: RequestedOffset, partitions: Iterable[tuple[str, int]]
-) -> dict[tuple[str, int], int]:
+    connection: Connection, admin: "AdminClient", requested: RequestedOffset, partitions: Iterable[Key]
+) -> dict[Key, int]:
     """The requested offset in each partition, limited to the partition's offsets."""
     known = bounds(connection, admin, partitions)
     at_time = {}
@@ -131,13 +132,11 @@ def offset_in(bound: Bounds, requested: RequestedOffset, offset_at_time: int) ->
         return bound.end_offset
     if requested.kind == "time":
         # Without a record of that time or later, this is the end offset.
-        return offset_at_time if offset_at_time >= 0 else bound.end_offset
+        return bound.within(offset_at_time) if offset_at_time >= 0 else bound.end_offset
     return bound.within(requested.number + (bound.end_offset if requested.number < 0 else 0))
 
 
-def start_offsets(
-    connection: Connection, requested: RequestedOffset, partitions: Collection[tuple[str, int]]
-) -> dict[tuple[str, int], int]:
+def start_offsets(connection: Connection, requested: RequestedOffset, partitions: Collection[Key]) -> dict[Key, int]:
     """As `resolve`, but through a failover.
 
     A consumer asks, because librdkafka's admin client never ends a ListOffsets call whose leader is dead.
@@ -153,11 +152,11 @@ def start_offsets(
 
 
 def offsets_at(
-    connection: Connection, consumer: "Consumer", partitions: Collection[tuple[str, int]], timestamp: int
-) -> dict[tuple[str, int], int]:
+    connection: Connection, consumer: "Consumer", partitions: Collection[Key], timestamp: int
+) -> dict[Key, int]:
     """The offsets of a time, of EARLIEST_TIMESTAMP or of LATEST_TIMESTAMP, as the consumer sees them."""
 
-    def ask() -> dict[tuple[str, int], int]:
+    def ask() -> dict[Key, int]:
         asked = [connection.kafka.TopicPartition(topic, partition, timestamp) for topic, partition in partitions]
         found = consumer.offsets_for_times(asked, timeout=connection.timeout)
         for each in found:
@@ -171,7 +170,7 @@ def offsets_at(
     return connection.through_failover(consumer, ask)
 
 
-def partitions_of(connection: Connection, client: "Client", topic: str) -> list[tuple[str, int]]:
+def partitions_of(connection: Connection, client: "Client", topic: str) -> list[Key]:
     """All partitions of a topic. Raises CommandError if the topic does not exist."""
     found = connection.metadata(client, topic).topics[topic]
     return [(topic, partition) for partition in sorted(found.partitions)]
@@ -186,9 +185,7 @@ def parse_topic(text: str) -> tuple[str, list[int]]:
         raise CommandError(f"{text}: give TOPIC or TOPIC:PARTITION,PARTITION") from None
 
 
-def chosen_partitions(
-    connection: Connection, client: "Client", topic: str, numbers: list[int]
-) -> list[tuple[str, int]]:
+def chosen_partitions(connection: Connection, client: "Client", topic: str, numbers: list[int]) -> list[Key]:
     """The partitions of `topic` with these numbers, or all. Raises CommandError for missing partitions."""
     known = partitions_of(connection, client, topic)
     for number in numbers:

@@ -7,13 +7,11 @@ from typing import TYPE_CHECKING
 from kstore.cli.connection import ClientConfig, Connection
 from kstore.cli.errors import CommandError
 from kstore.cli.last_records import offsets_of_last
-from kstore.cli.offsets import offsets_at
+from kstore.cli.offsets import Key, offsets_at
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 
 if TYPE_CHECKING:
     from confluent_kafka import Consumer, Message
-
-Key = tuple[str, int]
 
 POLL_SECONDS = 0.2
 BATCH = 500

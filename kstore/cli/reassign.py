@@ -4,8 +4,8 @@ import argparse
 import json
 import sys
 import time
-from collections.abc import Mapping, Sequence
-from contextlib import closing
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -110,7 +110,7 @@ def run_reassign(options: argparse.Namespace) -> int:
         if options.cancel:
             return cancel(client, options)
         if options.unthrottle:
-            unthrottle(client, options.topics or [each.name or "" for each in client.metadata().topics])
+            unthrottle(client, options.topics)
             return 0
         current, target = plan(client, options)
         rows = [
@@ -124,38 +124,52 @@ def run_reassign(options: argparse.Namespace) -> int:
             for (topic, number), new in sorted(target.items())
             if list(current[topic, number]) != new
         ]
-        moves = {key: new for key, new in target.items() if list(current[key]) != new}
-        is_throttled = options.throttle is not None and options.execute and bool(moves)
-        if is_throttled:
-            from kstore.cli.throttle import set_throttle
+        if not options.execute:
+            print_table(PLAN_COLUMNS, rows, as_json=options.json)
+            if not options.json:
+                print("nothing was changed: add --execute to do so", file=sys.stderr)
+            return 0
+        with throttling(client, options.throttle, current, target):
+            moves = {key: new for key, new in target.items() if list(current[key]) != new}
+            status = alter(client, moves) if moves else 0
+            print_table(PLAN_COLUMNS, rows, as_json=options.json)
+            if options.wait is not None and status == 0:
+                sys.stdout.flush()
+                wait(client, options, list(target))
+        return status
 
-            set_throttle(client, options.throttle, current, moves)
-        status = alter(client, moves) if options.execute and moves else 0
-        print_table(PLAN_COLUMNS, rows, as_json=options.json)
-        if not options.execute and not options.json:
-            print("nothing was changed: add --execute to do so", file=sys.stderr)
-        stays = "; the throttle stays until `kstore topics reassign --unthrottle`" if is_throttled else ""
-        if options.wait is None or status:
-            if is_throttled:
-                warn(f"the moves go on in the background{stays}")
-            return status
-        try:
-            sys.stdout.flush()
-            wait(client, options, list(moves))
-        except KeyboardInterrupt as interrupt:
-            interrupt.args = (f"interrupted, but the moves go on: --list shows them, and --cancel ends them{stays}",)
-            raise
-        except CommandError as error:
-            raise CommandError(f"{error}{stays}") from None
-        if is_throttled:
-            unthrottle(client, [topic for topic, _ in moves])
-        return 0
+
+@contextmanager
+def throttling(
+    client: ClusterClient, rate: int | None, current: Mapping[Key, Sequence[int]], target: Placement
+) -> Iterator[None]:
+    """Afterwards the throttle stays only on topics that are still being moved, and a notice says so."""
+    if rate is None:
+        yield
+        return
+    from kstore.cli.throttle import remove_throttle, set_throttle
+
+    topics = {topic for topic, _ in target}
+    sources = {key: replicas for key, replicas in current.items() if list(replicas) != target[key]}
+    targets = {key: target[key] for key in sources}
+    for row in list_reassignments(client, None):
+        if (key := (row["topic"], row["partition"]))[0] in topics:
+            sources[key] = [each for each in row["replicas"] if each not in row["adding"]]
+            targets[key] = target.get(key, row["replicas"])
+    try:
+        set_throttle(client, rate, sources, targets)
+        yield
+    finally:
+        moving = {row["topic"] for row in list_reassignments(client, None)}
+        remove_throttle(client, topics - moving, is_last=not moving)
+        if moving:
+            warn("the throttle stays until `kstore topics reassign --unthrottle`")
 
 
 def unthrottle(client: ClusterClient, words: Sequence[str]) -> None:
     from kstore.cli.throttle import remove_throttle
 
-    topics = {parse_topic(word)[0] for word in words}
+    topics = {parse_topic(word)[0] for word in words} or {each.name or "" for each in client.metadata().topics}
     remove_throttle(client, topics, is_last=all(row["topic"] in topics for row in list_reassignments(client, None)))
 
 
@@ -320,16 +334,20 @@ def list_reassignments(client: ClusterClient, keys: Sequence[Key] | None) -> lis
 def wait(client: ClusterClient, options: argparse.Namespace, keys: Sequence[Key]) -> None:
     """Waits until the reassignments are complete. Raises CommandError after --wait."""
     deadline = time.monotonic() + options.wait
-    progress, sizes = Progress("copying", 0), dict[Key, int]()
+    progress, sizes, most = Progress("copying", 0), dict[Key, int](), 0
     try:
         while keys and (rows := list_reassignments(client, keys)):
             if time.monotonic() > deadline:
                 moving = count_text(len(rows), "partition")
                 raise CommandError(f"{moving} still being moved after {options.wait:g} s; see --list")
+            most = max(most, len(rows))
             if progress.is_enabled:
                 measure(options, rows, sizes, progress)
-                progress.advance(0, f"{len(keys) - len(rows)} of {count_text(len(keys), 'partition')} moved")
+                progress.advance(0, f"{most - len(rows)} of {count_text(most, 'partition')} moved")
             time.sleep(MEASURED_POLL_S if progress.is_enabled else POLL_S)
+    except KeyboardInterrupt as interrupt:
+        interrupt.args = ("interrupted, but the moves go on: --list shows them, and --cancel ends them",)
+        raise
     finally:
         progress.clear()
 

@@ -14,10 +14,10 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from kstore.cli.errors import UsageError
-from kstore.model import JsonObject
+from kstore.model import LONG_MAX, JsonObject
 
 FIELDS = {"topic", "partition", "offset", "timestamp", "timestamp_type", "headers"}
-LAST_PARTITION, LAST_TIMESTAMP = 2**31 - 1, 2**63 - 1
+LAST_PARTITION, LAST_TIMESTAMP = 2**31 - 1, LONG_MAX
 BYTES = {"key", "value", "key_base64", "value_base64"}
 HEADER_FIELDS = {"key", "value", "value_base64"}
 # The fields of `kcat -J` -> ours.

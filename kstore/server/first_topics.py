@@ -36,7 +36,9 @@ async def _create_all(context: Context, topics: Mapping[str, TopicSize], *, is_a
         for name, size in topics.items():
             if (found := context.topics.image.topics.get(name)) and size.partitions not in (-1, len(found.partitions)):
                 log.warning("--create-topic: topic %s exists, and keeps its %d partitions", name, len(found.partitions))
-        while missing := [name for name in topics if name not in context.topics.image.topics]:
+        missing = list(topics)
+        while missing := [name for name in missing if name not in context.topics.image.topics]:
+            context.topics.being_created.difference_update(topics.keys() - missing)
             for name in missing:
                 try:
                     await _create(context, name, topics[name])

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from itertools import takewhile
 
-from kstore.testing.matchers import filled, has_matcher, pairing, plain
+from kstore.testing.matchers import filled, fits, has_matcher, pairing, plain, readings
 from kstore.testing.records import TopicRecord, header_pairs, is_json, to_bytes
 
 MAX_LINES = 60
@@ -52,11 +52,16 @@ def _without_matchers(
         exact[line] -= 1
         if exact[line] < 0:
             left.append((record, line))
-    fitting = [
-        [place for place, (record, line) in enumerate(left) if line_of(filled(expected[index], record)) == line]
-        for index in loose
-    ]
-    for number, place in pairing(fitting).items():
+    values = [plain(expected[index].value) for index in loose]
+    found_values = [list(readings(record.value)) for record, _ in left]
+
+    def is_pair(number: int, place: int) -> bool:
+        """The value comes first, because lines take much longer."""
+        record, line = left[place]
+        has_value = any(fits(values[number], each) for each in found_values[place])
+        return has_value and line_of(filled(expected[loose[number]], record)) == line
+
+    for number, place in pairing(len(loose), len(left), is_pair).items():
         result[loose[number]] = left[place][0]
     return result
 

@@ -1,7 +1,7 @@
 """Expected records with objects that decide about equality themselves, such as `mock.ANY` and `pytest.approx`."""
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -33,7 +33,8 @@ def has_matcher(value: object) -> bool:
     return not isinstance(value, JSON_TYPES)
 
 
-def _readings(data: bytes | None) -> Iterator[object]:
+def readings(data: bytes | None) -> Iterator[object]:
+    """The data as JSON, as text and as bytes, as far as it is such."""
     if data is not None:
         with suppress(ValueError):
             yield json.loads(data)
@@ -42,10 +43,20 @@ def _readings(data: bytes | None) -> Iterator[object]:
     yield data
 
 
+def fits(wanted: object, found: object) -> bool:
+    """Equality as in JSON, where true is not 1. A matcher decides for itself."""
+    if isinstance(wanted, dict) and isinstance(found, dict):
+        return wanted.keys() == found.keys() and all(fits(each, found[key]) for key, each in wanted.items())
+    if isinstance(wanted, list) and isinstance(found, list):
+        return len(wanted) == len(found) and all(map(fits, wanted, found))
+    if isinstance(wanted, JSON_TYPES) and isinstance(wanted, bool) != isinstance(found, bool):
+        return False
+    return bool(wanted == found)
+
+
 def _filled_bytes(expected: object, data: bytes | None) -> object:
-    """The found bytes if `expected` has a matcher and is equal to them as JSON, as text or as bytes."""
     wanted = plain(expected)
-    return data if has_matcher(wanted) and any(wanted == each for each in _readings(data)) else expected
+    return data if has_matcher(wanted) and any(fits(wanted, each) for each in readings(data)) else expected
 
 
 def filled(expected: TopicRecord, found: TopicRecord) -> TopicRecord:
@@ -64,28 +75,26 @@ def filled(expected: TopicRecord, found: TopicRecord) -> TopicRecord:
     return expected._replace(**fields)  # type: ignore[arg-type]
 
 
-def pairing(candidates: Sequence[Sequence[int]]) -> dict[int, int]:
-    """Expected index -> found index, for as many records as possible. `candidates` are the fitting ones of each.
+def pairing(expected_count: int, found_count: int, is_pair: Callable[[int, int], bool]) -> dict[int, int]:
+    """Expected index -> found index, for as many records as possible.
 
-    A greedy choice is not enough, because ANY could take the only record that fits a later one.
+    A greedy choice is not enough, because ANY could take the only record that fits a later one. Then the search goes on
+    from the owners of the fitting records, and all on its way take another one.
     """
-    owner: dict[int, int] = {}
-    partner: dict[int, int] = {}
-    for start in range(len(candidates)):
-        reached_from, queue = dict[int, int](), [start]
-        free = None
-        for expected in queue:
-            for found in candidates[expected]:
-                if reached_from.setdefault(found, expected) == expected and free is None:
-                    if found in owner:
-                        queue.append(owner[found])
-                    else:
-                        free = found
-            if free is not None:
+    unused, owner, partner = dict.fromkeys(range(found_count)), dict[int, int](), dict[int, int]()
+    for start in range(expected_count):
+        reached_from, queue, last = dict[int, int](), [start], None
+        for expected in queue if unused else ():
+            if (last := next((each for each in unused if is_pair(expected, each)), None)) is not None:
+                reached_from[last] = expected
+                del unused[last]
                 break
-        while free is not None:
-            expected = reached_from[free]
+            taken = [each for each in owner if each not in reached_from and is_pair(expected, each)]
+            reached_from |= dict.fromkeys(taken, expected)
+            queue += [owner[each] for each in taken]
+        while last is not None:
+            expected = reached_from[last]
             previous = partner.get(expected)
-            owner[free], partner[expected] = expected, free
-            free = previous
+            owner[last], partner[expected] = expected, last
+            last = previous
     return partner

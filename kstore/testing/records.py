@@ -13,6 +13,9 @@ from kstore._native.batches.record import Record
 from kstore.embedded.message import Message
 from kstore.times import timestamp_ms_of
 
+# These are stored as their text, and within JSON as a string.
+TEXT_TYPES = date | time | Decimal | UUID
+
 
 class TopicRecord(NamedTuple):
     """A record to write, to expect, or that was read.
@@ -65,7 +68,7 @@ def json_form(value: object) -> object:
 
 def is_json(value: object) -> bool:
     """True if the value is stored as JSON."""
-    return not isinstance(value, str | bytes | bytearray | memoryview | None)
+    return not isinstance(value, str | bytes | bytearray | memoryview | None | TEXT_TYPES)
 
 
 def to_bytes(value: Any) -> bytes | None:
@@ -74,6 +77,8 @@ def to_bytes(value: Any) -> bytes | None:
         return None
     if is_json(value):
         value = json.dumps(value, ensure_ascii=False, default=json_form)
+    elif isinstance(value, TEXT_TYPES):
+        value = json_form(value)
     return value.encode() if isinstance(value, str) else bytes(value)
 
 

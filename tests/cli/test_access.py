@@ -180,3 +180,17 @@ def test_a_listener_with_a_login_is_recognized(kstore, command):
         ran = kstore(*command.split(), "-b", address)
     assert ran.status == 1
     assert f"{address} needs a login with SCRAM-SHA-512: give --config" in ran.err
+
+
+def test_no_user_is_written_to_the_directory_of_a_broker_under_kraft_controllers(kstore, monkeypatch):
+    keys = (
+        "process.roles=broker",
+        "node.id=1",
+        "controller.quorum.voters=9@127.0.0.1:1",
+        "controller.listener.names=C",
+    )
+    Path("server.properties").write_text("\n".join([*keys, "log.dirs=data"]))
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"secret\n")))
+    ran = kstore("users", "add", "alice", "--server-config", "server.properties")
+    assert "the KRaft controllers keep the users" in ran.err
+    assert not Path("data").exists()

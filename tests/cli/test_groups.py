@@ -4,6 +4,7 @@ import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
+from unittest.mock import ANY
 
 import pytest
 from confluent_kafka import Consumer
@@ -200,9 +201,14 @@ def test_all_commands_work_with_a_group_of_the_consumer_protocol(
     commit(bootstrap, group, filled, {0: 4, 1: 10})
     reset = ("groups", "reset-offsets", group, "--all-topics", "--to", "beginning", "--execute", "-b", bootstrap)
     with member(bootstrap, group, filled, "consumer"):
-        assert {"group": group, "state": "Stable", "type": "Consumer"} in kstore(
-            "groups", "list", "--json", "-b", bootstrap
-        ).rows
+        assert {
+            "group": group,
+            "state": "Stable",
+            "type": "Consumer",
+            "members": 1,
+            "lag": ANY,
+            "uncommitted": ANY,
+        } in kstore("groups", "list", "--json", "-b", bootstrap).rows
         (row,) = kstore("groups", "describe", group, "--json", "-b", bootstrap).rows
         (found,) = row["members"]
         assert (row["assignor"], found["partitions"]) == ("uniform", [f"{filled}-0", f"{filled}-1"])

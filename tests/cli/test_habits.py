@@ -5,13 +5,14 @@ import subprocess
 import time
 
 import pytest
-from confluent_kafka import Producer
+from confluent_kafka import Producer, TopicPartition
 
 from kstore.cli.habits import parse
 from kstore.cli.main import build_parser
 from kstore.cli.units import without_units
 from kstore.testing import TopicRecord
 from tests.cli.run import commit
+from tests.testing.helpers import member
 
 
 @pytest.fixture
@@ -75,6 +76,20 @@ def test_the_file_names_the_broker_only_if_nothing_else_does(kstore, broker, tmp
         assert kstore("--config", file, command, "list", "--json") == (0, "", "")
 
 
+def test_an_address_in_a_setting_of_librdkafka_counts_for_all_requests(kstore, broker, new_kstore_broker):
+    for each in (broker, other := new_kstore_broker()):
+        each.fill("t", ["a"])
+    assert kstore("topics", "empty", "t", "-X", f"bootstrap.servers=PLAINTEXT://{other.bootstrap_servers}").status == 0
+    assert (len(broker.read("t")), other.read("t")) == (1, [])
+
+
+def test_until_does_not_wait_for_a_shorter_partition(kstore, broker):
+    broker.create_topic("t", partitions=2)
+    broker.fill("t", list("abc"), partition=0)
+    assert kstore("consume", "t", "--until", 2) == (0, "a\nb\n", "")
+    assert "for a time, write 2024" in kstore("consume", "t", "--until", 1714564800).err
+
+
 def test_topics_are_emptied_and_keep_their_offsets(kstore, broker):
     kstore("topic", "create", "t", "-p", 2, "-c", "retention.ms=7d")
     broker.fill("t", ["a", "b", "c"])
@@ -119,6 +134,8 @@ def test_markers_of_transactions_are_no_lag_and_no_records(kstore, broker):
     broker.assert_topic("t", list("abc"))
     assert kstore("consume", "t", "-g", "g", "-e").out == "a\nb\nc\n"
     assert kstore("groups", "list", "--json").rows[0]["lag"] == 0
+    with member(broker, "t") as consumer:
+        assert consumer.committed([TopicPartition("t", 0)], 60)[0].leader_epoch == 0
     kstore("groups", "reset-offsets", "g", "--all-topics", "--to", -2, "--execute")
     assert kstore("consume", "t", "-g", "g", "-e").out == "b\nc\n"
 

@@ -38,7 +38,7 @@ def test_parquet_has_the_scan(kstore, data, tmp_path):
 
 def test_json_lines_can_be_produced_again(kstore, data):
     lines = kstore("log", "export", data / "orders-0").out.splitlines()
-    assert [tuple(parse_record(line, "")) for line in lines] == [
+    assert [parse_record(line, "")[:5] for line in lines] == [
         (b"\xff", "값".encode(), [("h", b"1")], 0, NOW),
         (b"", None, [], 0, NOW + 1000),
     ]

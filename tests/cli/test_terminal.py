@@ -12,6 +12,8 @@ from contextlib import contextmanager
 import pytest
 
 from kstore.cli import progress
+from kstore.cli.figures.monitor import Monitor
+from kstore.cli.figures.pool import Pool
 from kstore.cli.progress import Progress
 
 
@@ -108,13 +110,19 @@ def test_throttled_moves_go_on_after_an_interrupt(kstore, kstore_cluster):
     ) as shown:
         shown.wait_for(r"copying: \d+ % of 4.8 MiB.* 0 of 1 partition moved")
         assert shown.interrupt() == 130
-        shown.wait_for("the moves go on.*the throttle stays")
+        shown.wait_for(r"the throttle stays[^\0]*the moves go on")
     assert throttles()["follower.replication.throttled.replicas"] == f"0:{target}"
-    (status,) = kstore("topics", "reassign", "--list", "--json", *servers).rows
-    assert status["adding"] == [target]
+    kstore("topics", "reassign", "t", "--replicas", target, "--execute", "--throttle", "2kB", *servers)
+    assert throttles()["follower.replication.throttled.replicas"] == f"0:{target}"
+    (monitor := Monitor(Pool(kstore_cluster.bootstrap_servers, 30))).refresh()
+    (move,) = monitor.figures.overview()["moves"]
+    assert (move["adding"], move["removing"]) == ([target], [source])
+    assert move["copied"] < 5_000_000 < move["total"]
     for option in ("--cancel", "--unthrottle"):
         assert kstore("topics", "reassign", option, *servers).status == 0
     assert list(throttles()) == ["min.insync.replicas"]
+    refused = kstore("topics", "reassign", "t", "--replicas", 9, "--execute", "--throttle", "1kB", *servers)
+    assert (refused.status, list(throttles())) == (1, ["min.insync.replicas"])
     move = ("--replicas", target, "--execute", "--throttle", "1GB", "--wait", 60)
     assert kstore("topics", "reassign", "t", *move, *servers).status == 0
     assert (kstore_cluster.leader("t"), list(throttles())) == (target, ["min.insync.replicas"])

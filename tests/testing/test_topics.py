@@ -166,6 +166,14 @@ def test_matchers_that_do_not_fit_are_shown(kstore_broker, expected, message, or
         kstore_broker.assert_topic("t", expected, ordered=ordered, timeout_s=0)
 
 
+def test_many_matchers_find_their_records_in_any_order(kstore_broker):
+    kstore_broker.fill("t", [TopicRecord({"id": number, "ok": 1}, UUID(int=1)) for number in range(500)])
+    expected = [TopicRecord({"id": number, "ok": ANY}, str(UUID(int=1))) for number in reversed(range(500))]
+    kstore_broker.assert_topic("t", expected, ordered=False)
+    with pytest.raises(AssertionError):
+        kstore_broker.assert_topic("t", [{"id": ANY, "ok": True}] * 500, timeout_s=0)
+
+
 def test_async_forms_let_the_tested_code_run(kstore_broker):
     async def write():
         send(new_producer(kstore_broker), "t", b"v")

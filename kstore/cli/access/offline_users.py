@@ -34,6 +34,11 @@ def store_user(options: argparse.Namespace, changes: CredentialChanges) -> None:
         elif connect := (config := ServerConfig.from_file(options.server_config)).zookeeper_connect:
             security, source = config.zookeeper_security, "zookeeper.connect"
             in_session(write_znode, connect, options.timeout, security=security, makes_chroot=True, source=source)
+        elif config.controllers is not None:
+            raise CommandError(
+                "the KRaft controllers keep the users: use --bootstrap-server, or kafka-storage.sh format --add-scram"
+                " on the controllers"
+            )
         else:
             write_record(config, options.name, changes)
     except DirectoryInUseError as error:

@@ -7,13 +7,15 @@ this process keeps nothing.
 import heapq
 import re
 from collections.abc import Callable, Iterator
-from itertools import islice
+from itertools import islice, takewhile
+from operator import attrgetter
+from typing import NamedTuple
 
 from kstore._native.batches.record import Record
 from kstore.cli.console import arguments
 from kstore.cli.figures.offsets import READ_COMMITTED, offsets_at, read_bounds
 from kstore.cli.figures.pool import Pool
-from kstore.cli.figures.records import MAX_BYTES, Chunk, fetch, start_offsets
+from kstore.cli.figures.records import MAX_BYTES, Chunk, fetch, find_place
 from kstore.cli.figures.survey import Survey
 from kstore.cli.offsets import RequestedOffset
 from kstore.model import EARLIEST_TIMESTAMP, JsonObject
@@ -40,7 +42,7 @@ def locate(pool: Pool, body: JsonObject) -> JsonObject:
         requested = RequestedOffset("offset", -max(MIN_LATEST, PAGE // max(1, filled)))
     else:
         requested = arguments.place(body, "from")
-    starts = start_offsets(survey, bounds, requested)
+    starts = find_place(survey, bounds, requested)
     return {
         "ranges": [[key[1], starts[key], each.end_offset] for key, each in sorted(bounds.items())],
         "unreachable": [key[1] for key in keys if key not in bounds],
@@ -48,7 +50,7 @@ def locate(pool: Pool, body: JsonObject) -> JsonObject:
 
 
 def step(pool: Pool, body: JsonObject) -> JsonObject:
-    """At most a page of matching records, the oldest first, and the next offsets of the partitions that responded."""
+    """At most a page of matching records, the oldest first, and [partition, next offset, end] of the responses."""
     topic, positions = arguments.text(body, "topic"), arguments.offsets(body, "positions")
     search, follows = arguments.optional(body, "search", str), arguments.optional(body, "follow", bool)
     survey = Survey(pool, [topic])
@@ -59,8 +61,10 @@ def step(pool: Pool, body: JsonObject) -> JsonObject:
         max_bytes=MAX_BYTES if search else BROWSING_BYTES,
     )
     is_match = matcher(search or "")
-    merged = heapq.merge(*(_matches(each, is_match) for each in chunks), key=lambda each: each[1].timestamp)
-    taken = list(islice(merged, arguments.count(body, "limit", PAGE) or PAGE))
+    keeps_order = not (search or follows)
+    merged = heapq.merge(*(_matches(each, is_match, keeps_order) for each in chunks), key=attrgetter("timestamp"))
+    page = islice(merged, arguments.count(body, "limit", PAGE) or PAGE)
+    taken = [(chunk, record) for _, chunk, record in takewhile(attrgetter("record"), page) if record is not None]
     next_offsets = {each.key: each.next_offset for each in chunks}
     for chunk, record in taken:
         next_offsets[chunk.key] = max(chunk.next_offset, record.offset + 1)
@@ -68,12 +72,24 @@ def step(pool: Pool, body: JsonObject) -> JsonObject:
     next_offsets |= offsets_at(survey, [each.key for each in chunks if each.is_out_of_range], EARLIEST_TIMESTAMP)
     return {
         "records": [record_row(chunk.key[1], record) for chunk, record in taken],
-        "positions": [[key[1], offset] for key, offset in next_offsets.items()],
+        "positions": [[each.key[1], next_offsets[each.key], each.end_offset] for each in chunks],
     }
 
 
-def _matches(chunk: Chunk, is_match: Callable[[Record], bool]) -> Iterator[tuple[Chunk, Record]]:
-    return ((chunk, record) for record in filter(is_match, chunk.records()))
+class Match(NamedTuple):
+    """Without a record it ends the step, because the next records of this partition may be the oldest."""
+
+    timestamp: int
+    chunk: Chunk
+    record: Record | None
+
+
+def _matches(chunk: Chunk, is_match: Callable[[Record], bool], keeps_order: bool) -> Iterator[Match]:
+    first_offset, timestamp = chunk.next_offset, -1
+    for record in filter(is_match, chunk.records()):
+        yield Match(timestamp := record.timestamp, chunk, record)
+    if keeps_order and first_offset < chunk.next_offset < chunk.end_offset:
+        yield Match(timestamp, chunk, None)
 
 
 def matcher(search: str) -> Callable[[Record], bool]:

@@ -16,7 +16,10 @@ def overview(monitor: Monitor, figures: Figures, _name: str) -> JsonObject:
     found = figures.overview()
     if monitor.error is not None:
         found["brokers"] = [row | {"alive": False} for row in found["brokers"]]
-    return found | {"rate_history": monitor.history(("rate", "")), "lag_history": monitor.history(("lag", ""))}
+    return found | {
+        "rate_history": monitor.history.points(("rate", "")),
+        "lag_history": monitor.history.points(("lag", "")),
+    }
 
 
 def topics(_monitor: Monitor, figures: Figures, _name: str) -> JsonObject:
@@ -34,7 +37,7 @@ def topic(monitor: Monitor, figures: Figures, name: str) -> JsonObject:
         state = {"partition": each.number, "leader": each.leader, "replicas": each.replicas, "isr": each.isr}
         rows.append(state | offsets | {"size": figures.sizes.get(key)})
     readers = [group.name for group in figures.groups.values() if any(key[0] == name for key in group.partitions)]
-    return figures.topics[name] | {"rows": rows, "groups": readers, "history": monitor.history(("rate", name))}
+    return figures.topics[name] | {"rows": rows, "groups": readers, "history": monitor.history.points(("rate", name))}
 
 
 def groups(_monitor: Monitor, figures: Figures, _name: str) -> JsonObject:
@@ -55,7 +58,7 @@ def group(monitor: Monitor, figures: Figures, name: str) -> JsonObject:
         "member_rows": members,
         "rows": found.partition_rows(figures.bounds),
         "transactions": [each for each in figures.transactions if (each["topic"], each["partition"]) in own],
-        "history": monitor.history(("group", name)),
+        "history": monitor.history.points(("group", name)),
     }
 
 

@@ -9,7 +9,7 @@ from kstore.cli.figures import changes
 from kstore.cli.figures.groups import read_groups
 from kstore.cli.figures.offsets import read_bounds, require
 from kstore.cli.figures.pool import Pool
-from kstore.cli.figures.records import start_offsets
+from kstore.cli.figures.records import find_place
 from kstore.cli.figures.survey import Survey
 from kstore.cli.output import count_text, size_text
 from kstore.cli.units import without_units
@@ -79,7 +79,7 @@ def reset(pool: Pool, body: JsonObject) -> Plan:
     keys = survey.chosen(topic, [])
     bounds = read_bounds(survey, keys)
     require(keys, bounds)
-    offsets, committed = start_offsets(survey, bounds, place), (group.committed if group else None) or {}
+    offsets, committed = find_place(survey, bounds, place), (group.committed if group else None) or {}
     before, after = (sum(bounds[key].lag(each.get(key)) for key in keys) for each in (committed, offsets))
 
     def carry_out() -> str:

@@ -9,7 +9,8 @@ from kstore.cli.broker_connection import Address
 from kstore.cli.cluster_client import raise_if_refused, reason
 from kstore.cli.errors import CommandError
 from kstore.cli.figures.offsets import read_bounds, require
-from kstore.cli.figures.survey import ByTopic, Key, Survey, by_topic
+from kstore.cli.figures.survey import ByTopic, Survey, by_topic
+from kstore.cli.offsets import Key
 from kstore.embedded.partitioner import partition_of
 from kstore.error_names import ERROR_CODES, error_codes
 from kstore.model import JsonObject

@@ -2,7 +2,8 @@
 
 from typing import NamedTuple
 
-from kstore.cli.figures.survey import Key, Survey
+from kstore.cli.figures.survey import Survey
+from kstore.cli.offsets import Key
 from kstore.protocol.messages.describe_log_dirs import DescribeLogDirsRequest
 
 VERSIONS = range(1, 5)

@@ -5,9 +5,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from kstore.cli.figures.survey import Key, Survey
+from kstore.cli.figures.survey import Survey
 from kstore.cli.figures.topics import total
-from kstore.cli.offsets import Bounds
+from kstore.cli.offsets import Bounds, Key
+from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.error_names import error_name
 from kstore.errors import InvalidRequestError
 from kstore.model import JsonObject
@@ -75,8 +76,14 @@ class Group:
 
 def read_groups(survey: Survey) -> dict[str, Group]:
     groups = {}
-    for broker, response in survey.ask_all(ListGroupsRequest(), LIST_VERSIONS).items():
+    responses = survey.ask_all(ListGroupsRequest(), LIST_VERSIONS)
+    has_coordinators = all(each.leader is not None for each in survey.topics.get(GROUPS_TOPIC, ()))
+    survey.has_all_groups = has_coordinators and len(responses) == len(survey.brokers)
+    if not has_coordinators:
+        survey.notices.add(f"groups may be missing, because a partition of {GROUPS_TOPIC} has no leader")
+    for broker, response in responses.items():
         if response.error_code:
+            survey.has_all_groups = False
             survey.notices.add(f"the groups of broker {broker} may be missing: {error_name(response.error_code)}")
         for each in response.groups:
             kind = (each.group_type or "classic").capitalize()

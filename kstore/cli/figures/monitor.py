@@ -1,9 +1,7 @@
 """Looks at a cluster again and again, and keeps the last figures and their history."""
 
 import time
-from collections import deque
 from collections.abc import Mapping
-from itertools import takewhile
 from typing import NamedTuple
 
 from kstore.cli.errors import CommandError
@@ -11,26 +9,22 @@ from kstore.cli.figures import health
 from kstore.cli.figures.disks import Disks, partition_sizes, read_disks
 from kstore.cli.figures.groups import Group, read_groups
 from kstore.cli.figures.health import Partition, Status
+from kstore.cli.figures.history import KEPT_S, History, Series
 from kstore.cli.figures.moves import read_moves
 from kstore.cli.figures.offsets import read_bounds
 from kstore.cli.figures.pool import Pool
 from kstore.cli.figures.quorum import read_quorum
-from kstore.cli.figures.survey import Key, Survey
+from kstore.cli.figures.survey import Survey
 from kstore.cli.figures.topics import is_internal, read_configs, topic_row, total
 from kstore.cli.figures.transactions import read_open_transactions
-from kstore.cli.offsets import Bounds
+from kstore.cli.offsets import Bounds, Key
 from kstore.model import JsonObject
 
 MIN_PAUSE_S = 2.0
 # A large cluster is looked at less often, so that the brokers and this process are busy for at most this share.
 BUSY_SHARE = 0.2
 MAX_PAUSE_S = 15.0
-HISTORY_S = 15 * 60
-TREND_S = 60
 MIN_ISR = "min.insync.replicas"
-
-# Such as ("rate", "orders") or ("group", "billing"). The cluster has ("rate", "") and ("lag", "").
-Series = tuple[str, str]
 
 
 class Figures(NamedTuple):
@@ -56,13 +50,6 @@ class Figures(NamedTuple):
         return health.as_json(self.status) | totals | figures
 
 
-class Sample(NamedTuple):
-    """`values` leaves out 0, because most topics are idle. It is None if no broker has answered."""
-
-    time_s: float
-    values: dict[Series, float | None] | None
-
-
 class Monitor:
     """One thread calls `refresh`, and any thread may read. `figures` stay the last known ones while `error` is set."""
 
@@ -70,10 +57,10 @@ class Monitor:
         self._pool = pool
         self.figures: Figures | None = None
         self.error: str | None = None
-        self._samples: deque[Sample] = deque()
+        self.history = History()
         # The last known end offset of each partition, and its monotonic time.
         self._ends: dict[Key, tuple[int, float]] = {}
-        self._first_seen_s: dict[str, float] = {}
+        self._last_seen_s: dict[int, float] = {}
 
     def refresh(self) -> float:
         """Returns the seconds until the next call is due."""
@@ -82,26 +69,17 @@ class Monitor:
             figures = self._look(Survey(self._pool))
         except CommandError as error:
             self.error = str(error)
-            self._add(Sample(time.time(), None))
+            self.history.add(time.time(), {})
             return MIN_PAUSE_S
         values: dict[Series, float | None] = {("rate", ""): figures.rate, ("lag", ""): figures.lag}
         values |= {("rate", name): row["rate"] for name, row in figures.topics.items()}
         values |= {("group", name): row["lag"] for name, row in figures.group_rows.items()}
-        self._add(Sample(figures.time_s, {series: value for series, value in values.items() if value != 0}))
+        self.history.add(figures.time_s, values)
+        for name, row in figures.group_rows.items():
+            row["trend"] = self.history.trend(("group", name))
         self.figures, self.error = figures, None
         busy_s = time.monotonic() - began_s
         return min(MAX_PAUSE_S, max(MIN_PAUSE_S, busy_s / BUSY_SHARE - busy_s))
-
-    def _add(self, sample: Sample) -> None:
-        self._samples.append(sample)
-        while self._samples[0].time_s < sample.time_s - HISTORY_S:
-            self._samples.popleft()
-
-    def history(self, series: Series) -> list[list[float | None]]:
-        """The times and the values."""
-        samples = self._samples.copy()
-        values = [None if each.values is None else each.values.get(series, 0) for each in samples]
-        return [[each.time_s for each in samples], values]
 
     def _look(self, survey: Survey) -> Figures:
         # The commits come first, so that none lies behind the end of its partition.
@@ -112,16 +90,16 @@ class Monitor:
         sizes = partition_sizes(disks)
         topics = {
             name: topic_row(name, partitions, bounds, sizes)
-            | {"rate": rates.get(name), "failing": sum(each.lacks_replicas for each in partitions)}
+            | {
+                "rate": None if any(each.leader in survey.silent for each in partitions) else rates.get(name),
+                "failing": sum(each.lacks_replicas for each in partitions),
+            }
             for name, partitions in sorted(survey.topics.items())
         }
         rows = {name: group.row(bounds) for name, group in groups.items()}
-        self._first_seen_s = {name: seen_s for name, seen_s in self._first_seen_s.items() if name in groups}
-        for name, row in rows.items():
-            row["trend"] = self._trend(name, row["lag"])
         transactions, moves = read_open_transactions(survey, bounds), read_moves(survey, disks)
         status = self._status(survey, disks)
-        is_first = self.figures is None
+        has_rate = self.figures is not None and not survey.silent
         return Figures(
             time.time(),
             status,
@@ -134,8 +112,8 @@ class Monitor:
             transactions,
             moves,
             sorted(survey.notices),
-            rate=None if is_first else sum(rate for name, rate in rates.items() if not is_internal(name)),
-            lag=total(row["lag"] for row in rows.values()),
+            rate=sum(rate for name, rate in rates.items() if not is_internal(name)) if has_rate else None,
+            lag=total(row["lag"] for row in rows.values()) if survey.has_all_groups else None,
         )
 
     def _rates(self, survey: Survey, bounds: Mapping[Key, Bounds]) -> dict[str, float]:
@@ -149,30 +127,20 @@ class Monitor:
         self._ends = kept | {key: (each.end_offset, now_s) for key, each in bounds.items()}
         return rates
 
-    def _trend(self, group: str, lag: int | None) -> float | None:
-        """The change of the lag per second in the last minute, or since the group was first seen."""
-        now_s = time.time()
-        earliest_s = max(now_s - TREND_S, self._first_seen_s.setdefault(group, now_s))
-        recent = list(takewhile(lambda each: each.time_s >= earliest_s, reversed(self._samples)))
-        for time_s, values in reversed(recent):
-            then = None if values is None else values.get(("group", group), 0)
-            if lag is not None and then is not None and time_s < now_s:
-                return (lag - then) / (now_s - time_s)
-        return None
-
     def _status(self, survey: Survey, disks: Mapping[int, Disks]) -> Status:
-        """Also has the brokers that have left the cluster."""
+        """A broker without replicas stays for some minutes after it has left, because it may have failed."""
         partitions = list(survey.partitions.values())
         configs = read_configs(survey, sorted({each.topic for each in partitions if each.lacks_replicas}), [MIN_ISR])
         min_isr = {topic: int(each.value or 1) for topic, found in configs.items() for each in found}
         nodes = {id: (str(address), survey.racks[id]) for id, address in survey.brokers.items()}
         status = health.status_of(survey.cluster_id, nodes, survey.controller_id, partitions, min_isr)
         rows = {row["broker"]: row for row in status.brokers}
+        self._last_seen_s |= dict.fromkeys(survey.brokers, now_s := time.monotonic())
         for id, address in self._pool.known.copy().items():
+            if id not in rows and now_s - self._last_seen_s.get(id, now_s) > KEPT_S:
+                continue
             row = rows.setdefault(id, health.broker_row(id, {}, None))
             row |= {"address": str(address), "alive": row["alive"] and id not in survey.silent}
         for id, each in disks.items():
             rows[id] |= {"size": sum(each.replicas.values()), "disk": each.total, "free": each.free}
-        responsive = next((address for id, address in survey.brokers.items() if id not in survey.silent), None)
-        quorum = None if responsive is None else read_quorum(self._pool, responsive)
-        return health.with_quorum(status._replace(brokers=[rows[id] for id in sorted(rows)]), quorum)
+        return health.with_quorum(status._replace(brokers=[rows[id] for id in sorted(rows)]), read_quorum(self._pool))

@@ -21,7 +21,7 @@ class NoResponseError(CommandError):
 
 
 class SilenceError(NoResponseError):
-    pass
+    """The broker has accepted the connection, but has not responded to the request."""
 
 
 class Pool:
@@ -56,16 +56,11 @@ class Pool:
         """
         try:
             if may_repeat and (link := self._take_idle(address)) is not None:
-                try:
+                with suppress(OSError):
                     return self._send(address, link, request, versions)
-                except OSError as error:
-                    if isinstance(error, TimeoutError):
-                        raise
             return self._send(address, BrokerConnection(address, self.timeout, self._security), request, versions)
         except UnicodeError:
             raise NoResponseError(f"{address.host!r} is not a valid host name") from None
-        except TimeoutError:
-            raise SilenceError(f"{address} did not respond within {self.timeout:g} s") from None
         except OSError as error:
             raise NoResponseError(f"{address}: {error.strerror or error}") from None
 
@@ -82,18 +77,24 @@ class Pool:
             version, is_usable = link.best_version(request, versions), False
             response, is_usable = link.send(request, version), True
             return response
+        except TimeoutError:
+            raise SilenceError(f"{address} did not respond within {self.timeout:g} s") from None
         finally:
             if is_usable and len(self._idle[address]) < MAX_IDLE:
                 self._idle[address].append(link)
             else:
                 link.close()
 
-    def ask_any(self, request: RequestMessage[ResponseType], versions: range) -> ResponseType:
-        """Asks the brokers in turn, beginning with the one that responded last. Raises CommandError."""
+    def ask_any(
+        self, request: RequestMessage[ResponseType], versions: range, final: tuple[type[CommandError], ...] = ()
+    ) -> ResponseType:
+        """Asks the brokers in turn, the last responsive one first. Raises CommandError, at once if it is `final`."""
         failure: CommandError = NoResponseError("no address is given")
         for address in dict.fromkeys([*self._first, *self.known.copy().values()]):
             try:
                 response = self.ask(address, request, versions)
+            except final:
+                raise
             except CommandError as error:
                 failure = error
             else:

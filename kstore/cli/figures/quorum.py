@@ -2,12 +2,12 @@
 
 from typing import NamedTuple
 
-from kstore.cli.broker_connection import Address
+from kstore.cli.broker_connection import UnsupportedRequestError
 from kstore.cli.errors import CommandError
 from kstore.cli.figures.pool import Pool, SilenceError
 from kstore.cli.output import Column
 from kstore.errors import ClusterAuthorizationError
-from kstore.model import JsonObject
+from kstore.model import METADATA_TOPIC, JsonObject
 from kstore.protocol.messages.describe_quorum import DescribeQuorumRequest
 
 VERSIONS = range(2, 3)
@@ -27,12 +27,12 @@ class Quorum(NamedTuple):
     voters: list[JsonObject]
 
 
-def read_quorum(pool: Pool, broker: Address) -> Quorum | None:
+def read_quorum(pool: Pool) -> Quorum | None:
     """None with ZooKeeper, and if this client may not ask."""
     kind = DescribeQuorumRequest
-    request = kind(topics=[kind.TopicData(topic_name="__cluster_metadata", partitions=[kind.PartitionData()])])
+    request = kind(topics=[kind.TopicData(topic_name=METADATA_TOPIC, partitions=[kind.PartitionData()])])
     try:
-        response = pool.ask(broker, request, VERSIONS)
+        response = pool.ask_any(request, VERSIONS, final=(SilenceError, UnsupportedRequestError))
     except SilenceError:
         return Quorum(None, [])  # the broker waits for a controller
     except CommandError:

@@ -1,5 +1,6 @@
 """Reads committed records with single Fetch requests, so that a reader needs no state but its offsets."""
 
+import random
 from array import array
 from collections.abc import Iterator, Mapping
 from functools import partial
@@ -8,9 +9,9 @@ from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.record import ABORT_MARKER, Record
 from kstore.cli.errors import CommandError
 from kstore.cli.figures.offsets import READ_COMMITTED, resolve
-from kstore.cli.figures.survey import ByTopic, Key, Survey
+from kstore.cli.figures.survey import ByTopic, Survey
 from kstore.cli.last_records import offsets_of_last
-from kstore.cli.offsets import Bounds, RequestedOffset
+from kstore.cli.offsets import Bounds, Key, RequestedOffset
 from kstore.error_names import error_codes, error_name
 from kstore.errors import KstoreError, OffsetOutOfRangeError
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
@@ -75,8 +76,9 @@ def fetch(survey: Survey, offsets: Mapping[Key, int], *, wait_ms: int = 0, max_b
             max_wait_ms=wait_ms, min_bytes=1, max_bytes=max_bytes, isolation_level=READ_COMMITTED, topics=asked
         )
 
-    chunks = []
-    for response in survey.ask_leaders(offsets, request_for, VERSIONS):
+    # Only the first partition with records may exceed its limit, so each must get its turn.
+    order, chunks = random.sample(list(offsets), len(offsets)), []
+    for response in survey.ask_leaders(order, request_for, VERSIONS):
         for topic in response.responses:
             for result in topic.partitions:
                 key = (topic.topic, result.partition_index)
@@ -87,7 +89,7 @@ def fetch(survey: Survey, offsets: Mapping[Key, int], *, wait_ms: int = 0, max_b
     return chunks
 
 
-def start_offsets(survey: Survey, bounds: dict[Key, Bounds], requested: RequestedOffset) -> dict[Key, int]:
+def find_place(survey: Survey, bounds: dict[Key, Bounds], requested: RequestedOffset) -> dict[Key, int]:
     """As `resolve`, but -N counts records and not offsets. Raises CommandError."""
     if not requested.counts_from_end:
         return resolve(survey, bounds, requested)

@@ -8,20 +8,22 @@ from typing import TypeAlias
 
 from kstore.cli.broker_connection import Address, UnsupportedRequestError
 from kstore.cli.cluster_client import UNKNOWN_TOPIC, reason
-from kstore.cli.connection import NO_SUCH_TOPIC
+from kstore.cli.connection import DEFAULT_TIMEOUT, NO_SUCH_TOPIC
 from kstore.cli.errors import CommandError
 from kstore.cli.figures.health import Partition
 from kstore.cli.figures.pool import NoResponseError, Pool
+from kstore.cli.offsets import Key
 from kstore.cli.output import warn
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.protocol.schema import RequestMessage, ResponseType
 
-Key: TypeAlias = tuple[str, int]
 # Topic -> numbers of partitions.
 ByTopic: TypeAlias = dict[str, list[int]]
 
 METADATA_VERSIONS = range(4, 10)
 MAX_THREADS = 8
+# A list does not wait long for one silent broker, unless --timeout says so.
+OPTIONAL_TIMEOUT_S = 3
 
 
 def by_topic(keys: Iterable[Key]) -> ByTopic:
@@ -46,6 +48,7 @@ class Survey:
         pool.known.update(self.brokers)
         self.silent: dict[int, str] = {}
         self.notices: set[str] = set()
+        self.has_all_groups = True
         self.topics: dict[str, list[Partition]] = {}
         for topic in metadata.topics:
             name, code = topic.name or "", topic.error_code
@@ -124,7 +127,9 @@ def optional_survey(options: argparse.Namespace, what: str) -> Iterator[Survey |
     """For columns that a list can do without. The reasons for missing values go to standard error."""
     with ExitStack() as stack:
         try:
-            survey = Survey(stack.enter_context(closing(Pool.from_options(options))))
+            pool = stack.enter_context(closing(Pool.from_options(options)))
+            pool.timeout = OPTIONAL_TIMEOUT_S if pool.timeout == DEFAULT_TIMEOUT else pool.timeout
+            survey = Survey(pool)
         except CommandError as error:
             warn(f"{what} are unknown: {error}")
             survey = None

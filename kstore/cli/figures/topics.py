@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Mapping, Sequence
 
 from kstore.cli.figures.health import Partition
-from kstore.cli.figures.survey import Key, Survey
-from kstore.cli.offsets import Bounds
+from kstore.cli.figures.survey import Survey
+from kstore.cli.offsets import Bounds, Key
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.model import JsonObject
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 
 from kstore.cli.figures.offsets import READ_COMMITTED, offsets_at
-from kstore.cli.figures.survey import ByTopic, Key, Survey
-from kstore.cli.offsets import Bounds
+from kstore.cli.figures.survey import ByTopic, Survey
+from kstore.cli.offsets import Bounds, Key
 from kstore.model import LATEST_TIMESTAMP, JsonObject
 from kstore.protocol.messages.describe_producers import DescribeProducersRequest
 from kstore.protocol.messages.describe_transactions import DescribeTransactionsRequest

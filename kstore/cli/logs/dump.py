@@ -29,7 +29,7 @@ from kstore.cli.logs.rows import (
 from kstore.cli.logs.small_files import OFFSET_ENTRY, ROWS, index_entries
 from kstore.cli.output import encode_json, heading, size_text, timestamp_text
 from kstore.errors import KafkaError, KstoreError
-from kstore.model import JsonObject
+from kstore.model import LONG_MAX, METADATA_TOPIC, JsonObject
 
 BATCH_FILES = (SEGMENT, KRAFT_SNAPSHOT)
 
@@ -40,7 +40,7 @@ class DumpOptions(NamedTuple):
     full: bool = False
     decoded: bool = True
     first_offset: int = 0
-    last_offset: int = 2**63 - 1
+    last_offset: int = LONG_MAX
 
 
 class Dump:
@@ -145,7 +145,7 @@ class Dump:
         options = self.options
         topic = file.partition.topic if file.partition else None
         if file.kind == KRAFT_SNAPSHOT:
-            topic = "__cluster_metadata"
+            topic = METADATA_TOPIC
         decoder = decoder_of(topic, is_control=batch.is_control) if options.decoded else None
         sequence = batch.base_sequence
         first_offset = batch.base_offset

@@ -15,10 +15,11 @@ from kstore.cluster.metadata_replay import MAX_BATCH_BYTES
 from kstore.cluster.records import ImageBuilder
 from kstore.cluster.snapshot import find_snapshots
 from kstore.errors import KafkaError
+from kstore.model import METADATA_TOPIC
 from kstore.protocol.messages.control_records import decode_control_record
 from kstore.protocol.messages.metadata_records import decode_record
 
-METADATA_DIR = "__cluster_metadata-0"
+METADATA_DIR = f"{METADATA_TOPIC}-0"
 
 
 class MetadataCheck:

@@ -1,4 +1,4 @@
-"""Carries out a fault on one request.
+"""Passes one request to the broker, carries out its fault if it has one, and notes the errors of the response.
 
 The broker's handler gets a copy of the request, and its response comes back here before it is sent. Later requests of
 the connection are never handled before a delayed one.

@@ -99,6 +99,14 @@ def test_records_are_browsed_searched_and_followed(browser, console, kstore_clus
     browser.find("button", "Stop").click()
     browser.find("#progress", "Paused: 1 matching record")
 
+    browser.find("[name=search]").clear()
+    browser.find("button", "Follow").click()
+    browser.find("#progress", "Following: 100 records")
+    browser.find("button", "Stop").click()
+    kstore_cluster.fill("orders", range(5000))
+    browser.find("button", "Continue").click()
+    browser.find("#progress", "4,900 offsets skipped to keep up")
+
 
 def test_groups_show_lag_members_and_open_transactions(browser, console, kstore_cluster):
     producer = Producer({"bootstrap.servers": kstore_cluster.bootstrap_servers, "transactional.id": MARKUP})

@@ -1,12 +1,15 @@
 """The requests of the page, with kstore and with Kafka, and the requests that the console refuses."""
 
+import subprocess
 from collections.abc import Iterator
 
 import pytest
 from confluent_kafka import Producer
 
 from kstore.cli.console import browsing, writes
+from kstore.cli.console.app import STATIC
 from kstore.cli.errors import CommandError
+from kstore.cli.figures.history import History
 from kstore.cli.figures.monitor import Monitor
 from kstore.cli.figures.pool import Pool
 from tests.cli.run import commit
@@ -26,7 +29,7 @@ def read_all(pool: Pool, limit: int = 100, **query: object) -> list[dict]:
     positions, ends = ({each[0]: each[index] for each in ranges} for index in (1, 2))
     while left := [[number, offset] for number, offset in positions.items() if offset < ends[number]]:
         found = browsing.step(pool, query | {"positions": left, "limit": limit})
-        positions |= dict(found["positions"])
+        positions |= {number: offset for number, offset, _ in found["positions"]}
         records += found["records"]
     return records
 
@@ -54,6 +57,7 @@ def test_only_committed_records_are_read_and_the_open_transaction_is_named(kstor
     assert values(read_all(pool, topic=topic, partition=1, **{"from": "-3"})) == ["01", "21", "31"]
     assert values(read_all(pool, topic=topic, **{"from": "2023-11-14 22:13:20.001"})) == committed[1:]
     assert values(read_all(pool, topic=topic, search="city=STRASSE", **{"from": "0"})) == ["20", "21"]
+    assert all(start <= end for _, start, end in browsing.locate(pool, {"topic": topic, "from": "-0s"})["ranges"])
     (monitor := Monitor(pool)).refresh()
     held = [each for each in monitor.figures.transactions if each["topic"] == topic]
     assert [(each["transactional_id"], each["first_offset"], each["held_back"]) for each in held] == [(topic, 8, 1)] * 2
@@ -77,13 +81,13 @@ def test_changes_show_in_the_figures(pool, bootstrap, topic):
     assert (found.group_rows[topic]["lag"], found.group_rows[topic]["uncommitted"]) == (3, 1)
     assert found.topics[topic]["rate"] > 0
     assert found.group_rows[topic]["trend"] > 0
-    assert monitor.history(("group", topic))[1][-2:] == [0, 3]
+    assert monitor.history.points(("group", topic))[1][-2:] == [0, 3]
     writes.reset(pool, {"group": topic, "topic": topic, "to": "-1"}).carry_out()
     assert look().groups[topic].committed == {(topic, 0): 0, (topic, 1): 2}
     writes.empty(pool, {"topic": topic}).carry_out()
     found = look()
     assert (found.topics[topic]["records"], found.group_rows[topic]["lag"], found.notices) == (0, 0, [])
-    assert browsing.step(pool, {"topic": topic, "positions": [[1, 0]]})["positions"] == [[1, 3]]
+    assert browsing.step(pool, {"topic": topic, "positions": [[1, 0]]})["positions"][0][:2] == [1, 3]
     with pytest.raises(CommandError, match="already"):
         writes.create(pool, {"topic": topic}).carry_out()
 
@@ -95,6 +99,30 @@ def test_a_silent_broker_costs_only_its_own_figures(kstore_cluster):
     assert [row["alive"] for row in monitor.figures.status.brokers] == [True, True, False]
     assert "broker 3 is in the cluster, but sends no figures" in monitor.figures.notices[0]
     assert (len(monitor.figures.bounds), monitor.figures.topics["orders"]["records"]) == (2, None)
+    assert monitor.figures.lag is None
+
+
+def test_a_large_batch_gets_its_turn_beside_a_busy_partition(kstore_broker):
+    kstore_broker.create_topic("t", partitions=16)
+    kstore_broker.fill("t", ["small"], partition=0)
+    kstore_broker.fill("t", [bytes(40_000)], partition=1)
+    query = {"topic": "t", "positions": [[number, 0] for number in range(16)], "follow": True}
+    pool = Pool(kstore_broker.bootstrap_servers, 30)
+    assert any(each["partition"] == 1 for _ in range(40) for each in browsing.step(pool, query)["records"])
+
+
+def test_history_forgets_old_values_and_series():
+    history, lag, gone = History(), ("group", "g"), ("rate", "deleted")
+    history.add(0, {gone: 1})
+    for time_s, value in ((800, 0), (850, 10), (860, None), (901, 112)):
+        history.add(time_s, {lag: value})
+    assert history.points(lag) == [[800, 850, 860, 901], [0, 10, None, 112]]
+    assert (history.trend(lag), history.points(gone)[1]) == (2, [None] * 4)
+
+
+def test_all_files_of_the_page_are_in_the_repository():
+    command = ["git", "ls-files", "--others", "--ignored", "--exclude-standard", STATIC]
+    assert subprocess.run(command, capture_output=True, text=True, check=True).stdout == ""
 
 
 @pytest.fixture(scope="module")

@@ -4,12 +4,14 @@ import { ask, pause } from "./api.js";
 
 const PAGE = 100;
 const KEPT_WHILE_FOLLOWING = 500;
+const MAX_BEHIND = 2000;
 const FOLLOW_PAUSE_MS = 250;
 const RETRY_MS = 1000;
 
 export class Reading {
   records = [];
   unreachable = [];
+  skipped = 0;
   isRunning = false;
   error = null;
   /** Partition -> its `start`, its `position`, and its `end` when the reading began. */
@@ -83,9 +85,18 @@ export class Reading {
     const records = found.records.filter((each) => follow || each.offset < this.#ranges.get(each.partition).end);
     this.records = [...this.records, ...records].slice(follow ? -KEPT_WHILE_FOLLOWING : 0);
     if (!follow && !moved.length) throw new Error("No leader sends the remaining records at the moment.");
-    if (follow && this.done === this.total && (records.length || !moved.length)) {
-      this.onChange();
-      await pause(FOLLOW_PAUSE_MS);
+    if (follow) await this.#keepUp(found.positions, moved.length > 0);
+  }
+
+  /** Jumps to the end of a topic that is faster than the page. A search leaves nothing out. */
+  async #keepUp(positions, hasMoved) {
+    const behind = positions.reduce((sum, [, position, end]) => sum + Math.max(0, end - position), 0);
+    const jumps = behind > MAX_BEHIND && !this.query.search;
+    if (jumps) {
+      this.skipped += behind;
+      for (const [partition, position, end] of positions) this.#ranges.get(partition).position = Math.max(position, end);
     }
+    this.onChange();
+    if (jumps || !behind || !hasMoved) await pause(FOLLOW_PAUSE_MS);
   }
 }

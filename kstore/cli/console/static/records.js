@@ -81,11 +81,13 @@ function Record({ record, search }) {
 function Progress({ reading }) {
   const { query, records, done, total, isRunning } = reading;
   const found = count(records.length, query.search ? "matching record" : "record");
+  const skipped = reading.skipped > 0 && `, ${count(reading.skipped, "offset")} skipped to keep up`;
+  const detail = query.follow ? skipped : `, ${number(done)} of ${count(total, "offset")} read`;
   const state = isRunning ? (query.follow ? "Following" : "Reading") : reading.hasMore ? "Paused" : "Complete";
   return html`
     <div class="toolbar">
       ${!query.follow && html`<progress value=${reading.hasMore ? done : 1} max=${reading.hasMore ? total || 1 : 1} aria-label="Offsets read" />`}
-      <span id="progress">${state}: ${found}${!query.follow && `, ${number(done)} of ${count(total, "offset")} read`}</span>
+      <span id="progress">${state}: ${found}${detail}</span>
       ${reading.hasMore && html`
         <button onClick=${() => (isRunning ? reading.stop() : reading.run())}>${isRunning ? "Stop" : "Continue"}</button>`}
     </div>`;

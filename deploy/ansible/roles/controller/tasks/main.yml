@@ -1,4 +1,4 @@
-# Installs Kafka and starts controllers that do not run. update.yml changes the others.
+# Installs Kafka and starts controllers that do not serve. update.yml changes the others.
 
 - name: Prepare the machine
   ansible.builtin.include_role:
@@ -38,10 +38,11 @@
 - name: Install the release
   ansible.builtin.import_tasks: install.yml
 
-- name: Ask whether the controller runs
-  ansible.builtin.command: systemctl show --property SubState --value kafka-controller
+- name: Ask whether the controller serves
+  ansible.builtin.shell: systemctl is-active kafka-controller && {{ controller_ask }} {{ kraft_node_id }}
   register: controller_state
   changed_when: false
+  failed_when: false
   check_mode: false
 
 - name: Start the controller
@@ -49,4 +50,4 @@
   loop: [configure.yml, format.yml, start.yml]
   loop_control:
     loop_var: controller_step
-  when: controller_state.stdout != 'running'
+  when: controller_state.rc != 0

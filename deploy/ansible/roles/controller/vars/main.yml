@@ -8,17 +8,21 @@ controller_inspected: >-
      | map(attribute='controller_machine') | list }}
 controller_cluster_ids: "{{ controller_inspected | map(attribute='cluster_id') | select | unique | list }}"
 
-# The controllers create topics and elect leaders, so they need these keys of the brokers.
+# The controllers create topics, elect leaders and check rights, so they need these keys of the brokers.
+controller_broker_properties: "{{ hostvars[groups.kafka | first].kstore_properties | default({}) }}"
 controller_shared_keys:
+  - allow.everyone.if.no.acl.found
+  - authorizer.class.name
   - auto.leader.rebalance.enable
   - default.replication.factor
   - delete.topic.enable
   - leader.imbalance.check.interval.seconds
   - min.insync.replicas
   - num.partitions
+  - super.users
   - unclean.leader.election.enable
 controller_shared_properties: >-
-  {{ topic_defaults | combine(hostvars[groups.kafka | first].kstore_properties | default({}))
+  {{ topic_defaults | combine(controller_broker_properties)
      | dict2items | selectattr('key', 'in', controller_shared_keys) | items2dict }}
 
 controller_fixed_properties:
@@ -37,7 +41,7 @@ controller_secured_properties:
   ssl.truststore.type: PEM
   ssl.truststore.location: /etc/kafka-controller/cluster-ca.pem
   authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
-  super.users: User:CN=kafka-controller;User:CN=kstore;User:broker;User:admin
+  super.users: User:CN=kafka-controller;User:CN=kstore;{{ controller_broker_properties['super.users'] | default('User:broker;User:admin') }}
 
 # Later ones win.
 controller_all_properties: >-
