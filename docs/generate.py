@@ -69,6 +69,8 @@ def notes_on(key: ConfigKey) -> str:
         notes.append("only in a cluster")
     if key.effect == KRAFT_ONLY:
         notes.append("only under KRaft controllers")
+    if key.name == "group.coordinator.rebalance.protocols":
+        notes.append("without ZooKeeper the default is `classic,consumer`")
     if key.name in OWN_DEFAULTS:
         notes.append(f"Kafka's default: `{default}`")
     if "3" in mode.split(","):

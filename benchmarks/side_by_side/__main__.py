@@ -35,6 +35,8 @@ NEEDED_GB = 20
 RESULTS = home.REPOSITORY / "benchmarks" / "results"
 KAFKA_WITH_ZOOKEEPER = "kafka-3.9.1"
 PARTITION_CELLS = [*LOADS, *steps.STEPS]
+# These run only by name, because the workloads have the same figures.
+ALSO_WORKLOADS = ("fetch", "java-produce-16k")
 GROUPS = {"partitions": PARTITION_CELLS, "steps": list(steps.STEPS)}
 
 
@@ -49,7 +51,8 @@ def chosen(only: str | None, kafka: str) -> list[str]:
         names += [*cluster_cells.CELLS, *(workload.name for workload in CLUSTER_WORKLOADS), *PARTITION_CELLS]
     else:
         names += [load.name for load in LOADS.values() if load.brokers == 1]
-    wanted = [name for word in only.split(",") for name in GROUPS.get(word, [word])] if only else names
+    by_default = [name for name in names if name not in ALSO_WORKLOADS]
+    wanted = [name for word in only.split(",") for name in GROUPS.get(word, [word])] if only else by_default
     unknown = set(wanted) - set(names)
     if unknown:
         sys.exit(f"bench-kafka: no such cell for {kafka}: {', '.join(sorted(unknown))}; there are {', '.join(names)}")

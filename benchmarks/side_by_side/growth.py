@@ -152,7 +152,7 @@ class Growth:
                 {side: multiples(of_side[place], of_side[0]) for side, of_side in costs.items()},
                 1.3,
                 1.05,
-                f"us per request: {described(brokers, costs)}",
+                f"us per request: {described(brokers, costs)}" if place == 1 else "",
             )
             for place, size in enumerate(each.size for each in brokers["kstore"])
             if place > 0

@@ -113,5 +113,5 @@ def system_name() -> str:
 
 
 def file_system() -> str:
-    done = subprocess.run(["stat", "-f", "-c", "%T", "."], capture_output=True, text=True)
+    done = subprocess.run(["findmnt", "-n", "-o", "FSTYPE", "-T", "."], capture_output=True, text=True)
     return done.stdout.strip() or "unknown"

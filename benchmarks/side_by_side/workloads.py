@@ -325,7 +325,8 @@ class WorkloadContest:
 def figures(workload: Workload, found: Mapping[str, list[Run]]) -> list[Figure]:
     """Broker CPU, p50 and p99."""
     rates = {side: max(run.records / run.seconds for run in runs) for side, runs in found.items()}
-    notes = f"records/s: {', '.join(f'{side} {rate:,.0f}' for side, rate in rates.items())}"
+    counted = next((word for word in ("request", "transaction") if word in workload.unit), "record")
+    notes = f"{counted}s/s: {', '.join(f'{side} {rate:,.0f}' for side, rate in rates.items())}"
     values = ([workload.value(run) for run in found[side]] for side in SIDES)
     of_cpu = Figure(workload.name, workload.title, workload.unit, *values, workload.reach, workload.aim, notes=notes)
     of_latency = [latency_figure(workload, found, key) for key in latency_keys(found)]

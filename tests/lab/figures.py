@@ -14,7 +14,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from deploy.lab.bundles import current_bundles, version_of
+from deploy.lab.bundles import current_bundles
 from deploy.lab.cgroups import Cgroup
 from deploy.lab.host import ROOT, STATE, check_host, say, wait_until
 from deploy.lab.lab import BOOTSTRAP, BROKERS, SEVEN, remove_lab
@@ -47,7 +47,7 @@ sudo systemctl daemon-reload && sudo systemctl start kstore
 PAGE = """\
 # Seven machines under load: kstore and Apache Kafka {kafka}
 
-Written by `make lab-figures`, with kstore {version} and Debian {debian}. All machines of the
+Written by `make lab-figures`, on Debian {debian}. All machines of the
 [lab](../../docs/internals/lab.md) share the {cores} cores and the disk of one host ({processor}).
 
 Java's `ProducerPerformance` on the machine `client` offers 20 MB/s in records of 1,000 bytes to {partitions} partitions
@@ -164,7 +164,6 @@ def introduction(seconds: int) -> str:
     processor = re.search(r"model name\s*: (.+)", Path("/proc/cpuinfo").read_text())
     return PAGE.format(
         kafka=KAFKA,
-        version=version_of(current_bundles(lab.pythons)[0]),
         debian=" and ".join(release.number for release in lab.releases),
         cores=os.cpu_count(),
         processor=processor[1] if processor else os.uname().machine,

@@ -144,7 +144,7 @@ def figures(
     ]
     if ceiling is not None and load.rate_goal is not None:
         rate = figure("-rate", f"{letter}: throughput", "records/s", rate_of, load.rate_goal)
-        found.append(rate._replace(is_more_better=True, notes=ceiling_notes(load.rate_goal, runs, ceiling)))
+        found.append(rate._replace(is_more_better=True, notes=ceiling_notes(runs, ceiling)))
     title = f"{letter}: Produce and Fetch requests"
     found.append(figure("-requests", title, "per record", lambda run: run.requests / run.records))
     if calls["kstore"]:
@@ -170,14 +170,11 @@ def cpu_notes(load: Load, runs: Mapping[str, list[Run]], *, is_counted: bool) ->
     return "; ".join(notes)
 
 
-def ceiling_notes(goal: Goal, runs: Mapping[str, list[Run]], ceiling: float) -> str:
-    """Says whether the clients can exceed the goal. The consumer's limit comes from its CPU time."""
+def ceiling_notes(runs: Mapping[str, list[Run]], ceiling: float) -> str:
+    """The highest rates of the clients alone. The consumer's limit comes from its CPU time."""
     cpus = 1 if Placement.is_pinned else len(os.sched_getaffinity(0))
     of_cpus = cpus * median(run.records / run.client_cpu for run in runs["kstore"])
-    needed = goal.reach * median(map(rate_of, runs["kafka"]))
-    outcome = "can exceed" if min(ceiling, of_cpus) > needed else "CANNOT reach"
     return (
-        f"the clients alone {outcome} {goal.reach:g} times Kafka's rate, {needed:,.0f} records/s. "
-        f"The producer sends {ceiling:,.0f} to brokers that store nothing, and producer and consumer would use all "
-        f"{cpus} CPUs at {of_cpus:,.0f}"
+        f"The producer sends {ceiling:,.0f} records/s to brokers that store nothing, and producer and consumer would "
+        f"use all {cpus} CPUs at {of_cpus:,.0f}"
     )
