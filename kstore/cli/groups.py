@@ -2,13 +2,15 @@
 
 import argparse
 import sys
+import time
+from collections.abc import Callable
 from contextlib import closing
 from enum import Enum
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from kstore.cli.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.completion import complete_groups
-from kstore.cli.connection import Connection, add_connection
+from kstore.cli.connection import RETRY_S, Connection, add_connection
 from kstore.cli.errors import FAILED, CommandError, UsageError
 from kstore.cli.offsets import bounds, chosen_partitions, parse_offset, parse_topic, resolve
 from kstore.cli.output import Column, count_text, heading, print_json, print_table
@@ -18,6 +20,8 @@ from kstore.model import JsonObject
 if TYPE_CHECKING:
     from confluent_kafka import KafkaError
     from confluent_kafka.admin import AdminClient, ConsumerGroupDescription, ConsumerGroupListing, MemberDescription
+
+Value = TypeVar("Value")
 
 LIST_COLUMNS = (
     Column("GROUP", "group"),
@@ -186,9 +190,24 @@ def run_describe(options: argparse.Namespace) -> int:
     return 0
 
 
+def at_coordinator(connection: Connection, group: str, ask: Callable[[], Value]) -> Value:
+    """Repeats the request while the coordinator is being elected or loaded. Raises CommandError."""
+    deadline = time.monotonic() + connection.timeout
+    with connection.errors(group):
+        while True:
+            try:
+                return ask()
+            except connection.kafka.KafkaException as error:
+                if not connection.is_failover_error(error.args[0]) or time.monotonic() >= deadline:
+                    raise
+            time.sleep(RETRY_S)
+
+
 def describe(connection: Connection, admin: "AdminClient", name: str) -> "ConsumerGroupDescription":
-    with connection.errors(name):
+    def ask() -> "ConsumerGroupDescription":
         return admin.describe_consumer_groups([name], request_timeout=connection.timeout)[name].result()
+
+    return at_coordinator(connection, name, ask)
 
 
 def member_row(member: "MemberDescription") -> JsonObject:
@@ -203,12 +222,17 @@ def member_row(member: "MemberDescription") -> JsonObject:
 
 
 def committed_offsets(connection: Connection, admin: "AdminClient", group: str) -> dict[tuple[str, int], int]:
-    request = [connection.kafka.ConsumerGroupTopicPartitions(group)]
-    with connection.errors(group):
-        futures = admin.list_consumer_group_offsets(request, request_timeout=connection.timeout)
-        found = futures[group].result().topic_partitions
+    """A consumer asks, because librdkafka's admin client crashes if the coordinator moves during the request."""
+    topics = connection.metadata(admin).topics
+    asked = [connection.kafka.TopicPartition(name, number) for name in topics for number in topics[name].partitions]
+    # With read_committed it would wait for open transactions that have offsets of the group.
+    config = {"group.id": group, "enable.auto.commit": False, "isolation.level": "read_uncommitted"}
+    with closing(connection.consumer(config)) as consumer:
+        found = (
+            at_coordinator(connection, group, lambda: consumer.committed(asked, connection.timeout)) if asked else []
+        )
     for one in found:
-        if one.error is not None:
+        if one.error is not None and one.error.code() != connection.kafka.KafkaError.UNKNOWN_TOPIC_OR_PART:
             raise CommandError(f"{group}: the offset of {one.topic}-{one.partition}: {connection.explain(one.error)}")
     return {(one.topic, one.partition): one.offset for one in found if one.offset >= 0}
 
@@ -305,11 +329,16 @@ def execute(connection: Connection, admin: "AdminClient", group: str, moves: lis
         raise CommandError(f"{group} has {has}: stop them first, because offsets can only be reset for an empty group")
     offsets = [kafka.TopicPartition(move.topic, move.partition, move.new) for move in moves]
     request = [kafka.ConsumerGroupTopicPartitions(group, offsets)]
-    with connection.errors(group):
+
+    def commit() -> None:
         futures = admin.alter_consumer_group_offsets(request, request_timeout=connection.timeout)
         for found in futures[group].result().topic_partitions:
+            if found.error is not None and connection.is_failover_error(found.error):
+                raise kafka.KafkaException(found.error)
             if found.error is not None:
                 raise CommandError(f"{group}: {found.topic}-{found.partition}: {found.error.str()}")
+
+    at_coordinator(connection, group, commit)
 
 
 # --- delete ---

@@ -155,7 +155,7 @@ def throttling(
     for row in list_reassignments(client, None):
         if (key := (row["topic"], row["partition"]))[0] in topics:
             sources[key] = [each for each in row["replicas"] if each not in row["adding"]]
-            targets[key] = target.get(key, row["replicas"])
+            targets[key] = target.get(key) or row["replicas"]
     try:
         set_throttle(client, rate, sources, targets)
         yield

@@ -232,3 +232,13 @@ def test_consumer_group_whose_partitions_move_is_rebalancing(kstore: Kstore, kst
             client.heartbeat(member_id, 0, **JOIN)
     assert [row["state"] for row in kstore("groups", "list", "--json", "-b", address).rows] == ["Rebalancing"]
     assert kstore("groups", "describe", "g", "-b", address).out.startswith("g: Rebalancing, 2 members")
+
+
+@pytest.mark.parametrize("error", ["NOT_COORDINATOR", "COORDINATOR_LOAD_IN_PROGRESS"])
+def test_offsets_are_reset_while_the_coordinator_moves(kstore: Kstore, new_kstore_broker, error: str) -> None:
+    broker = new_kstore_broker()
+    broker.fill("t", ["a", "b"])
+    for api in ("OffsetFetch", "DescribeGroups", "OffsetCommit"):
+        broker.faults.error(error, api=api)
+    ran = kstore("groups", "reset-offsets", "g", "--topic", "t", "--to", 1, "--execute", "-b", broker.bootstrap_servers)
+    assert (ran.status, broker.committed_offsets("g")) == (0, {("t", 0): 1})
