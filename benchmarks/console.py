@@ -18,7 +18,7 @@ ROUNDS = 5
 # The address of each page, and an element that it has when it is complete.
 PAGES = {
     "overview": ("tr", "up"),
-    "topics": ("tr", "topic-99 "),
+    "topics": ("tr", "topic-188 "),
     "topics/topic-0": ("#progress", "Complete: 100 records"),
     "topics/topic-0/partitions": ("tr", "leads"),
     "topics/topic-0/configuration": ("tr", "retention.ms"),
@@ -60,6 +60,8 @@ def main() -> None:
         for pid in cluster.pids:
             wait_until_idle(pid)
         browser = stack.enter_context(Browser())
+        with running_console(cluster.bootstrap) as console:  # a user's browser has been running for a while
+            seconds_of(browser, console.url, PAGES["overview"])
         console = stack.enter_context(running_console(cluster.bootstrap))
         began = time.monotonic()
         print(f"the first page after the start: {seconds_of(browser, console.url, PAGES['overview']):.2f} s")

@@ -10,7 +10,9 @@ from statistics import median
 from confluent_kafka.admin import AdminClient, NewPartitions
 
 from benchmarks.side_by_side.cluster import IDS, KRAFT, PATIENCE_S, Cluster, rotated
+from benchmarks.side_by_side.load import build_programs
 from benchmarks.side_by_side.machine import memory_mb, process_times
+from benchmarks.side_by_side.partitions.clients import build_jar
 from benchmarks.side_by_side.partitions.contest import FULL, LoadContest
 from benchmarks.side_by_side.partitions.loads import LOADS
 from benchmarks.side_by_side.prober import Prober
@@ -25,6 +27,8 @@ CHANGES = 1000
 
 def cpu(directory: Path) -> None:
     """The keyed loads, in turn under the controller and under ZooKeeper."""
+    build_programs()
+    build_jar()
     for name in ("load-a", "load-b", "load-c"):
         contest = LoadContest(KSTORE, directory, FULL._replace(seconds=5), lambda text: None)
         found = contest.measure(LOADS[name])[0]
