@@ -206,6 +206,7 @@ class Connection:
         if (properties := client_properties(options, is_for_librdkafka=True)) is not None:
             self._client_options = properties.librdkafka_config() | self._client_options
         self.bootstrap = bootstrap_of(options)
+        self._has_security = self._client_options.get("security.protocol", "plaintext").lower() != "plaintext"
         self._security_error: str | None = None
         self.last_error: str | None = None
         self.is_refused = False
@@ -260,8 +261,7 @@ class Connection:
     def unreachable(self) -> str:
         if self._security_error:
             return f"{self.bootstrap}: {self._security_error}"
-        has_security = self._client_options.get("security.protocol", "plaintext").lower() != "plaintext"
-        return no_broker_text(self.bootstrap, self.last_error, has_security=has_security)
+        return no_broker_text(self.bootstrap, self.last_error, has_security=self._has_security)
 
     @contextmanager
     def errors(self, what: str = "") -> Iterator[None]:
@@ -306,7 +306,7 @@ class Connection:
     def metadata(self, client: "Client", topic: str | None = None) -> "ClusterMetadata":
         """The cluster's metadata. Raises CommandError, also if `topic` does not exist."""
         # Requests all topics, because a request for a single one may create it.
-        deadline = time.monotonic() + self.timeout
+        deadline, is_first = time.monotonic() + self.timeout, not self._was_answered
         while True:
             try:
                 found = client.list_topics(timeout=min(0.5, self.timeout))
@@ -318,6 +318,9 @@ class Connection:
                     self.wait_for_broker(client)
                 elif self.is_refused or time.monotonic() >= deadline:
                     raise CommandError(self.explain(error.args[0])) from None
+                elif is_first and not self._has_security and (hint := security_hint(self.bootstrap)):
+                    raise CommandError(hint) from None  # librdkafka may try such a listener until the timeout
+                is_first = False
         if topic is not None and topic not in found.topics:
             raise CommandError(f"{topic}: {NO_SUCH_TOPIC}")
         return found

@@ -11,6 +11,7 @@ from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.index import OffsetIndex, TimeIndex
 from tests.judge.tools import KafkaTools
+from tests.marks import slow
 
 pytestmark = pytest.mark.kafka
 
@@ -98,7 +99,7 @@ def write_everything(directory: Path) -> list[RecordBatch]:
     return list(FileRecords(writer.log.path, writable=False).scan())
 
 
-@pytest.mark.parametrize("version", ["3.9.1", "4.3.0"])
+@pytest.mark.parametrize("version", [slow("3.9.1"), "4.3.0"])
 def test_dump_log_segments_reads_every_kind_of_batch(
     version: str, tools_39: KafkaTools, tools_43: KafkaTools, tmp_path: Path
 ) -> None:

@@ -15,7 +15,7 @@ def kstore(capfd: pytest.CaptureFixture[str]) -> Kstore:
 @pytest.fixture(
     params=[
         "kstore_server",
-        pytest.param("kafka_39", marks=pytest.mark.kafka),
+        pytest.param("kafka_39", marks=[pytest.mark.kafka, pytest.mark.slow]),
         pytest.param("kafka_43", marks=pytest.mark.kafka),
     ]
 )

@@ -1,12 +1,17 @@
 """Runs `kstore` in this process, as its entry point does."""
 
 import json
+import os
+from functools import cache
 from typing import Any, NamedTuple
+from unittest.mock import patch
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
-from kstore.cli.main import main
+from kstore.cli.arguments import Parser
+from kstore.cli.connection import BOOTSTRAP_VARIABLE, CONFIG_VARIABLE
+from kstore.cli.main import build_parser, main
 
 
 class Ran(NamedTuple):
@@ -23,13 +28,21 @@ class Ran(NamedTuple):
         return [row for row in self.rows if row["type"] == kind]
 
 
+@cache
+def cached_parser(_bootstrap: str | None, _config: str | None) -> Parser:
+    """Building it takes longer than many commands. Its defaults come from these variables."""
+    return build_parser()
+
+
 class Kstore:
     def __init__(self, capfd: pytest.CaptureFixture[str]) -> None:
         self._capfd = capfd
 
     def __call__(self, *arguments: object) -> Ran:
         self._capfd.readouterr()
-        status = main([str(argument) for argument in arguments])
+        parser = cached_parser(os.environ.get(BOOTSTRAP_VARIABLE), os.environ.get(CONFIG_VARIABLE))
+        with patch("kstore.cli.main.build_parser", lambda: parser):
+            status = main([str(argument) for argument in arguments])
         out, err = self._capfd.readouterr()
         return Ran(status, out, err)
 

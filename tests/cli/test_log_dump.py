@@ -19,6 +19,7 @@ from kstore.cli.logs.batches import Damage, walk
 from tests.cli.run import Kstore
 from tests.golden.golden import ALL, GOLDEN, KRAFT, GoldenPartition, golden
 from tests.judge.tools import KafkaTools
+from tests.marks import slow
 
 PARTITIONS = [
     pytest.param(name, key, id=f"{name}-{key[0]}-{key[1]}") for name in ALL for key in golden(name).partitions
@@ -164,7 +165,7 @@ NAMES = {
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize("version", ["3.9.1", "4.3.0"])
+@pytest.mark.parametrize("version", [slow("3.9.1"), "4.3.0"])
 def test_indexes_and_snapshots_match_dump_log_segments(
     kstore: Kstore, tools_39: KafkaTools, tools_43: KafkaTools, version: str, tmp_path: Path
 ) -> None:

@@ -232,7 +232,7 @@ def test_running_kafka_has_no_damage(kstore: Kstore, start_kafka: StartKafka, tm
 # --- every byte ---
 
 
-@pytest.mark.parametrize("bit", [0x01, 0x80])
+@pytest.mark.parametrize("bit", [0x01, slow(0x80)])
 def test_every_flipped_byte_of_a_segment_is_found(kstore: Kstore, data: Path, bit: int) -> None:
     for file in (segments(data)[0], segments(data)[-1]):
         content = file.read_bytes()

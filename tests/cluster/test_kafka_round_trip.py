@@ -13,7 +13,6 @@ from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.protocol.messages.metadata_records import ConfigRecord
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
-from tests.judge import home
 from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
@@ -81,7 +80,7 @@ def image_of(directory: Path) -> ClusterImage:
     [
         ("3.9.1", "stop", "log"),
         slow("3.9.1", "kill", "file"),
-        ("4.3.0", "stop", "file"),
+        slow("4.3.0", "stop", "file"),
         slow("4.3.0", "kill", "log"),
     ],
 )
@@ -130,7 +129,7 @@ def test_kafka_and_kstore_alternate_on_one_directory(
     assert read(tools, last, "late", 1) == ["l"]
 
 
-@pytest.mark.parametrize("version", ["3.9.1", "4.3.0"])
+@pytest.mark.parametrize("version", ["3.9.1", slow("4.3.0")])
 def test_kafka_skips_the_damaged_end_that_kstore_set_aside(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, version: str
 ) -> None:
@@ -170,7 +169,7 @@ def broker_listeners(broker: KafkaBroker) -> dict[str, str]:
     return {"listeners": f"PLAINTEXT://127.0.0.1:{broker.port},{controller}"}
 
 
-@pytest.mark.parametrize(("version", "how"), [("3.9.1", "stop"), slow("4.3.0", "stop"), ("4.3.0", "kill")])
+@pytest.mark.parametrize(("version", "how"), [slow("3.9.1", "stop"), slow("4.3.0", "stop"), ("4.3.0", "kill")])
 def test_kstore_and_then_kafka_start_on_a_directory_of_kafka(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, version: str, how: str
 ) -> None:
@@ -217,7 +216,7 @@ def written(image: ClusterImage, directory: Path) -> list[int]:
     return [index for index in partitions if (directory / f"letters-{index}" / f"{0:020}.log").stat().st_size]
 
 
-@pytest.mark.parametrize("version", home.VERSIONS)
+@pytest.mark.parametrize("version", [slow("3.9.1"), "4.3.0"])
 def test_kafka_starts_on_a_snapshot_of_kstore(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, version: str
 ) -> None:

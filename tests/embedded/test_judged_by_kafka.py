@@ -11,10 +11,11 @@ from kstore.log.storage.directory import TRUNCATION_MARK
 from tests.fix_broker import Client, batch, records_in
 from tests.fix_kafka import StartKafka
 from tests.judge.tools import KafkaTools
+from tests.marks import slow
 
 pytestmark = pytest.mark.kafka
 
-VERSIONS = pytest.mark.parametrize("version", ["3.9.1", "4.3.0"])
+VERSIONS = pytest.mark.parametrize("version", [slow("3.9.1"), "4.3.0"])
 
 
 def served(client: Client, topic: str, partition: int = 0) -> list[tuple[int, int, bytes | None, bytes | None]]:

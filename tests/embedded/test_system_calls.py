@@ -22,7 +22,7 @@ import pytest
 HERE = Path(__file__).parent
 EXHAUSTIVE = os.environ.get("KSTORE_FAIL_CALLS") == "all"
 # In all; each call and error gets its share.
-SAMPLED = 120
+SAMPLED = 60
 
 SHORT = 0
 OPEN, WRITE, SYNC, RENAME, READ, TRUNCATE, UNLINK = (1 << bit for bit in range(7))

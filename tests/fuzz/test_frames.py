@@ -16,6 +16,7 @@ from kstore.protocol.messages.api_versions import ApiVersionsRequest
 from kstore.protocol.messages.metadata import MetadataRequest
 from tests.fix_broker import Client, batch, fetch_request, frame, produce_request
 from tests.fuzz.target import MIB, Target, ask, receive_frame, send_and_leave
+from tests.marks import slow
 
 MAX_FRAME = 100 * MIB
 
@@ -155,7 +156,7 @@ def test_garbage_of_all_kinds(target):
             send_and_leave(target, body)
 
 
-@pytest.mark.parametrize("api_version", [3, 4])
+@pytest.mark.parametrize("api_version", [3, slow(4)])
 def test_a_header_of_a_million_tagged_fields_is_refused(target, api_version):
     """Twenty million tagged fields in the header of a request took a whole Kafka (CVE-2026-111115)."""
     header = encode_request_header(18, api_version, 1, "c")[:-1]

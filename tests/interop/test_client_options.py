@@ -24,6 +24,7 @@ from tests.judge.java import QUICK_JVM, free_port, java_command
 from tests.judge.tools import KafkaTools
 from tests.judge.topics import create_topic
 from tests.judge.wire_client import CODECS, WireClient
+from tests.marks import slow
 
 pytestmark = pytest.mark.kafka
 
@@ -60,7 +61,7 @@ def relayed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Relayed]:
         yield found
 
 
-@pytest.fixture(params=["tools_39", "tools_43"])
+@pytest.fixture(params=[slow("tools_39"), "tools_43"])
 def tools(request: pytest.FixtureRequest) -> KafkaTools:
     found: KafkaTools = request.getfixturevalue(request.param)
     return found

@@ -20,6 +20,7 @@ from tests.judge.java import ToolResult
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
 from tests.judge.tools import KafkaTools
+from tests.marks import slow
 
 pytestmark = pytest.mark.kafka
 
@@ -213,7 +214,7 @@ def in_order(value: Any) -> Any:
     return sorted(map(in_order, value), key=repr) if isinstance(value, list) else value
 
 
-@pytest.fixture(params=["3.9.1", "4.3.0"])
+@pytest.fixture(params=[slow("3.9.1"), "4.3.0"])
 def tools(request: pytest.FixtureRequest) -> KafkaTools:
     found: KafkaTools = request.getfixturevalue({"3.9.1": "tools_39", "4.3.0": "tools_43"}[request.param])
     return found

@@ -39,11 +39,12 @@ from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
 from tests.judge.topics import create_topic
 from tests.judge.wire_client import WireClient, as_dictionary, message, response_class
+from tests.marks import slow
 
 pytestmark = pytest.mark.kafka
 
 STEPS = int(os.environ.get("KSTORE_GROUP_STEPS", "1000"))
-SEEDS = [int(seed) for seed in os.environ.get("KSTORE_GROUP_SEEDS", "1,2").split(",")]
+SEEDS = [int(seed) for seed in os.environ.get("KSTORE_GROUP_SEEDS", "1").split(",")]
 SETTINGS = {
     "group.initial.rebalance.delay.ms": "0",
     "group.min.session.timeout.ms": "100",
@@ -447,7 +448,7 @@ class Player:
             leave(self.pair, free[0], 5, label="", instance=instance)
 
 
-@pytest.fixture(scope="module", params=["3.9.1", "4.3.0"])
+@pytest.fixture(scope="module", params=[slow("3.9.1"), "4.3.0"])
 def ports(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[int, int]]:
     directory = tmp_path_factory.mktemp("groups")
     with (

@@ -9,11 +9,12 @@ import pytest
 from tests.interop.conftest import NewGroup, NewTopic
 from tests.judge.java import wait_until
 from tests.judge.tools import KafkaTools
+from tests.marks import slow
 
 pytestmark = pytest.mark.kafka
 
 
-@pytest.fixture(params=["tools_39", "tools_43"])
+@pytest.fixture(params=["tools_39", slow("tools_43")])
 def tools(request: pytest.FixtureRequest) -> KafkaTools:
     found: KafkaTools = request.getfixturevalue(request.param)
     return found

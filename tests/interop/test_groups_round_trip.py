@@ -123,7 +123,7 @@ def assert_dump_is_sound(tools: KafkaTools, broker: Broker) -> None:
     assert "Error" not in printed
 
 
-@pytest.mark.parametrize(("version", "how"), [("3.9.1", "stop"), slow("4.3.0", "stop"), ("4.3.0", "kill")])
+@pytest.mark.parametrize(("version", "how"), [("3.9.1", "stop"), slow("4.3.0", "stop"), slow("4.3.0", "kill")])
 def test_kafka_goes_on_with_kstores_groups_and_kstore_with_kafkas(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, version: str, how: str
 ) -> None:

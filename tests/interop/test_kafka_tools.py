@@ -10,11 +10,12 @@ import pytest
 from tests.interop.conftest import Broker, NewTopic
 from tests.judge.java import JudgeError, wait_until
 from tests.judge.tools import KafkaTools
+from tests.marks import slow
 
 pytestmark = pytest.mark.kafka
 
 
-@pytest.fixture(params=["tools_39", "tools_43"])
+@pytest.fixture(params=[slow("tools_39"), "tools_43"])
 def tools(request: pytest.FixtureRequest) -> KafkaTools:
     found: KafkaTools = request.getfixturevalue(request.param)
     return found

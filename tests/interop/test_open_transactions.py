@@ -102,7 +102,7 @@ def committed_values(broker: Broker) -> list[str]:
 @pytest.mark.parametrize(
     ("before", "after", "decision"),
     [
-        ("3.9.1", "kstore", None),
+        slow("3.9.1", "kstore", None),
         ("3.9.1", "kstore", True),
         slow("3.9.1", "kstore", False),
         slow("4.3.0", "kstore", None),
@@ -110,7 +110,7 @@ def committed_values(broker: Broker) -> list[str]:
         ("4.3.0", "kstore", False),
         slow("kstore", "3.9.1", None),
         slow("kstore", "3.9.1", True),
-        ("kstore", "3.9.1", False),
+        slow("kstore", "3.9.1", False),
         ("kstore", "4.3.0", None),
         ("kstore", "4.3.0", True),
         slow("kstore", "4.3.0", False),
@@ -131,7 +131,7 @@ def test_open_transaction_ends(start: Start, tmp_path: Path, before: str, after:
     assert found.offset == (9 if decision is True else 7)
 
 
-@pytest.mark.parametrize(("after", "level"), [("4.3.0", 2), ("3.9.1", 0)])
+@pytest.mark.parametrize(("after", "level"), [("4.3.0", 2), slow("3.9.1", 0)])
 def test_kafka_starts_after_transactions_of_version_2(start: Start, tmp_path: Path, after: str, level: int) -> None:
     """Kafka 3.9 needs the feature at level 0 again."""
     directory = tmp_path / "data"

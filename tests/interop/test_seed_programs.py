@@ -18,6 +18,7 @@ from tests.judge.java import java_command, wait_until
 from tests.judge.tools import KafkaTools
 from tests.judge.topics import create_topic, offset
 from tests.judge.wire_client import WireClient
+from tests.marks import slow
 
 pytestmark = pytest.mark.kafka
 
@@ -69,7 +70,7 @@ Start = Callable[..., Program]
 Send = Callable[..., str]
 
 
-@pytest.fixture(params=["tools_39", "tools_43"])
+@pytest.fixture(params=["tools_39", slow("tools_43")])
 def tools(request: pytest.FixtureRequest) -> KafkaTools:
     found: KafkaTools = request.getfixturevalue(request.param)
     return found

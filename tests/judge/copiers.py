@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Self
 
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from tests.judge.java import java_command
@@ -90,8 +90,9 @@ def read_copies(
     timeout: float = 240,
 ) -> dict[int, list[int]]:
     """Reads committed copies until all records are there. The disturbances happen one after the other meanwhile."""
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "check", "auto.offset.reset": "earliest"})
-    consumer.subscribe(["output"])
+    # It joins no group, so that the check does not depend on a coordinator that the test kills.
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused", "enable.auto.commit": False})
+    consumer.assign([TopicPartition("output", partition, 0) for partition in range(PARTITIONS)])
     copied: dict[int, list[int]] = {partition: [] for partition in range(PARTITIONS)}
     happened = 0
     deadline = time.monotonic() + timeout

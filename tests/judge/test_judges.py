@@ -8,12 +8,12 @@ from tests.fix_kafka import StartKafka
 from tests.judge.java import JudgeError
 from tests.judge.kafka import KafkaBroker
 from tests.judge.tools import KafkaTools
-from tests.marks import slow
 
 pytestmark = pytest.mark.kafka
 
 
-@pytest.mark.parametrize("version", ["3.9.1", slow("4.3.0")])
+@pytest.mark.slow
+@pytest.mark.parametrize("version", ["3.9.1", "4.3.0"])
 def test_records_survive_a_stop_and_a_kill_of_kafka(
     start_kafka: StartKafka, tools_39: KafkaTools, version: str
 ) -> None:
@@ -27,6 +27,7 @@ def test_records_survive_a_stop_and_a_kill_of_kafka(
     assert read.split() == ["a", "b", "c"]
 
 
+@pytest.mark.slow
 def test_kafka_runs_in_zookeeper_mode(kafka_39_zookeeper: KafkaBroker, tools_39: KafkaTools) -> None:
     tools_39.topics(kafka_39_zookeeper.bootstrap, "--create", "--topic", "here")
     assert "here" in tools_39.topics(kafka_39_zookeeper.bootstrap, "--list").split()

@@ -13,13 +13,14 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from tests.judge.tools import KafkaTools
 from tests.log.build import NOW, append, batch, crash, marker, open_log
+from tests.marks import slow
 
 pytestmark = pytest.mark.kafka
 
 SMALL = LogConfig(segment_bytes=4000, index_interval_bytes=300)
 
 
-@pytest.fixture(params=["3.9.1", "4.3.0"])
+@pytest.fixture(params=[slow("3.9.1"), "4.3.0"])
 def tools(request: pytest.FixtureRequest) -> KafkaTools:
     found = request.getfixturevalue("tools_39" if request.param == "3.9.1" else "tools_43")
     assert isinstance(found, KafkaTools)

@@ -17,6 +17,7 @@ from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
+from tests.marks import slow
 from tests.promises.content import (
     CLUSTER_GROUP,
     CLUSTER_RECORDS,
@@ -113,7 +114,7 @@ def test_library_and_commands_read_it(directory: Path, capsys: pytest.CaptureFix
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize("version", ["3.9.1", "4.3.0"])
+@pytest.mark.parametrize("version", ["3.9.1", slow("4.3.0")])
 def test_kafka_starts_on_it_after_todays_broker(
     tmp_path: Path, start_kstore: StartKstore, start_kafka: StartKafka, version: str
 ) -> None:

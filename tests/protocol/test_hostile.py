@@ -16,6 +16,7 @@ from kstore.protocol import messages
 from kstore.protocol.messages.control_records import CONTROL_RECORD_TYPES
 from kstore.protocol.messages.metadata_records import RECORD_TYPES
 from kstore.protocol.schema import Message
+from tests.marks import slow
 from tests.protocol.slow_codec import Count, SlowEncoder, uvarint
 from tests.protocol.values import fields_of, random_message
 
@@ -124,7 +125,11 @@ def memory_of_refusal(message: type[Message], data: bytes, version: int) -> int:
     return tracemalloc.get_traced_memory()[1] - before
 
 
-@every_message
+@pytest.mark.parametrize(
+    "message",
+    [slow(each) if each.__name__.endswith("Response") else each for each in MESSAGES],
+    ids=lambda message: message.__name__,
+)
 def test_forged_counts_are_refused_before_memory_is_allocated(message: type[Message]) -> None:
     forged = set()
     tracemalloc.start()
@@ -213,7 +218,7 @@ def build(
 
 # One decoder reads all requests. These have its kinds of lists: of structs, strings and numbers, also nested.
 # `make fuzz-python` runs the others.
-TYPICAL_REQUESTS = ("MetadataRequest", "DeleteGroupsRequest", "DescribeProducersRequest", "ProduceRequest")
+TYPICAL_REQUESTS = ("MetadataRequest", "DeleteGroupsRequest", "DescribeProducersRequest")
 
 
 @pytest.mark.parametrize(

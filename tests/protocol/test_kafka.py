@@ -21,6 +21,7 @@ from kstore.protocol.messages.metadata_records import RECORD_TYPES
 from kstore.protocol.schema import Message, within
 from tests.judge import home
 from tests.judge.java import java_command
+from tests.marks import slow
 from tests.protocol.values import fields_of, random_message, versions_of
 
 SEEDS = 10
@@ -160,7 +161,7 @@ def as_json(value: Any) -> Any:
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize("kafka", home.VERSIONS)
+@pytest.mark.parametrize("kafka", [slow("3.9.1"), "4.3.0"])
 def test_kafka_reads_and_writes_the_same_bytes(kafka: str) -> None:
     cases = [
         (

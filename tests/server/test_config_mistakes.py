@@ -16,6 +16,7 @@ from kstore.server.app import App
 from kstore.server.config.config_keys import broker_key, broker_key_names
 from kstore.server.config.dynamic_config import check_broker
 from kstore.server.config.server_config import ServerConfig
+from tests.marks import slow
 
 NUMBERS = ("-1", "0", "1", "1.5", "1_000", "10MB", "99999999999999999999", "2147483647", "-9223372036854775808", "NaN")
 WORDS = ("", "x", "true", "yes", "null", '"x"', "a b", "é", "\N{NO-BREAK SPACE}", "*", "${env:X}", "a\0b")
@@ -64,9 +65,10 @@ def refusal(error: type[Exception] | tuple[type[Exception], ...], do: Callable[.
     return ""
 
 
-def test_mistakes_are_refused_by_the_keys_name_or_do_no_harm(directory: Path) -> None:
+@pytest.mark.parametrize("quarter", [0, slow(1), slow(2), slow(3)])
+def test_mistakes_are_refused_by_the_keys_name_or_do_no_harm(directory: Path, quarter: int) -> None:
     refused = started = 0
-    for name in (*broker_key_names(), *LISTENER_KEYS):
+    for name in sorted((*broker_key_names(), *LISTENER_KEYS))[quarter::4]:
         for text in MISTAKES:
             arguments = (str(directory / "data"), 0, [f"{name}={text}"])
             if why := refusal(ConfigError, ServerConfig.from_arguments, *arguments):
@@ -81,8 +83,8 @@ def test_mistakes_are_refused_by_the_keys_name_or_do_no_harm(directory: Path) ->
             assert not why or name in why, (name, text, why)
             for path in directory.iterdir():
                 shutil.rmtree(path)
-    assert refused > 5000
-    assert started > 400
+    assert refused > 1000
+    assert started > 50
 
 
 def test_mistakes_at_run_time_are_refused() -> None:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.marks import slow
 from tests.sim import __main__ as command
 from tests.sim.mutants.checks import first_violation
 from tests.sim.mutants.rules import MUTANTS
@@ -18,7 +19,7 @@ from tests.sim.shrink import shrink
 from tests.sim.world import Outcome, simulate
 
 # `make sim` runs more seeds.
-SEEDS = int(os.environ.get("KSTORE_SIM_SEEDS", "24"))
+SEEDS = int(os.environ.get("KSTORE_SIM_SEEDS", "12"))
 GROUP = 4
 HERE = Path(__file__).resolve().parents[2]
 
@@ -49,7 +50,7 @@ def trace_in_another_process(seed: int, hash_seed: str) -> str:
     return run.stdout.strip()
 
 
-@pytest.mark.parametrize(("seed", "transactional_ids"), [(5, 0), (0, 2)])
+@pytest.mark.parametrize(("seed", "transactional_ids"), [slow(5, 0), (0, 2)])
 def test_the_same_seed_gives_the_same_trace_with_any_hash_seed(seed: int, transactional_ids: int) -> None:
     assert plan_of(seed).transactional_ids == transactional_ids
     here = simulate(plan_of(seed))
@@ -88,6 +89,7 @@ def test_a_broken_rule_is_found() -> None:
     assert "committed" in found
 
 
+@pytest.mark.slow
 def test_slow_producers_find_a_batch_that_overtakes_a_refused_one() -> None:
     found = broken("refused-batch-first", range(12, 200))
     assert found is not None

@@ -12,6 +12,7 @@ from kstore.cluster.zk.session import Check, Create, Delete, OperationFailed, Se
 from kstore.errors import SessionLostError
 from kstore.testing.znodes.memory_client import MemoryClient
 from kstore.testing.znodes.tree import ZnodeTree
+from tests.marks import slow
 
 PATHS = ["/a", "/b", "/a/x", "/a/y", "/b/x", "/a/x/deep"]
 STEPS = 400
@@ -91,7 +92,7 @@ class Run:
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", [0, slow(1)])
 def test_memory_behaves_like_zookeeper(zookeeper, seed):
     root, tree = f"/{uuid.uuid4()}", ZnodeTree(lambda: 1)
     real_trace, real_order = asyncio.run(Run(seed, root, f"127.0.0.1:{zookeeper.port}", lambda: None).run())

@@ -13,6 +13,7 @@ from tests.fix_broker import Client
 from tests.judge.java import free_port
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
+from tests.marks import slow
 from tests.zk.members import (
     Ledger,
     Member,
@@ -43,7 +44,7 @@ def with_control_plane(member: Member, name: str = "CONTROL") -> int:
     return port
 
 
-@pytest.mark.parametrize("controller", ["kstore", "kafka"])
+@pytest.mark.parametrize("controller", ["kstore", slow("kafka")])
 def test_controller_uses_its_own_listener(zookeeper_of_its_own: ZooKeeper, tmp_path: Path, controller: str) -> None:
     kstore = kstore_member(tmp_path, 1, zookeeper_of_its_own)
     kafka = kafka_member(tmp_path, 2, zookeeper_of_its_own)

@@ -12,6 +12,7 @@ from confluent_kafka.admin import AdminClient
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
 from tests.judge.tools import KafkaTools
+from tests.marks import slow
 from tests.zk.admin_requests import json_at, reassign, reassigned, reassignments, write, znodes
 from tests.zk.members import (
     Ledger,
@@ -190,7 +191,7 @@ def test_reassignment_tool_with_throttle(
     assert consumed(three, "orders", 100) == ledger.acknowledged
 
 
-@pytest.mark.parametrize("controller", ["kstore", "kafka"])
+@pytest.mark.parametrize("controller", ["kstore", slow("kafka")])
 def test_reassignment_between_kafka_and_kstore(
     zookeeper_of_its_own: ZooKeeper, tmp_path: Path, controller: str
 ) -> None:

@@ -16,6 +16,7 @@ from tests.judge import librdkafka_copier
 from tests.judge.copiers import Copiers, copy_during, expected_copies, fill_input, java_copier, read_copies
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
+from tests.marks import slow
 from tests.server.access.scene import until_success
 from tests.zk.members import QUICK, Member, bootstrap, consumed, create_topic, eventually, kafka_member, kstore_member
 
@@ -26,7 +27,7 @@ RECORDS = 9_000
 REPLICATED = {"offsets.topic.replication.factor": "3", "transaction.state.log.replication.factor": "3"}
 
 
-@pytest.mark.parametrize("third", ["kstore", "kafka"])
+@pytest.mark.parametrize("third", ["kstore", slow("kafka")])
 def test_every_record_is_copied_exactly_once_while_brokers_are_killed(
     zookeeper_of_its_own: ZooKeeper, tmp_path: Path, third: str
 ) -> None:

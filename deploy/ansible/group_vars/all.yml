@@ -19,9 +19,7 @@ topic_defaults:
 cluster_has_kraft: "{{ kstore_kraft | default(false) | bool }}"
 # Brokers and controllers share one range of ids, and those of brokers end at 1000.
 kraft_node_id: "{{ 1000 + zookeeper_id | default(0) | int }}"
-kraft_voters: >-
-  {% for name in groups.zookeeper | sort -%}
-  {{ hostvars[name].kraft_node_id }}@{{ hostvars[name].machine_address }}:9093{{ '' if loop.last else ',' }}
-  {%- endfor %}
+kraft_voter: "{{ kraft_node_id }}@{{ machine_address }}:9093"
+kraft_voters: "{{ groups.zookeeper | sort | map('extract', hostvars, 'kraft_voter') | join(',') }}"
 # 16 bytes in Base64. The last character has only two of their bits.
 random_kafka_uuid: "{{ lookup('ansible.builtin.password', '/dev/null chars=ascii_letters,digits length=21') }}Q"

@@ -13,6 +13,7 @@ from kstore._native.batches.builder import BatchBuilder, control_batch
 from kstore._native.storage.compaction import END, FULL, OTHER, Compactor, OffsetMap, check_chunk, siphash128
 from kstore.errors import CorruptRecordError, InvalidRecordError, UnsupportedForMessageFormatError
 from tests._native.sample_batches import damaged_batches, make_batch
+from tests.marks import slow
 from tests.oracle import compaction as oracle
 from tests.oracle.record_batch import OracleBatch, OracleRecord, read_batch, write_records
 
@@ -330,7 +331,7 @@ def test_batch_that_becomes_larger_has_room() -> None:
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("codec", [1, 2, 3, 4])
+@pytest.mark.parametrize("codec", [slow(1), slow(2), 3, 4])
 def test_records_of_a_large_batch_are_never_all_in_memory(codec: int) -> None:
     """It decompresses to 300 MB, and every second record stays."""
     import tracemalloc

@@ -145,9 +145,9 @@ def test_a_topic_is_made_once_however_often_it_is_asked_for(start_broker, monkey
     begun = []
     auto_create = Topics.auto_create
 
-    async def counted(topics, names):
+    async def counted(topics, names, client):
         begun.append(names)
-        await auto_create(topics, names)
+        await auto_create(topics, names, client)
 
     monkeypatch.setattr(Topics, "auto_create", counted)
     broker = start_broker()

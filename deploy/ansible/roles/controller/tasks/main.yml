@@ -39,7 +39,7 @@
   ansible.builtin.import_tasks: install.yml
 
 - name: Ask whether the controller serves
-  ansible.builtin.shell: systemctl is-active kafka-controller && {{ controller_ask }} {{ kraft_node_id }}
+  ansible.builtin.shell: test -d /run/kafka-controller && {{ controller_ask }} {{ kraft_node_id }}
   register: controller_state
   changed_when: false
   failed_when: false
