@@ -252,7 +252,8 @@ class Connection:
     def explain(self, error: "KafkaError") -> str:
         """A one-line message for an error of the client or the broker."""
         unreachable = (self.kafka.KafkaError._TRANSPORT, self.kafka.KafkaError._ALL_BROKERS_DOWN)
-        if error.code() in unreachable or (error.code() == self.kafka.KafkaError._TIMED_OUT and self.last_error):
+        was_refused = self.last_error or self.is_refused
+        if error.code() in unreachable or (error.code() == self.kafka.KafkaError._TIMED_OUT and was_refused):
             return self.unreachable()
         if error.code() == self.kafka.KafkaError._TIMED_OUT:
             return f"{self.bootstrap} did not respond within {self.timeout:g} s: try again, or use a longer --timeout"
