@@ -332,6 +332,10 @@ class OutOfOrderSequenceError(KafkaError):
     code = 45
 
 
+class DuplicateSequenceError(KafkaError):
+    code = 46
+
+
 class InvalidProducerEpochError(KafkaError):
     code = 47
 
@@ -390,6 +394,10 @@ class SaslAuthenticationError(KafkaError):
     """A failed login. The message never contains a password or a token."""
 
     code = 58
+
+
+class UnknownProducerIdError(KafkaError):
+    code = 59
 
 
 class ReassignmentInProgressError(KafkaError):
@@ -498,6 +506,10 @@ class UnstableOffsetCommitError(RetriableError):
     code = 88
 
 
+class ThrottlingQuotaExceededError(RetriableError):
+    code = 89
+
+
 class ProducerFencedError(KafkaError):
     """A newer producer with the same transactional id has taken over."""
 
@@ -575,7 +587,7 @@ class InvalidRegularExpressionError(KafkaError):
 
 
 def error_of(code: int, message: str) -> KafkaError:
-    """The error with this code, for a response of another broker."""
+    """The error with this code, for a response of another broker. Some classes are reached only in this way."""
     for kind in list(globals().values()):
         if isinstance(kind, type) and issubclass(kind, KafkaError) and vars(kind).get("code") == code:
             return kind(message)

@@ -3,7 +3,8 @@
 import pytest
 
 from kstore import errors
-from kstore.error_names import ERROR_NAMES, error_codes, error_name
+from kstore.error_names import ERROR_CODES, ERROR_NAMES, error_codes, error_name
+from kstore.errors import error_of
 
 CODES = sorted({each.code for each in vars(errors).values() if isinstance(each, type) and hasattr(each, "code")})
 
@@ -19,3 +20,8 @@ def test_names() -> None:
     assert error_codes("NONE", "FENCED_LEADER_EPOCH") == {0, 74}
     with pytest.raises(KeyError):
         error_codes("NO_SUCH_ERROR")
+
+
+@pytest.mark.parametrize("name", ["DUPLICATE_SEQUENCE_NUMBER", "UNKNOWN_PRODUCER_ID", "THROTTLING_QUOTA_EXCEEDED"])
+def test_errors_that_only_other_brokers_and_faults_send_keep_their_code(name: str) -> None:
+    assert error_of(ERROR_CODES[name], "").code == ERROR_CODES[name]
