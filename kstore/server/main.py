@@ -7,13 +7,15 @@ import argparse
 import os
 import sys
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from kstore import __version__
-from kstore.cluster.topic_changes import TopicSize
-from kstore.cluster.topic_names import INTERNAL_TOPICS, validate_topic_name
 from kstore.errors import ConfigError, KstoreError
 from kstore.server.config.config_keys import without_secrets
 from kstore.server.config.server_config import ServerConfig
+
+if TYPE_CHECKING:
+    from kstore.cluster.topic_changes import TopicSize
 
 
 def new_parser() -> argparse.ArgumentParser:
@@ -62,8 +64,12 @@ def metrics_address(text: str) -> tuple[str, int]:
     return host.strip("[]") or "localhost", int(port)
 
 
-def topic_with_size(text: str) -> tuple[str, TopicSize]:
+def topic_with_size(text: str) -> "tuple[str, TopicSize]":
     """Raises argparse.ArgumentTypeError."""
+    # Imported only with --create-topic, so that a mistyped option gets its error at once.
+    from kstore.cluster.topic_changes import TopicSize
+    from kstore.cluster.topic_names import INTERNAL_TOPICS, validate_topic_name
+
     name, *counts = text.split(":")
     try:
         validate_topic_name(name)
