@@ -106,9 +106,7 @@ def name_completer(entity_type: str) -> Callable[..., list[str]]:
 
 
 def parse_rate(text: str) -> int:
-    if units.amount_of(text.strip().removesuffix("/s"), SIZE_UNITS | {"": 1}) == 0:
-        raise argparse.ArgumentTypeError(f"{text!r} is less than 1 byte; `kstore quotas delete` removes a quota")
-    return units.parse_rate(text)
+    return units.parse_rate(text, "; `kstore quotas delete` removes a quota")
 
 
 def value_text(key: str, value: float) -> str:

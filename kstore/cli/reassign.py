@@ -5,7 +5,7 @@ import json
 import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -342,7 +342,8 @@ def wait(client: ClusterClient, options: argparse.Namespace, keys: Sequence[Key]
                 raise CommandError(f"{moving} still being moved after {options.wait:g} s; see --list")
             most = max(most, len(rows))
             if progress.is_enabled:
-                measure(options, rows, sizes, progress)
+                with suppress(CommandError):  # missing sizes must not end the wait
+                    measure(options, rows, sizes, progress)
                 progress.advance(0, f"{most - len(rows)} of {count_text(most, 'partition')} moved")
             time.sleep(MEASURED_POLL_S if progress.is_enabled else POLL_S)
     except KeyboardInterrupt as interrupt:

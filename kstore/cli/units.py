@@ -25,13 +25,13 @@ def duration_ms_of(text: str) -> int | None:
     return amount_of(text, DURATION_UNITS)
 
 
-def parse_rate(text: str) -> int:
+def parse_rate(text: str, hint_for_zero: str = "") -> int:
     """An argument type for bytes per second."""
     rate = amount_of(text.strip().removesuffix("/s"), SIZE_UNITS | {"": 1})
     if rate is None:
         raise argparse.ArgumentTypeError(f"{text!r} is not a size: give a number with B, kB, MB, GB, KiB, MiB or GiB")
     if rate < 1:
-        raise argparse.ArgumentTypeError(f"{text!r} is less than 1 byte")
+        raise argparse.ArgumentTypeError(f"{text!r} is less than 1 byte{hint_for_zero}")
     if rate > MAX_RATE:
         raise argparse.ArgumentTypeError(f"{text!r} is more than {MAX_RATE} bytes")
     return rate

@@ -128,7 +128,8 @@ def optional_survey(options: argparse.Namespace, what: str) -> Iterator[Survey |
     with ExitStack() as stack:
         try:
             pool = stack.enter_context(closing(Pool.from_options(options)))
-            pool.timeout = OPTIONAL_TIMEOUT_S if pool.timeout == DEFAULT_TIMEOUT else pool.timeout
+            if pool.timeout is DEFAULT_TIMEOUT:  # by identity, because --timeout 10 is equal to it
+                pool.timeout = OPTIONAL_TIMEOUT_S
             survey = Survey(pool)
         except CommandError as error:
             warn(f"{what} are unknown: {error}")
