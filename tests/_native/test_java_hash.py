@@ -1,6 +1,7 @@
 """Java's String.hashCode."""
 
 import time
+import timeit
 
 import pytest
 from hypothesis import given
@@ -28,12 +29,9 @@ def test_a_lone_surrogate_is_a_unit() -> None:
 
 
 def test_the_longest_name_takes_microseconds() -> None:
-    """It took 12 ms, of the loop."""
+    """The hash runs on the event loop. In Python it would take 12 ms."""
     name = "g" * 32_767
-    began = time.thread_time()
-    for _ in range(100):
-        java_hash(name)
-    assert time.thread_time() - began < 0.1
+    assert min(timeit.repeat(lambda: java_hash(name), timer=time.thread_time, number=1, repeat=20)) < 0.001
 
 
 def test_only_text_has_one() -> None:

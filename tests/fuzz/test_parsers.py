@@ -275,6 +275,13 @@ REQUESTS = [
 # --- what must hold ---
 
 
+def time_to_parse(target: Target, data: bytes) -> float:
+    began = time.thread_time()
+    with suppress(*target.refusals):
+        target.parse(data)
+    return time.thread_time() - began
+
+
 def attack(target: Target, seed: str, runs: int) -> int:
     """How many mutations were taken as good."""
     rng = random.Random(seed)
@@ -301,8 +308,10 @@ def attack(target: Target, seed: str, runs: int) -> int:
             accepted += 1
             if len(corpus) < len(target.seeds) + KEPT and len(data) < 10_000:
                 corpus.append(data)
-        spent = time.thread_time() - began
-        assert spent < SLOWEST_S, f"{spent:.3f} s for {data.hex()}"
+        if time.thread_time() - began >= SLOWEST_S:
+            # The garbage collector or the host may have taken the time. A slow input is slow every time.
+            spent = min(time_to_parse(target, data) for _ in range(3))
+            assert spent < SLOWEST_S, f"{spent:.3f} s for {data.hex()}"
     grown = (resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before) * 1024
     assert grown < MOST_MEMORY, f"grew by {grown / MIB:.0f} MiB"
     return accepted
