@@ -4,14 +4,13 @@ import logging
 import os
 import threading
 from collections.abc import Callable, Iterable, Mapping
-from types import TracebackType
-from typing import TYPE_CHECKING, Self, cast
+from typing import TYPE_CHECKING, cast
 
 from kstore.clock import Clock
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize, delete_topics
 from kstore.embedded.broker_host import BrokerHost
-from kstore.embedded.closing import close_all
+from kstore.embedded.closing import Closable, close_all
 from kstore.embedded.log import Log
 from kstore.embedded.memory_directory import discard, memory_directory, remove_with
 from kstore.embedded.options import OptionValue, codec, topic_configs
@@ -31,7 +30,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 
-class Broker:
+class Broker(Closable):
     """A broker in this process.
 
     It accepts connections when the constructor returns. `close` or the end of the process stops it.
@@ -181,14 +180,8 @@ class Broker:
         finally:
             _open.discard(self)
 
-    def __enter__(self) -> Self:
+    def _check(self) -> None:
         self._host.check()
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()
 
     def __repr__(self) -> str:
         return f"<Broker on {self.bootstrap_servers} over {self.path!r}>"

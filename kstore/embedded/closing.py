@@ -1,6 +1,28 @@
-"""Closes several objects, all of them even if one fails."""
+"""Closes the library's objects: at the end of a `with` block, and several at once."""
 
 from collections.abc import Callable, Iterable
+from types import TracebackType
+from typing import Self
+
+
+class Closable:
+    """A context manager that refuses a closed object, and closes it at the end."""
+
+    def _check(self) -> None:
+        """Raises ClosedError or ForkedError if the object cannot be used."""
+        raise NotImplementedError
+
+    def close(self) -> None:
+        raise NotImplementedError
+
+    def __enter__(self) -> Self:
+        self._check()
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.close()
 
 
 def close_all(closes: Iterable[Callable[[], object]]) -> None:

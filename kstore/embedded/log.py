@@ -10,8 +10,7 @@ belong together are appended with `extend` as one batch. After a crash, the log 
 
 import os
 from collections.abc import Callable, Iterable
-from types import TracebackType
-from typing import TYPE_CHECKING, Literal, NoReturn, Self, cast, overload
+from typing import TYPE_CHECKING, Literal, NoReturn, cast, overload
 
 from kstore._native.batches.record import Record
 from kstore._native.library.encoder import Encoder
@@ -19,7 +18,7 @@ from kstore._native.library.log_calls import LogCalls
 from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
-from kstore.embedded.closing import close_all
+from kstore.embedded.closing import Closable, close_all
 from kstore.embedded.host import Host, LocalHost, read_with_warmup
 from kstore.embedded.message import Data, Message
 from kstore.embedded.options import OptionValue, codec
@@ -43,7 +42,7 @@ if TYPE_CHECKING:
     from kstore.embedded.options import LogOptions
 
 
-class Log(LogCalls, ReadableLog):
+class Log(LogCalls, ReadableLog, Closable):
     """A log that any thread can append to and read. Created by `Log.open`, `LogStore.log` and `Broker.log`.
 
     `LogCalls` has `append` and `log[offset]`.
@@ -337,15 +336,6 @@ class Log(LogCalls, ReadableLog):
         host = self._host
         self._host = cast("Host", _Closed(f"the log {self._partition.topic_partition} is closed"))
         host.wake_waiters(self._partition)
-
-    def __enter__(self) -> Self:
-        self._host.check()
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()
 
 
 def _size_of(name: str, size: float) -> int:

@@ -7,15 +7,14 @@ one at a time.
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
-from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, NoReturn, Self, cast, overload
+from typing import TYPE_CHECKING, Any, Literal, NoReturn, cast, overload
 
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage, TopicImage
 from kstore.cluster.metadata_log import MetadataLog, SnapshotWrite
 from kstore.cluster.topic_changes import TopicSize, config_records, delete_topics, grow_topic
-from kstore.embedded.closing import close_all
+from kstore.embedded.closing import Closable, close_all
 from kstore.embedded.directories import refuse_partition
 from kstore.embedded.host import LocalHost
 from kstore.embedded.log import Log
@@ -149,7 +148,7 @@ class _SnapshotWork:
         self._metadata.complete_snapshot(self._snapshot, now_ms=now_ms)
 
 
-class LogStore:
+class LogStore(Closable):
     """Topics and their logs in one directory. Created by `LogStore.open`. Threads may share it."""
 
     def __init__(self, host: StoreHost, path: str) -> None:
@@ -323,14 +322,8 @@ class LogStore:
         logs, self._logs = self._logs, []
         close_all([*(log.close for log in logs), self._host.close])
 
-    def __enter__(self) -> Self:
+    def _check(self) -> None:
         self._host.check()
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()
 
     def __repr__(self) -> str:
         return f"<LogStore in {self.path!r}>"

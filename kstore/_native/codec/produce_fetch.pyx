@@ -351,73 +351,48 @@ cdef tuple read_fetch_partition(Cursor* c):
     return (partition, current_leader_epoch, fetch_offset, last_fetched_epoch, log_start_offset, max_bytes)
 
 
-cdef list read_fetch_topics(Cursor* c):
-    cdef bint compact = c.version >= FETCH_FLEXIBLE
-    cdef bint by_id = c.version >= 13
-    cdef Py_ssize_t topics, partitions
+cdef list read_fetch_partitions(Cursor* c, bint compact):
     cdef Py_ssize_t partition_min = 16
-    cdef list topic_list = []
-    cdef list partition_list
     if c.version >= 5:
         partition_min += 8
     if c.version >= 9:
         partition_min += 4
     if compact:
         partition_min += 5
-    c.field = b"topics"
-    topics = read_elements(c, compact, 18 if by_id else 3 if compact else 6)
-    while topics > 0:
-        topics -= 1
-        charge(c, TOPIC_COST)
-        name = topic_id = None
-        if by_id:
-            c.field = b"topics.topic_id"
-            topic_id = read_uuid(c)
-        else:
-            c.field = b"topics.topic"
-            name = read_text(c, compact)
-        c.field = b"topics.partitions"
-        partitions = read_elements(c, compact, partition_min)
-        partition_list = []
-        while partitions > 0:
-            partitions -= 1
-            partition_list.append(read_fetch_partition(c))
-        if compact:
-            c.field = b"topics tagged fields"
-            skip_tags(c)
-        topic_list.append((name, topic_id, partition_list))
-    return topic_list
+    c.field = b"topics.partitions"
+    cdef Py_ssize_t _, count = read_elements(c, compact, partition_min)
+    return [read_fetch_partition(c) for _ in range(count)]
 
 
-cdef list read_forgotten_topics(Cursor* c):
+cdef list read_forgotten_partitions(Cursor* c, bint compact):
+    c.field = b"forgotten_topics_data.partitions"
+    cdef Py_ssize_t _, count = read_elements(c, compact, 4)
+    charge(c, count * (INT_COST + 12))
+    return [read_int32(c) for _ in range(count)]
+
+
+cdef list read_fetch_topics(Cursor* c, bint forgotten):
+    """The topics to fetch, or the topics to remove from the session: (name, id, partitions) of each."""
     cdef bint compact = c.version >= FETCH_FLEXIBLE
     cdef bint by_id = c.version >= 13
-    cdef Py_ssize_t topics, partitions
     cdef list topic_list = []
-    cdef list partition_list
-    c.field = b"forgotten_topics_data"
-    topics = read_elements(c, compact, 18 if by_id else 3 if compact else 6)
+    c.field = b"forgotten_topics_data" if forgotten else b"topics"
+    cdef Py_ssize_t topics = read_elements(c, compact, 18 if by_id else 3 if compact else 6)
     while topics > 0:
         topics -= 1
         charge(c, TOPIC_COST)
         name = topic_id = None
         if by_id:
-            c.field = b"forgotten_topics_data.topic_id"
+            c.field = b"forgotten_topics_data.topic_id" if forgotten else b"topics.topic_id"
             topic_id = read_uuid(c)
         else:
-            c.field = b"forgotten_topics_data.topic"
+            c.field = b"forgotten_topics_data.topic" if forgotten else b"topics.topic"
             name = read_text(c, compact)
-        c.field = b"forgotten_topics_data.partitions"
-        partitions = read_elements(c, compact, 4)
-        charge(c, partitions * (INT_COST + 12))
-        partition_list = []
-        while partitions > 0:
-            partitions -= 1
-            partition_list.append(read_int32(c))
+        partitions = read_forgotten_partitions(c, compact) if forgotten else read_fetch_partitions(c, compact)
         if compact:
-            c.field = b"forgotten_topics_data tagged fields"
+            c.field = b"forgotten_topics_data tagged fields" if forgotten else b"topics tagged fields"
             skip_tags(c)
-        topic_list.append((name, topic_id, partition_list))
+        topic_list.append((name, topic_id, partitions))
     return topic_list
 
 
@@ -450,8 +425,8 @@ cdef FetchPayload read_fetch(bytes_ptr data, Py_ssize_t position, Py_ssize_t lim
         payload.session_id = read_int32(&c)
         c.field = b"session_epoch"
         payload.session_epoch = read_int32(&c)
-    payload.topics = read_fetch_topics(&c)
-    payload.forgotten = read_forgotten_topics(&c) if version >= 7 else []
+    payload.topics = read_fetch_topics(&c, forgotten=False)
+    payload.forgotten = read_fetch_topics(&c, forgotten=True) if version >= 7 else []
     if version >= 11:
         c.field = b"rack_id"
         payload.rack_id = read_text(&c, compact)

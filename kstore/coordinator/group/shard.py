@@ -96,31 +96,31 @@ class GroupShard:
         # Set if the log could not be read. Requests get this error, because no load is in progress.
         self.failure: KafkaError | None = None
         self._new_id = new_id
-        self._state = ShardState(config, metadata)
+        self.state = ShardState(config, metadata)
         self._replayed_groups: loading.ConsumerGroups = {}
 
     # --- configuration, time and metrics ---
 
     @property
     def config(self) -> GroupConfig:
-        return self._state.config
+        return self.state.config
 
     @config.setter
     def config(self, config: GroupConfig) -> None:
-        self._state.config = config
+        self.state.config = config
 
     @property
     def wall_offset_ms(self) -> int:
         """Wall time minus `monotonic_ms`, in milliseconds."""
-        return self._state.wall_offset_ms
+        return self.state.wall_offset_ms
 
     @wall_offset_ms.setter
     def wall_offset_ms(self, wall_offset_ms: int) -> None:
-        self._state.wall_offset_ms = wall_offset_ms
+        self.state.wall_offset_ms = wall_offset_ms
 
     @property
     def next_deadline_ms(self) -> int | None:
-        return self._state.timers.next_deadline_ms
+        return self.state.timers.next_deadline_ms
 
     @property
     def contents(self) -> str:
@@ -128,34 +128,14 @@ class GroupShard:
 
     @property
     def group_count(self) -> int:
-        return len(self._state.groups)
+        return len(self.state.groups)
 
     @property
     def offset_count(self) -> int:
-        return sum(len(group.offsets) for group in self._state.groups.values())
+        return sum(len(group.offsets) for group in self.state.groups.values())
 
     def summaries(self) -> Iterator[GroupSummary]:
-        return (group.summary() for group in self._state.groups.values())
-
-    @property
-    def completed_rebalances(self) -> int:
-        return self._state.completed_rebalances
-
-    @property
-    def consumer_rebalances(self) -> int:
-        return self._state.consumer_rebalances
-
-    @property
-    def committed_offsets(self) -> int:
-        return self._state.committed_offsets
-
-    @property
-    def expired_offsets(self) -> int:
-        return self._state.expired_offsets
-
-    @property
-    def deleted_offsets(self) -> int:
-        return self._state.deleted_offsets
+        return (group.summary() for group in self.state.groups.values())
 
     # --- loading and unloading ---
 
@@ -163,15 +143,15 @@ class GroupShard:
         """Replays the next record of the log. `offset` is the base offset of its batch, `producer_id` is set if the
         batch is transactional. After a CorruptRecordError the next record can be replayed."""
         assert not self.is_loaded
-        loading.replay(self._state, self._replayed_groups, key, value, offset=offset, producer_id=producer_id)
+        loading.replay(self.state, self._replayed_groups, key, value, offset=offset, producer_id=producer_id)
 
     def replay_marker(self, producer_id: int, *, commit: bool) -> None:
         """Replays a marker that ends a transaction."""
-        committing.end_transaction(self._state, producer_id, commit=commit)
+        committing.end_transaction(self.state, producer_id, commit=commit)
 
     def finish_loading(self, monotonic_ms: int) -> Decision:
         self.is_loaded = True
-        context = DecisionContext(self._state, monotonic_ms)
+        context = DecisionContext(self.state, monotonic_ms)
         loading.finish_loading(context, self._replayed_groups)
         self._replayed_groups = {}
         return self._decision(context)
@@ -182,14 +162,14 @@ class GroupShard:
         Waiting requests get `error`, by default NOT_COORDINATOR.
         """
         error = error or NotCoordinatorError(f"partition {self.partition} of the offsets topic has another leader")
-        context = DecisionContext(self._state, 0)
-        for group in self._state.groups.values():
+        context = DecisionContext(self.state, 0)
+        for group in self.state.groups.values():
             if isinstance(group, ClassicGroup):
                 rebalance.suspend(group, context, error)
-        for write in self._state.in_flight:
+        for write in self.state.in_flight:
             for ticket in write.waiting_tickets():
                 context.respond(ticket, error)
-        self._state = ShardState(self._state.config, self._state.metadata)
+        self.state = ShardState(self.state.config, self.state.metadata)
         self._replayed_groups = {}
         self.is_loaded = False
         return context.decision()
@@ -203,7 +183,7 @@ class GroupShard:
     def on_committed(self, write: Write, *, base_offset: int, monotonic_ms: int) -> Decision:
         """Completes `write` after the high watermark has passed its records. `base_offset` is that of their batch."""
         if isinstance(write, GroupWrite) and write.ends_newer_group:
-            self._state.newer_groups.pop(write.group.group_id, None)
+            self.state.newer_groups.pop(write.group.group_id, None)
         return self._finish_write(write, monotonic_ms, lambda ended, context: ended.on_committed(context, base_offset))
 
     def on_append_failed(self, write: Write, error: KafkaError, monotonic_ms: int) -> Decision:
@@ -213,18 +193,18 @@ class GroupShard:
     def _finish_write(
         self, write: Write, monotonic_ms: int, outcome: Callable[[ShardWrite, DecisionContext], None]
     ) -> Decision:
-        if not isinstance(write, ShardWrite) or write not in self._state.in_flight:
+        if not isinstance(write, ShardWrite) or write not in self.state.in_flight:
             return NO_DECISION  # written before the shard was unloaded
-        del self._state.in_flight[write]
-        context = DecisionContext(self._state, monotonic_ms)
+        del self.state.in_flight[write]
+        context = DecisionContext(self.state, monotonic_ms)
         outcome(write, context)
         return self._decision(context)
 
     # --- time ---
 
     def tick(self, monotonic_ms: int) -> Decision:
-        context = DecisionContext(self._state, monotonic_ms)
-        while (key := self._state.timers.pop_due(monotonic_ms)) is not None:
+        context = DecisionContext(self.state, monotonic_ms)
+        while (key := self.state.timers.pop_due(monotonic_ms)) is not None:
             with isolated("timer %r of the group coordinator", key):
                 self._on_deadline(key, context)
         return self._decision(context)
@@ -234,7 +214,7 @@ class GroupShard:
         if kind == EXPIRY:
             cleanup.run_expiry_step(context)
             return
-        group = self._state.groups.get(key[1])
+        group = self.state.groups.get(key[1])
         if isinstance(group, ConsumerGroup):
             if kind == SESSION:
                 consumer_membership.on_session_timeout(group, key[2], context)
@@ -252,20 +232,20 @@ class GroupShard:
 
     def expire_member(self, group_id: str, member_id: str, monotonic_ms: int) -> Decision:
         """Ends the session of a member. A member that waits for a response stays."""
-        context = DecisionContext(self._state, monotonic_ms)
+        context = DecisionContext(self.state, monotonic_ms)
         self._on_deadline((SESSION, self._known_group(group_id).group_id, member_id), context)
         return self._decision(context)
 
     def expire_offsets(self, group_id: str, monotonic_ms: int) -> Decision:
         """Checks one group as if the retention time of offsets had passed."""
-        context = DecisionContext(self._state, monotonic_ms)
+        context = DecisionContext(self.state, monotonic_ms)
         later_ms = context.wall_ms + self.config.offsets_retention_ms + CLOCK_ROUNDING_MS
         cleanup.expire(self._known_group(group_id), context, later_ms)
         return self._decision(context)
 
     def force_rebalance(self, group_id: str, monotonic_ms: int) -> Decision:
         """Makes all classic members join again, unless they are doing so. A consumer group gets a new epoch."""
-        context = DecisionContext(self._state, monotonic_ms)
+        context = DecisionContext(self.state, monotonic_ms)
         group = self._known_group(group_id)
         if isinstance(group, ConsumerGroup):
             consumer_membership.force_rebalance(group, context)
@@ -276,7 +256,7 @@ class GroupShard:
     # --- members ---
 
     def join_group(self, ticket: Ticket, request: JoinRequest, monotonic_ms: int) -> Decision:
-        context = DecisionContext(self._state, monotonic_ms)
+        context = DecisionContext(self.state, monotonic_ms)
         try:
             self._check_group_id(request.group_id)
             self._check_join(request)
@@ -295,7 +275,7 @@ class GroupShard:
         return self._decision(context)
 
     def _group_to_join(self, request: JoinRequest, context: DecisionContext) -> ClassicGroup | ConsumerGroup:
-        if request.member_id == UNKNOWN_MEMBER_ID and request.group_id not in self._state.groups:
+        if request.member_id == UNKNOWN_MEMBER_ID and request.group_id not in self.state.groups:
             return self._create_group(request.group_id, context)
         group = self._known_group(request.group_id)
         if isinstance(group, ClassicGroup) or group.member_count:
@@ -306,7 +286,7 @@ class GroupShard:
         return conversion.end_empty_group(group, context)
 
     def sync_group(self, ticket: Ticket, request: SyncRequest, monotonic_ms: int) -> Decision:
-        context = DecisionContext(self._state, monotonic_ms)
+        context = DecisionContext(self.state, monotonic_ms)
         try:
             self._check_group_id(request.group_id)
             group = self._known_group(request.group_id)
@@ -333,7 +313,7 @@ class GroupShard:
             self._check_group_id(group_id)
         except CoordinatorLoadInProgressError:
             return None  # the session begins after loading
-        context = DecisionContext(self._state, monotonic_ms)
+        context = DecisionContext(self.state, monotonic_ms)
         group = self._known_group(group_id)
         if isinstance(group, ConsumerGroup):
             classic_members.heartbeat(group, member_id, generation_id, group_instance_id, context)
@@ -343,18 +323,18 @@ class GroupShard:
     def renew(self, session: membership.Session, monotonic_ms: int) -> bool:
         """Renews a session. False if the session may have ended, and the heartbeat has to be checked."""
         group = session.group
-        if not session.is_current or self._state.groups.get(group.group_id) is not group:
+        if not session.is_current or self.state.groups.get(group.group_id) is not group:
             return False
-        rebalance.renew_session(group, session.member, DecisionContext(self._state, monotonic_ms))
+        rebalance.renew_session(group, session.member, DecisionContext(self.state, monotonic_ms))
         return True
 
     def leave_group(
         self, ticket: Ticket, group_id: str, members: Sequence[LeavingMember], monotonic_ms: int
     ) -> Decision:
-        context = DecisionContext(self._state, monotonic_ms)
+        context = DecisionContext(self.state, monotonic_ms)
         try:
             self._check_group_id(group_id)
-            if group_id not in self._state.groups:
+            if group_id not in self.state.groups:
                 code = UnknownMemberIdError.code
                 unknown = [LeftMember(member.member_id, member.group_instance_id, code) for member in members]
                 context.respond(ticket, LeaveResult(unknown))
@@ -367,7 +347,7 @@ class GroupShard:
         return self._decision(context)
 
     def consumer_heartbeat(self, ticket: Ticket, request: HeartbeatRequest, monotonic_ms: int) -> Decision:
-        context = DecisionContext(self._state, monotonic_ms)
+        context = DecisionContext(self.state, monotonic_ms)
         try:
             heartbeat.check_request(request, self.config)
             self._check_loaded()
@@ -382,16 +362,16 @@ class GroupShard:
         """Raises KafkaError if the heartbeat neither finds nor forms a consumer group. Changes nothing."""
         heartbeat.check_request(request, self.config)
         self._check_loaded()
-        heartbeat.find_group(request, DecisionContext(self._state, monotonic_ms))
+        heartbeat.find_group(request, DecisionContext(self.state, monotonic_ms))
 
     # --- offsets ---
 
     def commit_offsets(self, ticket: Ticket, request: CommitRequest, monotonic_ms: int) -> Decision:
-        context = DecisionContext(self._state, monotonic_ms)
+        context = DecisionContext(self.state, monotonic_ms)
         try:
             self._check_group_id(request.group_id, may_be_empty=True)
-            committing.check_not_reserved(self._state.newer_groups.get(request.group_id))
-            group = self._state.groups.get(request.group_id)
+            committing.check_not_reserved(self.state.newer_groups.get(request.group_id))
+            group = self.state.groups.get(request.group_id)
             if group is None:
                 if request.generation_id >= 0:
                     raise IllegalGenerationError(f"there is no group {request.group_id!r}")
@@ -406,7 +386,7 @@ class GroupShard:
 
     def end_transaction(self, ticket: Ticket, marker: Marker, monotonic_ms: int) -> Decision:
         """Writes the marker, and then commits or drops the offsets of the transaction."""
-        context = DecisionContext(self._state, monotonic_ms)
+        context = DecisionContext(self.state, monotonic_ms)
         try:
             self._check_loaded()
             context.write(committing.TransactionEnd(marker, ticket))
@@ -427,7 +407,7 @@ class GroupShard:
         """Offsets of `topics`, or of all topics if it is None. An unknown group has no offsets. The state of the group
         does not matter, because some groups only store their offsets here."""
         self._check_group_id(group_id, may_be_empty=True)
-        group = self._state.groups.get(group_id)
+        group = self.state.groups.get(group_id)
         if isinstance(group, ConsumerGroup):
             offset_checks.check_fetch(group, member_id, member_epoch)
         offsets = None if group is None or group.is_dead else group.offsets
@@ -436,10 +416,10 @@ class GroupShard:
     def delete_offsets(
         self, ticket: Ticket, group_id: str, partitions: Sequence[tuple[str, int]], monotonic_ms: int
     ) -> Decision:
-        context = DecisionContext(self._state, monotonic_ms)
+        context = DecisionContext(self.state, monotonic_ms)
         try:
             self._check_group_id(group_id)
-            group = self._state.groups.get(group_id)
+            group = self.state.groups.get(group_id)
             if group is None:
                 raise GroupIdNotFoundError(f"there is no group {group_id!r}")
             cleanup.delete_offsets(group, partitions, context, ticket)
@@ -448,7 +428,7 @@ class GroupShard:
         return self._decision(context)
 
     def on_topics_deleted(self, topics: Collection[str], monotonic_ms: int) -> Decision:
-        context = DecisionContext(self._state, monotonic_ms)
+        context = DecisionContext(self.state, monotonic_ms)
         cleanup.on_topics_deleted(frozenset(topics), context)
         return self._decision(context)
 
@@ -460,12 +440,12 @@ class GroupShard:
         An unknown group is described as Dead, which is no error before version 6 of DescribeGroups.
         """
         self._check_group_id(group_id, may_be_empty=True)
-        group = self._state.groups.get(group_id)
+        group = self.state.groups.get(group_id)
         return GroupDescription(group_id, DEAD.value, "", "", ()) if group is None else group.describe()
 
     def describe_consumer_group(self, group_id: str) -> describing.ConsumerGroupDescription:
         self._check_group_id(group_id)
-        group = self._state.groups.get(group_id)
+        group = self.state.groups.get(group_id)
         if not isinstance(group, ConsumerGroup) or group.is_dead:
             raise GroupIdNotFoundError(f"there is no group {group_id!r} of the consumer protocol")
         return describing.describe(group, self.config)
@@ -474,12 +454,12 @@ class GroupShard:
         """Groups in one of `states` and of one of `types`, ignoring case. An empty collection matches all."""
         self._check_loaded()
         wanted_states, wanted_types = set(map(str.lower, states)), set(map(str.lower, types))
-        groups = self._state.groups.values()
+        groups = self.state.groups.values()
         listed = [each.listed() for each in groups if not each.is_dead and (not types or each.TYPE in wanted_types)]
         return [each for each in listed if not states or each.state.lower() in wanted_states]
 
     def delete_groups(self, ticket: Ticket, group_ids: Sequence[str], monotonic_ms: int) -> Decision:
-        context = DecisionContext(self._state, monotonic_ms)
+        context = DecisionContext(self.state, monotonic_ms)
         errors: list[KafkaError | None] = []
         for group_id in group_ids:
             try:
@@ -508,7 +488,7 @@ class GroupShard:
             raise CoordinatorLoadInProgressError(f"partition {self.partition} of the offsets topic is being loaded")
 
     def _check_join(self, request: JoinRequest) -> None:
-        config, timeout_ms = self._state.config, request.session_timeout_ms
+        config, timeout_ms = self.state.config, request.session_timeout_ms
         if not config.min_session_timeout_ms <= timeout_ms <= config.max_session_timeout_ms:
             raise InvalidSessionTimeoutError(
                 f"a session of {timeout_ms} ms is not in [{config.min_session_timeout_ms}, "
@@ -522,11 +502,11 @@ class GroupShard:
             raise InvalidRequestError("a name of the member is too long for a record")
 
     def _create_group(self, group_id: str, context: DecisionContext) -> ClassicGroup:
-        group = self._state.groups[group_id] = ClassicGroup(group_id, context.wall_ms)
+        group = self.state.groups[group_id] = ClassicGroup(group_id, context.wall_ms)
         return group
 
     def _known_group(self, group_id: str) -> ClassicGroup | ConsumerGroup:
-        group = self._state.groups.get(group_id)
+        group = self.state.groups.get(group_id)
         if not isinstance(group, ClassicGroup | ConsumerGroup):
             raise UnknownMemberIdError(f"there is no group {group_id!r}")
         return group

@@ -11,12 +11,12 @@ import time
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from functools import lru_cache, partial
-from types import TracebackType
-from typing import NamedTuple, Self, TypeVar
+from typing import NamedTuple, TypeVar
 
 from kstore._native.batches.record import Record
 from kstore._native.storage.file_records import FileSlice
 from kstore.cluster.metadata_log import METADATA_PARTITION
+from kstore.embedded.closing import Closable
 from kstore.embedded.directories import has_segments
 from kstore.embedded.reading.isolation import FindCommitted, find_visible
 from kstore.embedded.reading.readable import ReadableLog
@@ -52,7 +52,7 @@ class Names(NamedTuple):
     swapped: set[int]
 
 
-class ReadonlyLog(ReadableLog):
+class ReadonlyLog(ReadableLog, Closable):
     """A log that another process may be writing. Created by `ReadonlyStore.log` and `Log.open(..., readonly=True)`."""
 
     def __init__(self, root: str, topic_partition: TopicPartition) -> None:
@@ -79,15 +79,6 @@ class ReadonlyLog(ReadableLog):
         self._is_closed = True
         for woken in list(self._waiting):
             woken.set()
-
-    def __enter__(self) -> Self:
-        self._check()
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()
 
     def _check(self) -> None:
         if self._is_closed:

@@ -2,11 +2,10 @@
 
 import os
 from collections.abc import Iterable, Iterator
-from types import TracebackType
-from typing import Self
 from weakref import WeakSet
 
 from kstore.cluster.metadata_log import METADATA_PARTITION
+from kstore.embedded.closing import Closable
 from kstore.embedded.directories import refuse_partition
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.scan import Offsets, Scan, topic_ranges
@@ -16,7 +15,7 @@ from kstore.model import TopicPartition
 from kstore.times import Time
 
 
-class ReadonlyStore:
+class ReadonlyStore(Closable):
     """The topics in a directory. Created by `LogStore.open(..., readonly=True)`."""
 
     def __init__(self, path: str) -> None:
@@ -36,8 +35,7 @@ class ReadonlyStore:
         return counts
 
     def _partitions(self) -> list[TopicPartition]:
-        if self._is_closed:
-            raise ClosedError(f"the store in {self.path} is closed")
+        self._check()
         return partitions_in(self.path)
 
     def __contains__(self, topic: object) -> bool:
@@ -83,14 +81,9 @@ class ReadonlyStore:
             log.close()
         self._logs.clear()
 
-    def __enter__(self) -> Self:
-        self._partitions()
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()
+    def _check(self) -> None:
+        if self._is_closed:
+            raise ClosedError(f"the store in {self.path} is closed")
 
     def __repr__(self) -> str:
         return f"<ReadonlyStore in {self.path!r}>"

@@ -6,9 +6,9 @@ Kafka: KafkaApis.handleCreateTokenRequest, CreateDelegationTokenRequest.json
 """
 
 from kstore._native.network.connection import Request
+from kstore.errors import DelegationTokenAuthDisabledError, DelegationTokenRequestNotAllowedError
 from kstore.protocol.messages.create_delegation_token import CreateDelegationTokenRequest, CreateDelegationTokenResponse
 from kstore.server.context import Context
-from kstore.server.responses.delegation_tokens import token_error_code
 from kstore.server.responses.respond import respond
 
 REQUESTER_FROM = 3
@@ -28,3 +28,9 @@ def handle(context: Context, request: Request) -> object:
         refusal.token_requester_principal_type = refusal.principal_type
         refusal.token_requester_principal_name = refusal.principal_name
     return respond(request, refusal)
+
+
+def token_error_code(request: Request) -> int:
+    """kstore has no delegation tokens. It responds as a Kafka without `delegation.token.secret.key` does."""
+    is_anonymous = request.connection.principal == "User:ANONYMOUS"
+    return DelegationTokenRequestNotAllowedError.code if is_anonymous else DelegationTokenAuthDisabledError.code

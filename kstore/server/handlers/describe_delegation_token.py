@@ -11,7 +11,7 @@ from kstore.protocol.messages.describe_delegation_token import (
     DescribeDelegationTokenResponse,
 )
 from kstore.server.context import Context
-from kstore.server.responses.delegation_tokens import token_error_code
+from kstore.server.handlers.create_delegation_token import token_error_code
 from kstore.server.responses.respond import respond
 
 

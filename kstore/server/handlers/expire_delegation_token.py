@@ -8,7 +8,7 @@ Kafka: KafkaApis.handleExpireTokenRequest, ExpireDelegationTokenRequest.json
 from kstore._native.network.connection import Request
 from kstore.protocol.messages.expire_delegation_token import ExpireDelegationTokenRequest, ExpireDelegationTokenResponse
 from kstore.server.context import Context
-from kstore.server.responses.delegation_tokens import token_error_code
+from kstore.server.handlers.create_delegation_token import token_error_code
 from kstore.server.responses.respond import respond
 
 

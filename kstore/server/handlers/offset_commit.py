@@ -7,6 +7,8 @@ Kafka: KafkaApis.handleOffsetCommitRequest, OffsetCommitRequest.json
 Version 0, which kept offsets in ZooKeeper, is a commit without a member here, as version 1 is without one.
 """
 
+from collections.abc import Callable
+
 from kstore._native.network.connection import Request
 from kstore.coordinator.group.requests import CommitRequest, OffsetToCommit
 from kstore.coordinator.group.results import ErrorCodes
@@ -71,13 +73,7 @@ def answer(
     offsets: list[OffsetToCommit],
     denials: dict[str, KafkaError],
 ) -> OffsetCommitResponse:
-    """Builds the response. `result` holds the error codes of `offsets`, or is the refusal of them all. The others are
-    denied or unknown.
-
-    A topic without a name was asked for by an id that no topic has.
-    """
-    result_codes = [result.code] * len(offsets) if isinstance(result, KafkaError) else result
-    codes = {(each.topic, each.partition): code for each, code in zip(offsets, result_codes, strict=True)}
+    code_of = partition_codes(result, offsets, denials)
     return OffsetCommitResponse(
         topics=[
             OffsetCommitResponse.OffsetCommitResponseTopic(
@@ -86,9 +82,7 @@ def answer(
                 partitions=[
                     OffsetCommitResponse.OffsetCommitResponsePartition(
                         partition_index=partition.partition_index,
-                        error_code=codes.get(
-                            (topic.name, partition.partition_index), skipped_code(topic.name, denials)
-                        ),
+                        error_code=code_of(topic.name, partition.partition_index),
                     )
                     for partition in topic.partitions
                 ],
@@ -98,8 +92,20 @@ def answer(
     )
 
 
+def partition_codes(
+    result: ErrorCodes | KafkaError, offsets: list[OffsetToCommit], denials: dict[str, KafkaError]
+) -> Callable[[str | None, int], int]:
+    """Returns a function from topic and partition to the error code.
+
+    `result` has the error codes of `offsets`, or is the error of all. The other partitions are denied or unknown.
+    """
+    result_codes = [result.code] * len(offsets) if isinstance(result, KafkaError) else result
+    codes = {(each.topic, each.partition): code for each, code in zip(offsets, result_codes, strict=True)}
+    return lambda topic, partition: codes.get((topic or "", partition), skipped_code(topic, denials))
+
+
 def skipped_code(topic: str | None, denials: dict[str, KafkaError]) -> int:
-    """The error code of a partition about which the group was not asked."""
+    """The error code of a partition about which the group was not asked. A topic without a name had an unknown id."""
     if topic in denials:
         return denials[topic].code
     return UnknownTopicIdError.code if topic is None else UnknownTopicOrPartitionError.code

@@ -9,6 +9,7 @@ A partition that nothing was committed for has offset -1 and no error.
 """
 
 from collections.abc import Sequence
+from typing import TypeVar
 
 from kstore._native.network.connection import Request
 from kstore.coordinator.group.results import FetchedOffset
@@ -27,6 +28,10 @@ NO_EPOCH = -1
 
 Topics = list[tuple[str, list[int]]]
 AskedTopic = OffsetFetchRequest.OffsetFetchRequestTopic | OffsetFetchRequest.OffsetFetchRequestTopics
+# Responses for one group and for several groups have structs with the same fields.
+Partition = TypeVar(
+    "Partition", OffsetFetchResponse.OffsetFetchResponsePartition, OffsetFetchResponse.OffsetFetchResponsePartitions
+)
 
 
 def handle(context: Context, request: Request) -> object:
@@ -75,6 +80,19 @@ def fetch(
     return [*found, *denied]
 
 
+def partitions_of(kind: type[Partition], offsets: Sequence[FetchedOffset]) -> list[Partition]:
+    return [
+        kind(
+            partition_index=offset.partition,
+            committed_offset=offset.offset,
+            committed_leader_epoch=offset.leader_epoch,
+            metadata=offset.metadata,
+            error_code=offset.error_code,
+        )
+        for offset in offsets
+    ]
+
+
 def answer_group(
     context: Context, request: Request, group: OffsetFetchRequest.OffsetFetchRequestGroup, require_stable: bool
 ) -> OffsetFetchResponse.OffsetFetchResponseGroup:
@@ -95,17 +113,7 @@ def answer_group(
         group_id=group.group_id,
         topics=[
             OffsetFetchResponse.OffsetFetchResponseTopics(
-                name=topic,
-                partitions=[
-                    OffsetFetchResponse.OffsetFetchResponsePartitions(
-                        partition_index=offset.partition,
-                        committed_offset=offset.offset,
-                        committed_leader_epoch=offset.leader_epoch,
-                        metadata=offset.metadata,
-                        error_code=offset.error_code,
-                    )
-                    for offset in offsets
-                ],
+                name=topic, partitions=partitions_of(OffsetFetchResponse.OffsetFetchResponsePartitions, offsets)
             )
             for topic, offsets in found
         ],
@@ -158,17 +166,7 @@ def answer_one(context: Context, request: Request, asked: OffsetFetchRequest) ->
         error_code=NONE,
         topics=[
             OffsetFetchResponse.OffsetFetchResponseTopic(
-                name=topic,
-                partitions=[
-                    OffsetFetchResponse.OffsetFetchResponsePartition(
-                        partition_index=offset.partition,
-                        committed_offset=offset.offset,
-                        committed_leader_epoch=offset.leader_epoch,
-                        metadata=offset.metadata,
-                        error_code=offset.error_code,
-                    )
-                    for offset in offsets
-                ],
+                name=topic, partitions=partitions_of(OffsetFetchResponse.OffsetFetchResponsePartition, offsets)
             )
             for topic, offsets in found
         ],

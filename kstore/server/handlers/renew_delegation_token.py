@@ -8,7 +8,7 @@ Kafka: KafkaApis.handleRenewTokenRequest, RenewDelegationTokenRequest.json
 from kstore._native.network.connection import Request
 from kstore.protocol.messages.renew_delegation_token import RenewDelegationTokenRequest, RenewDelegationTokenResponse
 from kstore.server.context import Context
-from kstore.server.responses.delegation_tokens import token_error_code
+from kstore.server.handlers.create_delegation_token import token_error_code
 from kstore.server.responses.respond import respond
 
 

@@ -44,7 +44,7 @@ def count_groups(context: Context) -> Counted:
     for runner in context.groups.loaded_runners():
         shard = runner.shard
         for index, (_, attribute, _) in enumerate(COUNTERS):
-            counted.counters[index] += getattr(shard, attribute)
+            counted.counters[index] += getattr(shard.state, attribute)
         counted.groups.extend(shard.summaries())
     if counted.groups:
         for key, partition in context.replicas.partitions.items():

@@ -55,7 +55,7 @@ def test_offsets_of_a_group_that_never_had_members_expire_after_their_commits() 
     coordinator.advance(HOUR_MS)
     assert coordinator.shard.group_count == 0
     assert coordinator.log[-2:] == [(2, offset_tombstone("g", "t", 0)), (3, offset_tombstone("g", "t", 1))]
-    assert coordinator.shard.expired_offsets == 2
+    assert coordinator.shard.state.expired_offsets == 2
 
 
 def test_offsets_of_an_empty_group_expire_after_its_last_member_left() -> None:
@@ -272,7 +272,7 @@ def test_groups_are_deleted_with_their_offsets() -> None:
     assert coordinator.committed("t", 0, group_id="simple") == -1
     coordinator.restart()
     assert [group.group_id for group in coordinator.shard.list_groups()] == ["in use"]
-    assert coordinator.shard.deleted_offsets == 0, "the counter starts at 0 in a new shard"
+    assert coordinator.shard.state.deleted_offsets == 0, "the counter starts at 0 in a new shard"
 
 
 def test_a_group_that_is_listed_twice_is_deleted_once() -> None:

@@ -36,6 +36,7 @@ from kstore.errors import (
     UnknownMemberIdError,
 )
 from tests.fix_groups import Coordinator, subscription
+from tests.marks import amount
 
 pytestmark = pytest.mark.full
 
@@ -322,7 +323,7 @@ class GroupMachine(RuleBasedStateMachine):
 
     @property
     def group(self) -> ClassicGroup | None:
-        return self.coordinator.shard._state.groups.get("g")
+        return self.coordinator.shard.state.groups.get("g")
 
     def notice_deleted_group(self) -> None:
         if self.group is None:
@@ -369,7 +370,7 @@ class GroupMachine(RuleBasedStateMachine):
         assert not waiting, f"{waiting} never get a response"
 
     def state_is_consistent(self) -> None:
-        group, timers = self.group, self.coordinator.shard._state.timers
+        group, timers = self.group, self.coordinator.shard.state.timers
         if group is None:
             return
         members = list(group.members.values())
@@ -411,11 +412,13 @@ class GroupMachine(RuleBasedStateMachine):
         loaded, stored = live.describe(), shard.describe_group("g")
         assert sorted(stored.members) == sorted(loaded.members)
         assert stored[:4] == loaded[:4]
-        assert shard._state.groups["g"].leader_id == live.leader_id
-        assert shard._state.groups["g"].offsets.committed == live.offsets.committed
+        assert shard.state.groups["g"].leader_id == live.leader_id
+        assert shard.state.groups["g"].offsets.committed == live.offsets.committed
 
 
 GroupMachine.TestCase.settings = settings(
-    max_examples=int(os.environ.get("KSTORE_MODEL_EXAMPLES", "150")), stateful_step_count=50, deadline=None
+    max_examples=int(os.environ.get("KSTORE_MODEL_EXAMPLES", amount(50, long=300))),
+    stateful_step_count=50,
+    deadline=None,
 )
 TestGroupModel = GroupMachine.TestCase
