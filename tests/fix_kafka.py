@@ -9,13 +9,19 @@ from pathlib import Path
 
 import pytest
 
-from tests.judge.kafka import KafkaBroker, ZooKeeper
+from tests.judge.kafka import KafkaBroker, SharedZooKeeper, ZooKeeper
 from tests.judge.tools import KafkaTools
 
 StartKafka = Callable[..., KafkaBroker]
 
 # A shared broker lives for minutes, so its retention runs: records of 2023 would go while a test reads them.
 SHARED = {"log.retention.ms": "-1"}
+# A shared Kafka is never restarted, and it is mostly idle. These settings cut its idle CPU time to a third.
+SHARED_KAFKA = SHARED | {
+    "broker.session.timeout.ms": "60000",
+    "broker.heartbeat.interval.ms": "2000",
+    "metadata.max.idle.interval.ms": "0",
+}
 
 
 @pytest.fixture(scope="session")
@@ -37,14 +43,14 @@ def tools_43() -> Iterator[KafkaTools]:
 @pytest.fixture(scope="session")
 def kafka_39(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
     """A Kafka 3.9.1 broker in KRaft mode, shared by the session."""
-    with KafkaBroker("3.9.1", tmp_path_factory.mktemp("kafka-39") / "data", overrides=SHARED) as broker:
+    with KafkaBroker("3.9.1", tmp_path_factory.mktemp("kafka-39") / "data", overrides=SHARED_KAFKA) as broker:
         yield broker
 
 
 @pytest.fixture(scope="session")
 def kafka_43(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
     """A Kafka 4.3.0 broker in KRaft mode, shared by the session."""
-    with KafkaBroker("4.3.0", tmp_path_factory.mktemp("kafka-43") / "data", overrides=SHARED) as broker:
+    with KafkaBroker("4.3.0", tmp_path_factory.mktemp("kafka-43") / "data", overrides=SHARED_KAFKA) as broker:
         yield broker
 
 
@@ -55,10 +61,23 @@ def zookeeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ZooKeeper]:
 
 
 @pytest.fixture(scope="session")
+def shared_zookeeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SharedZooKeeper]:
+    with SharedZooKeeper(tmp_path_factory.mktemp("shared-zookeeper")) as server:
+        yield server
+
+
+@pytest.fixture
+def empty_zookeeper(shared_zookeeper: SharedZooKeeper) -> ZooKeeper:
+    """An empty chroot for a new cluster. A test that stops ZooKeeper needs `zookeeper_of_its_own`."""
+    shared_zookeeper.begin_new_chroot()
+    return shared_zookeeper
+
+
+@pytest.fixture(scope="session")
 def kafka_39_zookeeper(zookeeper: ZooKeeper, tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
     """A Kafka 3.9.1 broker in ZooKeeper mode, shared by the session."""
     directory = tmp_path_factory.mktemp("kafka-39-zk") / "data"
-    with KafkaBroker("3.9.1", directory, zookeeper=zookeeper, overrides=SHARED) as broker:
+    with KafkaBroker("3.9.1", directory, zookeeper=zookeeper, overrides=SHARED_KAFKA) as broker:
         yield broker
 
 

@@ -3,15 +3,18 @@
 Everything listens on 127.0.0.1 and ends by its own process id.
 """
 
+import atexit
 import fcntl
 import functools
 import os
 import random
 import select
+import shutil
 import socket
 import struct
 import subprocess
 import tempfile
+import threading
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -21,7 +24,7 @@ from typing import NamedTuple, Self
 from tests.judge import home
 
 # Short-lived and lightly loaded JVMs: start-up counts, not peak speed. Benchmarks bring flags of their own.
-QUICK_JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-XX:-UsePerfData")
+QUICK_JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-XX:-UsePerfData", "-Xmn32m")
 
 
 class JudgeError(Exception):
@@ -89,18 +92,33 @@ def wait_until(condition: Callable[[], bool], *, timeout: float, what: str, inte
         time.sleep(interval)
 
 
+def is_quick(flags: Sequence[str]) -> bool:
+    """Whether the JVM belongs to a test. A benchmark starts Kafka as its users do."""
+    return set(QUICK_JVM) <= set(flags)
+
+
 def java_command(version: str, *, heap: str, log_level: str = "WARN", flags: Sequence[str] = QUICK_JVM) -> list[str]:
     jars = home.jar_directory(version)
+    archive = class_archive(version)
+    is_archived = is_quick(flags) and archive.exists()
     return [
         "java",
         f"-Xmx{heap}",
         *flags,
+        *([f"-XX:SharedArchiveFile={archive}", "-Xlog:cds=off"] if is_archived else []),
         f"-Djudge.log.level={log_level}",
         f"-Dlog4j.configuration=file:{home.JUDGE / 'log4j.properties'}",
         f"-Dlog4j2.configurationFile={home.JUDGE / 'log4j2.properties'}",
         "-cp",
-        f"{compiled_tool_server(version)}:{jars}/*",
+        f"{jars}/*:{compiled_tool_server(version)}",  # must begin with the class path of the archive
     ]
+
+
+def class_archive(version: str) -> Path:
+    """The file of class_archives.py. It fits only one installation of Java and one copy of the jars."""
+    sources = (Path(shutil.which("java") or "java"), home.jar_directory(version) / ".complete")
+    stamps = "-".join(str(int(source.stat().st_mtime)) for source in sources)
+    return home.cache_directory() / f"classes-{version}-{stamps}.jsa"
 
 
 def compiled_tool_server(version: str) -> Path:
@@ -213,3 +231,19 @@ class ToolServer:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self.close()
+
+
+_TOOL_LOCK = threading.Lock()
+
+
+@functools.cache
+def _common_tool_server(version: str, process_id: int) -> ToolServer:
+    server = ToolServer(version)
+    atexit.register(server.close)
+    return server
+
+
+def run_tool(version: str, main_class: str, *arguments: object) -> ToolResult:
+    """Runs a short tool in a JVM that all threads of this process share."""
+    with _TOOL_LOCK:
+        return _common_tool_server(version, os.getpid()).run(main_class, *arguments)

@@ -10,13 +10,15 @@ A directory with a meta.properties (Kafka's or kstore's) is started as it is; a 
 """
 
 import os
+import re
 import socket
-import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from kazoo.client import KazooClient
+
 from kstore.model import random_uuid, uuid_to_text
-from tests.judge.java import QUICK_JVM, JudgeError, free_port, java_command
+from tests.judge.java import QUICK_JVM, JudgeError, free_port, is_quick, java_command, run_tool
 from tests.judge.process import MetadataProbe, Probe, ServerProcess
 
 ONE_NODE = {
@@ -34,6 +36,8 @@ ONE_NODE_4 = {
     "share.coordinator.state.topic.replication.factor": "1",
     "share.coordinator.state.topic.min.isr": "1",
 }
+# Allocating the default of 128 MB can pause the JVM for seconds on a busy machine.
+QUICK_BROKER = {"log.cleaner.dedupe.buffer.size": "4000000"}
 
 
 class ZooKeeperProbe(Probe):
@@ -90,6 +94,25 @@ class ZooKeeper(ServerProcess):
         self.wait_for_answer(ZooKeeperProbe(self.port), timeout)
 
 
+class SharedZooKeeper(ZooKeeper):
+    """Serves one test after the other, each under a chroot of its own."""
+
+    _chroot = ""
+
+    @property
+    def connect(self) -> str:
+        return super().connect + self._chroot
+
+    def begin_new_chroot(self) -> None:
+        client = KazooClient(super().connect)
+        client.start(30)
+        try:
+            self._chroot = client.create("/test-", sequence=True)
+        finally:
+            client.stop()
+            client.close()
+
+
 def zookeeper_ensemble(directory: Path, size: int = 3) -> list[ZooKeeper]:
     """Members that have not been started yet."""
     ports = [(free_port(), free_port()) for _ in range(size)]
@@ -143,14 +166,16 @@ class KafkaBroker(ServerProcess):
         return self.log_directory / f"{topic}-{partition}"
 
     def start(self, timeout: float = 90) -> None:
+        earlier_log = self.log_file.read_bytes() if self.log_file.exists() else b""
         for attempt in range(3):
             self.spawn_only()
             try:
                 self.wait_for_answer(MetadataProbe(self.port), timeout)
             except JudgeError as error:
-                # Kafka's start fails if its ZooKeeper session expires, and short sessions do on a busy machine.
-                if attempt == 2 or "Session expired" not in str(error):
+                # Its ZooKeeper session may expire on a busy machine, or that of a killed process may still exist.
+                if attempt == 2 or not re.search("Session expired|NodeExists", str(error)):
                     raise
+                self.log_file.write_bytes(earlier_log)  # tests look for errors in it
             else:
                 return
 
@@ -196,16 +221,13 @@ class KafkaBroker(ServerProcess):
                 "advertised.listeners": f"PLAINTEXT://127.0.0.1:{self.port}",
             }
         extra = ONE_NODE_4 if self.version.startswith("4.") else {}
-        return {**common, **extra, **mode, **self.overrides}
+        quick = QUICK_BROKER if is_quick(self.jvm_flags) else {}
+        return {**common, **extra, **quick, **mode, **self.overrides}
 
     def _format(self) -> None:
         cluster_id = self.cluster_id or uuid_to_text(random_uuid())
-        command = java_command(self.version, heap="256m")
-        command += ["kafka.tools.StorageTool", "format", "-t", cluster_id, "-c", str(self.properties_file)]
-        command += self.format_arguments
-        done = subprocess.run(command, capture_output=True, text=True, timeout=60)
-        if done.returncode:
-            raise JudgeError(f"format failed\n{done.stdout}\n{done.stderr}")
+        arguments = ["format", "-t", cluster_id, "-c", self.properties_file, *self.format_arguments]
+        run_tool(self.version, "kafka.tools.StorageTool", *arguments)
 
 
 def read_properties(file: Path) -> dict[str, str]:

@@ -75,13 +75,14 @@ class ServerProcess:
             self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment)
 
     def wait_for_answer(self, probe: Probe, timeout: float) -> None:
-        deadline = time.monotonic() + timeout
+        began = time.monotonic()
         while not probe.answers():
             if not self.is_running:
                 raise JudgeError(f"{self.name} ended while starting\n{self.log_tail()}")
-            if time.monotonic() > deadline:
+            waited = time.monotonic() - began
+            if waited > timeout:
                 raise JudgeError(f"{self.name} gave no answer within {timeout:.0f} s\n{self.log_tail()}")
-            time.sleep(0.005)
+            time.sleep(min(0.005 + waited / 20, 0.1))
 
     def wait_for_end(self, timeout: float = 60) -> int:
         """The exit code of a process that ends by itself."""

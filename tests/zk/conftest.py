@@ -1,4 +1,4 @@
-"""Each test has its own ZooKeeper, because the tests create and damage clusters."""
+"""A ZooKeeper for a test that stops it, or looks at its files or its root. Other tests use `empty_zookeeper`."""
 
 from collections.abc import Iterator
 from pathlib import Path

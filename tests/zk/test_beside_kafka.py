@@ -57,10 +57,10 @@ def start_in_order(first: Member, second: Member) -> None:
 
 @pytest.mark.parametrize("controller", ["kstore", "kafka"])
 def test_kstore_and_kafka_replicate_from_each_other(
-    zookeeper_of_its_own: ZooKeeper, tmp_path: Path, controller: str
+    empty_zookeeper: ZooKeeper, tmp_path: Path, controller: str
 ) -> None:
-    kstore = kstore_member(tmp_path, KSTORE, zookeeper_of_its_own)
-    kafka = kafka_member(tmp_path, KAFKA, zookeeper_of_its_own)
+    kstore = kstore_member(tmp_path, KSTORE, empty_zookeeper)
+    kafka = kafka_member(tmp_path, KAFKA, empty_zookeeper)
     try:
         start_in_order(*((kstore, kafka) if controller == "kstore" else (kafka, kstore)))
         replicate_both_ways(kstore, kafka)
@@ -71,12 +71,12 @@ def test_kstore_and_kafka_replicate_from_each_other(
 
 
 def test_kafka_controller_elects_a_leader_after_a_kstore_directory_fails(
-    zookeeper_of_its_own: ZooKeeper, tmp_path: Path
+    empty_zookeeper: ZooKeeper, tmp_path: Path
 ) -> None:
     directories = tmp_path / "a", tmp_path / "b"
     small = {"log.segment.bytes": "16384", "log.dirs": ",".join(map(str, directories))}
-    kstore = kstore_member(tmp_path, KSTORE, zookeeper_of_its_own, small)
-    kafka = kafka_member(tmp_path, KAFKA, zookeeper_of_its_own)
+    kstore = kstore_member(tmp_path, KSTORE, empty_zookeeper, small)
+    kafka = kafka_member(tmp_path, KAFKA, empty_zookeeper)
     try:
         start_in_order(kafka, kstore)
         create_topic([kstore, kafka], "orders", [[KSTORE, KAFKA]])
@@ -102,11 +102,11 @@ def test_kafka_controller_elects_a_leader_after_a_kstore_directory_fails(
 @pytest.mark.slow
 @pytest.mark.parametrize("killed", ["kstore", "kafka"])
 def test_survivor_of_kstore_and_kafka_becomes_leader_and_controller(
-    zookeeper_of_its_own: ZooKeeper, tmp_path: Path, killed: str
+    empty_zookeeper: ZooKeeper, tmp_path: Path, killed: str
 ) -> None:
     members: dict[str, Callable[[], Member]] = {
-        "kstore": lambda: kstore_member(tmp_path, KSTORE, zookeeper_of_its_own),
-        "kafka": lambda: kafka_member(tmp_path, KAFKA, zookeeper_of_its_own),
+        "kstore": lambda: kstore_member(tmp_path, KSTORE, empty_zookeeper),
+        "kafka": lambda: kafka_member(tmp_path, KAFKA, empty_zookeeper),
     }
     made = {name: make() for name, make in members.items()}
     numbers = {"kstore": KSTORE, "kafka": KAFKA}

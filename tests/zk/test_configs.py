@@ -12,11 +12,11 @@ from tests.zk.members import create_topic, eventually, kafka_member, kstore_memb
 pytestmark = pytest.mark.kafka
 
 
-def test_broker_without_a_replica_changes_one_key_only(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
+def test_broker_without_a_replica_changes_one_key_only(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     # Broker 1 is the controller, broker 2 has the only replica. Each of them used to overwrite keys that it had not
     # read.
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2))
-    with one, two, znodes(zookeeper_of_its_own) as zk:
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
+    with one, two, znodes(empty_zookeeper) as zk:
         create_topic([one, two], "orders", [[2]], min_insync_replicas="2")
         for broker, key in ((one, "retention_ms"), (two, "segment_ms"), (one, "max_message_bytes")):
             assert set_configs(broker.port, "orders", **{key: "7000"}) == 0
@@ -31,8 +31,8 @@ def test_broker_without_a_replica_changes_one_key_only(zookeeper_of_its_own: Zoo
             assert configs_of(broker.port, "orders", *wanted) == wanted
 
 
-def test_concurrent_config_changes_are_all_kept(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2))
+def test_concurrent_config_changes_are_all_kept(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
     keys = [
         "retention_ms",
         "segment_ms",
@@ -41,7 +41,7 @@ def test_concurrent_config_changes_are_all_kept(zookeeper_of_its_own: ZooKeeper,
         "segment_index_bytes",
         "file_delete_delay_ms",
     ]
-    with one, two, znodes(zookeeper_of_its_own) as zk:
+    with one, two, znodes(empty_zookeeper) as zk:
         create_topic([one, two], "orders", [[1, 2]])
         codes: list[int] = []
 
@@ -59,9 +59,9 @@ def test_concurrent_config_changes_are_all_kept(zookeeper_of_its_own: ZooKeeper,
         assert found == {key.replace("_", "."): "9000" for key in keys}
 
 
-def test_kafka_and_kstore_apply_config_changes_of_each_other(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    kstore = kstore_member(tmp_path, 1, zookeeper_of_its_own)
-    kafka = kafka_member(tmp_path, 2, zookeeper_of_its_own)
+def test_kafka_and_kstore_apply_config_changes_of_each_other(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    kstore = kstore_member(tmp_path, 1, empty_zookeeper)
+    kafka = kafka_member(tmp_path, 2, empty_zookeeper)
     try:
         kstore.start()
         kafka.start()
@@ -79,15 +79,15 @@ def test_kafka_and_kstore_apply_config_changes_of_each_other(zookeeper_of_its_ow
         kafka.kill()
 
 
-def test_config_of_a_missing_topic_is_refused(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    with kstore_member(tmp_path, 1, zookeeper_of_its_own) as broker, znodes(zookeeper_of_its_own) as zk:
+def test_config_of_a_missing_topic_is_refused(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    with kstore_member(tmp_path, 1, empty_zookeeper) as broker, znodes(empty_zookeeper) as zk:
         assert set_configs(broker.port, "none", retention_ms="1") == 3
         assert not zk.exists("/config/topics/none")
 
 
-def test_config_of_one_broker_and_defaults_of_all(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2))
-    with one, two, znodes(zookeeper_of_its_own) as zk:
+def test_config_of_one_broker_and_defaults_of_all(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
+    with one, two, znodes(empty_zookeeper) as zk:
         create_topic([one, two], "orders", [[1, 2]])
         assert set_configs(one.port, "", kind=BROKER, log_retention_ms="70000000", message_max_bytes="2000000") == 0
         assert set_configs(two.port, "2", kind=BROKER, log_retention_ms="80000000") == 0

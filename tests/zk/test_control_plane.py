@@ -45,9 +45,9 @@ def with_control_plane(member: Member, name: str = "CONTROL") -> int:
 
 
 @pytest.mark.parametrize("controller", ["kstore", slow("kafka")])
-def test_controller_uses_its_own_listener(zookeeper_of_its_own: ZooKeeper, tmp_path: Path, controller: str) -> None:
-    kstore = kstore_member(tmp_path, 1, zookeeper_of_its_own)
-    kafka = kafka_member(tmp_path, 2, zookeeper_of_its_own)
+def test_controller_uses_its_own_listener(empty_zookeeper: ZooKeeper, tmp_path: Path, controller: str) -> None:
+    kstore = kstore_member(tmp_path, 1, empty_zookeeper)
+    kafka = kafka_member(tmp_path, 2, empty_zookeeper)
     both: list[Member] = [kstore, kafka] if controller == "kstore" else [kafka, kstore]
     ports = {member: with_control_plane(member) for member in both}
     with both[0], both[1]:
@@ -64,9 +64,9 @@ def test_controller_uses_its_own_listener(zookeeper_of_its_own: ZooKeeper, tmp_p
         wait_for_leader(both[1:], "first", 2 if both[0] is kstore else 1)
 
 
-def test_broker_without_the_listener_is_reached_as_before(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
+def test_broker_without_the_listener_is_reached_as_before(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     """The key is set on one broker after the other."""
-    first, second = (kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2))
+    first, second = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
     with_control_plane(first)
     with first, second:
         create_topic([first, second], "t", [[1, 2], [2, 1]])
@@ -74,9 +74,9 @@ def test_broker_without_the_listener_is_reached_as_before(zookeeper_of_its_own: 
 
 
 def test_requests_between_brokers_are_refused_on_a_listener_for_clients(
-    zookeeper_of_its_own: ZooKeeper, tmp_path: Path
+    empty_zookeeper: ZooKeeper, tmp_path: Path
 ) -> None:
-    member = kstore_member(tmp_path, 1, zookeeper_of_its_own)
+    member = kstore_member(tmp_path, 1, empty_zookeeper)
     with_control_plane(member, "CLIENTS")
     file = Path(member.arguments[0])  # type: ignore[index]
     file.write_text(file.read_text().replace("control.plane.listener.name=CLIENTS\n", ""))

@@ -22,10 +22,10 @@ pytestmark = pytest.mark.kafka
 PREFERRED_NOT_AVAILABLE = 80
 
 
-def test_failed_directory_loses_its_leaders(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
+def test_failed_directory_loses_its_leaders(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     """kstore is the controller, and the failed directory belongs to Kafka."""
-    kstore = kstore_member(tmp_path, 1, zookeeper_of_its_own, {"auto.leader.rebalance.enable": "false"})
-    kafka = kafka_member(tmp_path, 2, zookeeper_of_its_own)
+    kstore = kstore_member(tmp_path, 1, empty_zookeeper, {"auto.leader.rebalance.enable": "false"})
+    kafka = kafka_member(tmp_path, 2, empty_zookeeper)
     directories = [kafka.log_directory, tmp_path / "second"]
     kafka.overrides |= {
         "log.dirs": ",".join(map(str, directories)),
@@ -48,7 +48,7 @@ def test_failed_directory_loses_its_leaders(zookeeper_of_its_own: ZooKeeper, tmp
         failed.rename(failed.with_name("gone"))
         failed.write_text("no directory")
         wait_for_leader([kstore], "orders", 1)
-        with znodes(zookeeper_of_its_own) as zk:
+        with znodes(empty_zookeeper) as zk:
             assert json_at(zk, "/brokers/topics/orders/partitions/0/state")["isr"] == [1]
             assert json_at(zk, "/brokers/topics/orders/partitions/1/state")["leader"] == 2
             # The controller deletes the notification after it has read it.

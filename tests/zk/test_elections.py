@@ -28,9 +28,9 @@ STILL = {"auto.leader.rebalance.enable": "false"}
 
 
 @pytest.fixture
-def pair(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> Iterator[tuple[KstoreServer, KstoreServer]]:
+def pair(empty_zookeeper: ZooKeeper, tmp_path: Path) -> Iterator[tuple[KstoreServer, KstoreServer]]:
     """Two brokers. Broker 1 is the controller."""
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own, STILL) for number in (1, 2))
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper, STILL) for number in (1, 2))
     with one, two:
         yield one, two
 
@@ -61,13 +61,13 @@ def test_preferred_election_by_request(pair: tuple[KstoreServer, KstoreServer]) 
     assert "preferred election of an administrator" in one.log_text()
 
 
-def test_preferred_election_by_znode(pair: tuple[KstoreServer, KstoreServer], zookeeper_of_its_own: ZooKeeper) -> None:
+def test_preferred_election_by_znode(pair: tuple[KstoreServer, KstoreServer], empty_zookeeper: ZooKeeper) -> None:
     one, two = pair
     move_leader_to_first(one, two)
     two.start()
     wait_for_isr([one], "orders", {1, 2})
     path = "/admin/preferred_replica_election"
-    with znodes(zookeeper_of_its_own) as zk:
+    with znodes(empty_zookeeper) as zk:
         for _ in range(2):  # the watch is set again
             write(zk, path, {"version": 1, "partitions": [{"topic": "orders", "partition": 0}]})
             eventually(lambda: zk.exists(path), wanted=lambda found: found is None)
@@ -88,12 +88,12 @@ def leave_only_broker_2_in_sync(one: KstoreServer, two: KstoreServer, records: i
 
 
 def test_unclean_election_needs_the_topic_config(
-    pair: tuple[KstoreServer, KstoreServer], zookeeper_of_its_own: ZooKeeper
+    pair: tuple[KstoreServer, KstoreServer], empty_zookeeper: ZooKeeper
 ) -> None:
     one, two = pair
     leave_only_broker_2_in_sync(one, two, 10)
     state = "/brokers/topics/orders/partitions/0/state"
-    with znodes(zookeeper_of_its_own) as zk:
+    with znodes(empty_zookeeper) as zk:
         eventually(lambda: json_at(zk, state)["leader"], wanted=lambda leader: leader == -1)
         assert json_at(zk, state)["isr"] == [2]
         assert elected(elect(one.port, PREFERRED, "orders", 0)) == {("orders", 0): PREFERRED_NOT_AVAILABLE}
@@ -117,8 +117,8 @@ def test_unclean_election_by_request(pair: tuple[KstoreServer, KstoreServer]) ->
 
 
 @pytest.mark.slow
-def test_unclean_election_prefers_the_longest_log(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    one, two, three = members = [kstore_member(tmp_path, number, zookeeper_of_its_own, STILL) for number in (1, 2, 3)]
+def test_unclean_election_prefers_the_longest_log(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    one, two, three = members = [kstore_member(tmp_path, number, empty_zookeeper, STILL) for number in (1, 2, 3)]
     with one, two, three:
         create_topic(members, "orders", [[2, 1, 3]])
         wait_for_isr(members, "orders", {1, 2, 3})
@@ -151,9 +151,9 @@ def test_unclean_election_prefers_the_longest_log(zookeeper_of_its_own: ZooKeepe
         }
 
 
-def test_automatic_preferred_election(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
+def test_automatic_preferred_election(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     soon = {"leader.imbalance.check.interval.seconds": "1"}
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own, soon) for number in (1, 2))
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper, soon) for number in (1, 2))
     with one, two:
         move_leader_to_first(one, two)
         two.start()

@@ -75,9 +75,9 @@ def written(members: list[Member], topic: str, count: int, size: int = 100) -> L
 
 @pytest.mark.parametrize("controller", CONTROLLERS)
 def test_full_broker_hands_over_in_time_and_returns(
-    zookeeper_of_its_own: ZooKeeper, tmp_path: Path, controller: str
+    empty_zookeeper: ZooKeeper, tmp_path: Path, controller: str
 ) -> None:
-    with cluster(tmp_path, zookeeper_of_its_own, controller, 3) as members, znodes(zookeeper_of_its_own) as zk:
+    with cluster(tmp_path, empty_zookeeper, controller, 3) as members, znodes(empty_zookeeper) as zk:
         for topic, replicas in {"led": [3, 1, 2], "followed": [2, 3, 1], "idle": [1, 3, 2], "alone": [3]}.items():
             create_topic(members, topic, [replicas], min_insync_replicas=str(min(2, len(replicas))))
         ledgers = [
@@ -116,9 +116,9 @@ def test_full_broker_hands_over_in_time_and_returns(
 @pytest.mark.slow
 @pytest.mark.parametrize("controller", ["kstore", "kafka"])
 def test_disks_that_fill_together_keep_a_leader_and_a_topic_can_be_deleted(
-    zookeeper_of_its_own: ZooKeeper, tmp_path: Path, controller: str
+    empty_zookeeper: ZooKeeper, tmp_path: Path, controller: str
 ) -> None:
-    with cluster(tmp_path, zookeeper_of_its_own, controller, 4) as members, znodes(zookeeper_of_its_own) as zk:
+    with cluster(tmp_path, empty_zookeeper, controller, 4) as members, znodes(empty_zookeeper) as zk:
         create_topic(members, "large", [[2, 3, 4]])
         create_topic(members, "small", [[4, 3, 2]])
         written(members, "large", 50, size=100_000)

@@ -47,13 +47,13 @@ def properties_of(broker: KstoreServer) -> dict[str, str]:
 # --- ids ---
 
 
-def test_generated_broker_id_is_unique_and_kept(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
+def test_generated_broker_id_is_unique_and_kept(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     one, two = (
-        member_without_id(tmp_path, "one", zookeeper_of_its_own),
-        member_without_id(tmp_path, "two", zookeeper_of_its_own),
+        member_without_id(tmp_path, "one", empty_zookeeper),
+        member_without_id(tmp_path, "two", empty_zookeeper),
     )
-    kafka = kafka_member(tmp_path, -1, zookeeper_of_its_own)
-    with znodes(zookeeper_of_its_own.connect) as client, one, two:
+    kafka = kafka_member(tmp_path, -1, empty_zookeeper)
+    with znodes(empty_zookeeper.connect) as client, one, two:
         assert [properties_of(broker)["broker.id"] for broker in (one, two)] == ["1001", "1002"]
         # Kafka takes its id from the same sequence.
         with kafka:
@@ -66,27 +66,25 @@ def test_generated_broker_id_is_unique_and_kept(zookeeper_of_its_own: ZooKeeper,
         assert client.exists("/brokers/ids/1001")
 
 
-def test_generated_broker_ids_start_above_reserved_ids(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    with member_without_id(tmp_path, "one", zookeeper_of_its_own, reserved_broker_max_id="5") as broker:
+def test_generated_broker_ids_start_above_reserved_ids(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    with member_without_id(tmp_path, "one", empty_zookeeper, reserved_broker_max_id="5") as broker:
         assert properties_of(broker)["broker.id"] == "6"
 
 
-def test_start_without_broker_id_fails_if_generation_is_disabled(
-    zookeeper_of_its_own: ZooKeeper, tmp_path: Path
-) -> None:
-    broker = member_without_id(tmp_path, "one", zookeeper_of_its_own, broker_id_generation_enable="false")
+def test_start_without_broker_id_fails_if_generation_is_disabled(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    broker = member_without_id(tmp_path, "one", empty_zookeeper, broker_id_generation_enable="false")
     with pytest.raises(JudgeError, match=r"broker\.id: none is given, and broker\.id\.generation\.enable is false"):
         broker.start()
     assert not (broker.log_directory / "meta.properties").exists()
 
 
-def test_duplicate_broker_id_is_refused(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
+def test_duplicate_broker_id_is_refused(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     # The start waits twice the session timeout, because the session of a previous process may still expire.
     quick = {"zookeeper.session.timeout.ms": "1000"}
-    second = kstore_member(tmp_path / "second", 1, zookeeper_of_its_own, quick)
+    second = kstore_member(tmp_path / "second", 1, empty_zookeeper, quick)
     with (
-        kstore_member(tmp_path / "first", 1, zookeeper_of_its_own) as first,
-        znodes(zookeeper_of_its_own.connect) as client,
+        kstore_member(tmp_path / "first", 1, empty_zookeeper) as first,
+        znodes(empty_zookeeper.connect) as client,
     ):
         before = client.get("/brokers/ids/1")
         with pytest.raises(
@@ -97,8 +95,8 @@ def test_duplicate_broker_id_is_refused(zookeeper_of_its_own: ZooKeeper, tmp_pat
         assert first.is_running
 
 
-def test_log_directory_of_another_cluster_is_refused(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    with kstore_member(tmp_path, 1, zookeeper_of_its_own) as broker:
+def test_log_directory_of_another_cluster_is_refused(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    with kstore_member(tmp_path, 1, empty_zookeeper) as broker:
         broker.stop()
         file = broker.log_directory / "meta.properties"
         other = file.read_text().replace(properties_of(broker)["cluster.id"], "another-cluster")

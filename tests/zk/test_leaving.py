@@ -16,8 +16,8 @@ from tests.zk.members import QUICK, create_topic, eventually, kstore_member, wai
 pytestmark = pytest.mark.kafka
 
 
-def test_stopping_broker_unregisters_before_it_closes_logs(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    options = QUICK | {"broker.id": "1", "zookeeper.connect": zookeeper_of_its_own.connect}
+def test_stopping_broker_unregisters_before_it_closes_logs(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    options = QUICK | {"broker.id": "1", "zookeeper.connect": empty_zookeeper.connect}
     config = ServerConfig.from_arguments(
         str(tmp_path / "data"), 0, [f"{key}={value}" for key, value in options.items()]
     )
@@ -29,12 +29,12 @@ def test_stopping_broker_unregisters_before_it_closes_logs(zookeeper_of_its_own:
         close = app.logs.close
 
         def closing(now_ms: int) -> list[str]:
-            with znodes(zookeeper_of_its_own) as zk:
+            with znodes(empty_zookeeper) as zk:
                 there.extend(path for path in ("/controller", "/brokers/ids/1") if zk.exists(path))
             return close(now_ms)
 
         app.logs.close = closing  # type: ignore[method-assign]
-        with znodes(zookeeper_of_its_own) as zk:
+        with znodes(empty_zookeeper) as zk:
             assert json_at(zk, "/controller")["brokerid"] == 1
         await app.stop()
 
@@ -43,9 +43,9 @@ def test_stopping_broker_unregisters_before_it_closes_logs(zookeeper_of_its_own:
 
 
 @pytest.mark.slow
-def test_broker_registers_after_its_id_becomes_free(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2))
-    with one, two, znodes(zookeeper_of_its_own) as zk:
+def test_broker_registers_after_its_id_becomes_free(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
+    with one, two, znodes(empty_zookeeper) as zk:
         create_topic([one, two], "orders", [[1, 2]])
         registration = json_at(zk, "/brokers/ids/1")
         one.signal(signal.SIGSTOP)

@@ -19,13 +19,13 @@ WINDOW = {"alter.log.dirs.replication.quota.window.size.seconds": "60"}
 
 
 def test_reassignment_tool_moves_replicas_to_log_directories(
-    zookeeper_of_its_own: ZooKeeper, tools_39: KafkaTools, tmp_path: Path
+    empty_zookeeper: ZooKeeper, tools_39: KafkaTools, tmp_path: Path
 ) -> None:
     here, there = str(tmp_path / "here"), str(tmp_path / "there")
-    one = kstore_member(tmp_path, 1, zookeeper_of_its_own)
+    one = kstore_member(tmp_path, 1, empty_zookeeper)
     # The default rate is slow. The tool's rate arrives through ZooKeeper, and the copy could be complete before.
     overrides = {"log.dirs": f"{here},{there}", RATE: str(SLOW), **WINDOW}
-    two = kstore_member(tmp_path, 2, zookeeper_of_its_own, overrides)
+    two = kstore_member(tmp_path, 2, empty_zookeeper, overrides)
     members = [one, two]
 
     def tool(replicas: list[int], log_dirs: list[str], *arguments: object) -> str:

@@ -31,8 +31,8 @@ pytestmark = pytest.mark.kafka
 NOT_CONTROLLER = 41
 
 
-def test_znodes_and_meta_properties_are_kafkas(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    with kstore_member(tmp_path, 7, zookeeper_of_its_own) as broker, znodes(zookeeper_of_its_own) as client:
+def test_znodes_and_meta_properties_are_kafkas(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    with kstore_member(tmp_path, 7, empty_zookeeper) as broker, znodes(empty_zookeeper) as client:
         create_topic([broker], "orders", [[7]], retention_ms="5000")
         cluster_id = json_at(client, "/cluster/id")["id"]
         properties = (broker.log_directory / "meta.properties").read_text().split()
@@ -57,8 +57,8 @@ def test_znodes_and_meta_properties_are_kafkas(zookeeper_of_its_own: ZooKeeper, 
         assert json_at(client, "/brokers/ids/7")["kstore_incarnation"] == registration["kstore_incarnation"]
 
 
-def test_log_directory_of_a_standalone_broker_is_refused(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    broker = kstore_member(tmp_path, 1, zookeeper_of_its_own)
+def test_log_directory_of_a_standalone_broker_is_refused(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    broker = kstore_member(tmp_path, 1, empty_zookeeper)
     with KstoreServer(broker.log_directory, overrides={"node.id": "1"}) as alone:
         alone.stop()
     before = (broker.log_directory / "meta.properties").read_bytes()
@@ -74,8 +74,8 @@ def test_start_fails_without_zookeeper(zookeeper_of_its_own: ZooKeeper, tmp_path
         broker.start()
 
 
-def test_controlled_shutdown_moves_leaders(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2))
+def test_controlled_shutdown_moves_leaders(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
     with one, two:
         create_topic([one, two], "orders", [[1, 2]])
         ledger = Ledger([one, two], "orders")
@@ -92,10 +92,10 @@ def test_controlled_shutdown_moves_leaders(zookeeper_of_its_own: ZooKeeper, tmp_
         assert consumed([one, two], "orders", 200) == ledger.acknowledged
 
 
-def test_paused_follower_leaves_and_rejoins_isr(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
+def test_paused_follower_leaves_and_rejoins_isr(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     # The session does not expire, so the leader has to notice the lag.
     patient = {"zookeeper.session.timeout.ms": "10000", "replica.lag.time.max.ms": "1500"}
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own, patient) for number in (1, 2))
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper, patient) for number in (1, 2))
     with one, two:
         create_topic([one, two], "orders", [[1, 2]])
         ledger = Ledger([one], "orders")
@@ -110,9 +110,9 @@ def test_paused_follower_leaves_and_rejoins_isr(zookeeper_of_its_own: ZooKeeper,
         assert not ledger.failed
 
 
-def test_only_the_controller_changes_topics(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2))
-    with one, two, znodes(zookeeper_of_its_own) as zk:
+def test_only_the_controller_changes_topics(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
+    with one, two, znodes(empty_zookeeper) as zk:
         with Client(two.port) as client:
             wanted = CreateTopicsRequest.CreatableTopic(name="orders", num_partitions=1, replication_factor=2)
             (refused,) = client.ask(CreateTopicsRequest(topics=[wanted]), 7).topics
@@ -147,8 +147,8 @@ def test_only_the_controller_changes_topics(zookeeper_of_its_own: ZooKeeper, tmp
             admin.delete_topics(["orders"])["orders"].result(20)
 
 
-def test_auto_creation_through_a_non_controller(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2))
+def test_auto_creation_through_a_non_controller(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
     with one, two:
         ledger = Ledger([two], "made-by-asking", **{"allow.auto.create.topics": True, "enable.idempotence": True})
         ledger.produce(10)
@@ -156,11 +156,9 @@ def test_auto_creation_through_a_non_controller(zookeeper_of_its_own: ZooKeeper,
         assert not ledger.failed
 
 
-def test_new_leader_of_the_offsets_partition_coordinates_the_group(
-    zookeeper_of_its_own: ZooKeeper, tmp_path: Path
-) -> None:
+def test_new_leader_of_the_offsets_partition_coordinates_the_group(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     replicated = {"offsets.topic.replication.factor": "2", "offsets.topic.num.partitions": "1"}
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own, replicated) for number in (1, 2))
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper, replicated) for number in (1, 2))
     with one, two:
         create_topic([one, two], "orders", [[1, 2]])
         # Broker 2 is not the controller, so it has to request the creation of __consumer_offsets.

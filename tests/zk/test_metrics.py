@@ -57,8 +57,8 @@ Pair = tuple[Watched, Watched]
 
 
 @pytest.fixture
-def pair(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> Iterator[Pair]:
-    one, two = (Watched(tmp_path, number, zookeeper_of_its_own) for number in (1, 2))
+def pair(empty_zookeeper: ZooKeeper, tmp_path: Path) -> Iterator[Pair]:
+    one, two = (Watched(tmp_path, number, empty_zookeeper) for number in (1, 2))
     with one, two:
         yield one, two
 
@@ -125,8 +125,13 @@ def test_paused_follower_counts_as_isr_shrink(pair: Pair) -> None:
     wait_for(two, 'kafka_server_replicafetchermanager_maxlag{clientid="Replica"}', lambda value: value == 0)
 
 
-def test_controller_counts_offline_and_imbalanced_partitions(pair: Pair, zookeeper_of_its_own: ZooKeeper) -> None:
-    one, two = pair
+def test_controller_counts_offline_and_imbalanced_partitions(
+    zookeeper_of_its_own: ZooKeeper, tmp_path: Path, request: pytest.FixtureRequest
+) -> None:
+    pair = one, two = Watched(tmp_path, 1, zookeeper_of_its_own), Watched(tmp_path, 2, zookeeper_of_its_own)
+    for broker in pair:
+        request.addfinalizer(broker.kill)
+        broker.start()
     controls = [broker.metrics()[f"{CONTROLLER}_activecontrollercount"] for broker in pair]
     (controller, staying), (other, leaving) = ((one, 1), (two, 2)) if controls[0] else ((two, 2), (one, 1))
     create_topic(pair, "alone", [[leaving]])

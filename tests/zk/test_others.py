@@ -8,6 +8,7 @@ from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from tests.judge.kafka import ZooKeeper
+from tests.marks import slow
 from tests.zk.admin_requests import configs_of, json_at, write, znodes
 from tests.zk.members import (
     Ledger,
@@ -24,10 +25,10 @@ from tests.zk.members import (
 pytestmark = pytest.mark.kafka
 
 
-def test_topic_created_changed_and_deleted_by_znodes(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2))
+def test_topic_created_changed_and_deleted_by_znodes(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
     path = "/brokers/topics/orders"
-    with one, two, znodes(zookeeper_of_its_own) as zk:
+    with one, two, znodes(empty_zookeeper) as zk:
         write(zk, "/config/topics/orders", {"version": 1, "config": {"retention.ms": "7000"}})
         # The format from before KIP-516: the controller adds a topic id.
         write(zk, path, {"version": 1, "partitions": {"0": [1, 2]}})
@@ -56,10 +57,10 @@ def test_topic_created_changed_and_deleted_by_znodes(zookeeper_of_its_own: ZooKe
         assert not ledger.failed
 
 
-def test_isr_change_notification_is_applied(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2))
+def test_isr_change_notification_is_applied(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
     path = "/brokers/topics/orders/partitions/0/state"
-    with one, two, znodes(zookeeper_of_its_own) as zk:
+    with one, two, znodes(empty_zookeeper) as zk:
         create_topic([one, two], "orders", [[1, 2]])
         wait_for_isr([two], "orders", {1, 2})
         # Brokers before KIP-497 (AlterPartition) write the ISR themselves.
@@ -74,10 +75,10 @@ def test_isr_change_notification_is_applied(zookeeper_of_its_own: ZooKeeper, tmp
 
 
 @pytest.mark.slow
-def test_damaged_topic_znode_is_ignored_until_repaired(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
+def test_damaged_topic_znode_is_ignored_until_repaired(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     """Such a znode used to prevent all controllers from starting until it was repaired."""
-    broker = kstore_member(tmp_path, 1, zookeeper_of_its_own)
-    with znodes(zookeeper_of_its_own) as zk:
+    broker = kstore_member(tmp_path, 1, empty_zookeeper)
+    with znodes(empty_zookeeper) as zk:
         zk.create("/brokers/topics/damaged", b"{", makepath=True)
         with broker:
             line = "topic damaged: ignored, its metadata is damaged: znode /brokers/topics/damaged holds"
@@ -95,8 +96,8 @@ def test_damaged_topic_znode_is_ignored_until_repaired(zookeeper_of_its_own: Zoo
             wait_for_leader([broker], "damaged", 1)
 
 
-def test_creating_an_existing_topic_keeps_its_config(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    with kstore_member(tmp_path, 1, zookeeper_of_its_own) as broker, znodes(zookeeper_of_its_own) as zk:
+def test_creating_an_existing_topic_keeps_its_config(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    with kstore_member(tmp_path, 1, empty_zookeeper) as broker, znodes(empty_zookeeper) as zk:
         create_topic([broker], "orders", [[1]], retention_ms="7000")
         admin = AdminClient({"bootstrap.servers": broker.bootstrap})
         with pytest.raises(KafkaException, match=r"TOPIC_ALREADY_EXISTS|already"):
@@ -104,9 +105,9 @@ def test_creating_an_existing_topic_keeps_its_config(zookeeper_of_its_own: ZooKe
         assert json_at(zk, "/config/topics/orders")["config"] == {"retention.ms": "7000"}
 
 
-def test_topic_deletion_waits_for_an_offline_broker(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2))
-    with one, two, znodes(zookeeper_of_its_own) as zk:
+def test_topic_deletion_waits_for_an_offline_broker(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
+    with one, two, znodes(empty_zookeeper) as zk:
         create_topic([one, two], "orders", [[1, 2], [2, 1]])
         wait_for_isr([one, two], "orders", {1, 2})
         two.kill()
@@ -123,9 +124,9 @@ def test_topic_deletion_waits_for_an_offline_broker(zookeeper_of_its_own: ZooKee
         assert not two.partition_directory("orders").exists()
 
 
-def test_replicas_are_spread_over_racks(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
+def test_replicas_are_spread_over_racks(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     racks = {1: "a", 2: "a", 3: "b"}
-    members = [kstore_member(tmp_path, id, zookeeper_of_its_own, {"broker.rack": rack}) for id, rack in racks.items()]
+    members = [kstore_member(tmp_path, id, empty_zookeeper, {"broker.rack": rack}) for id, rack in racks.items()]
     with members[0], members[1], members[2]:
         admin = AdminClient({"bootstrap.servers": bootstrap(members)})
         admin.create_topics([NewTopic("orders", 6, 2)], request_timeout=20)["orders"].result(30)
@@ -144,7 +145,7 @@ def test_replicas_are_spread_over_racks(zookeeper_of_its_own: ZooKeeper, tmp_pat
             {"inter.broker.protocol.version": "3.8", "log.message.format.version": "3.0"},
             r"broker 2 has inter\.broker\.protocol\.version=3\.8",
         ),
-        (
+        slow(
             {
                 "listeners": "PLAINTEXT://127.0.0.1:{port},OTHER://127.0.0.1:{other}",
                 "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OTHER:PLAINTEXT",
@@ -156,12 +157,12 @@ def test_replicas_are_spread_over_racks(zookeeper_of_its_own: ZooKeeper, tmp_pat
     ids=["an older protocol", "another listener"],
 )
 def test_start_fails_beside_an_incompatible_broker(
-    zookeeper_of_its_own: ZooKeeper, tmp_path: Path, configured: dict[str, str], complaint: str
+    empty_zookeeper: ZooKeeper, tmp_path: Path, configured: dict[str, str], complaint: str
 ) -> None:
-    kafka = kafka_member(tmp_path, 2, zookeeper_of_its_own)
+    kafka = kafka_member(tmp_path, 2, empty_zookeeper)
     ports = {"port": kafka.port, "other": kafka.controller_port}
     kafka.overrides |= {key: value.format(**ports) for key, value in configured.items()}
-    kstore = kstore_member(tmp_path, 1, zookeeper_of_its_own)
+    kstore = kstore_member(tmp_path, 1, empty_zookeeper)
     try:
         kafka.start()
         with pytest.raises(Exception, match=complaint):

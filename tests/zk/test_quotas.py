@@ -30,12 +30,12 @@ def wait_for_quota(member: Member, topic: str, *, is_in_force: bool) -> None:
 
 
 def test_quotas_of_each_broker_are_in_force_on_the_other(
-    zookeeper_of_its_own: ZooKeeper, tmp_path: Path, tools_39: KafkaTools
+    empty_zookeeper: ZooKeeper, tmp_path: Path, tools_39: KafkaTools
 ) -> None:
-    with kstore_member(tmp_path, 1, zookeeper_of_its_own) as kstore, Client(kstore.port) as to_kstore:
+    with kstore_member(tmp_path, 1, empty_zookeeper) as kstore, Client(kstore.port) as to_kstore:
         for entity, values in BEFORE_THE_START.items():
             set_quota(to_kstore, entity, **values)
-        with kafka_member(tmp_path, 2, zookeeper_of_its_own) as kafka, Client(kafka.port) as to_kafka:
+        with kafka_member(tmp_path, 2, empty_zookeeper) as kafka, Client(kafka.port) as to_kafka:
             assert describe(to_kafka) == BEFORE_THE_START
             for topic, leader, port in (("on-kstore", 1, kstore.port), ("on-kafka", 2, kafka.port)):
                 create_topic([kstore], topic, [[leader]])

@@ -34,10 +34,10 @@ NOT_CONTROLLER, BAD_ASSIGNMENT, NONE_IN_PROGRESS = 41, 39, 85
 
 
 @pytest.fixture
-def three(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> Iterator[list[KstoreServer]]:
+def three(empty_zookeeper: ZooKeeper, tmp_path: Path) -> Iterator[list[KstoreServer]]:
     """Three brokers. Broker 1 is the controller. The sessions do not expire while a broker is paused."""
     patient = {"zookeeper.session.timeout.ms": "8000"}
-    members = [kstore_member(tmp_path, number, zookeeper_of_its_own, patient) for number in (1, 2, 3)]
+    members = [kstore_member(tmp_path, number, empty_zookeeper, patient) for number in (1, 2, 3)]
     with members[0], members[1], members[2]:
         yield members
 
@@ -53,7 +53,7 @@ def wait_for_replicas(members: Sequence[Member], topic: str, replicas: list[int]
     )
 
 
-def test_reassignment_under_load(three: list[KstoreServer], zookeeper_of_its_own: ZooKeeper) -> None:
+def test_reassignment_under_load(three: list[KstoreServer], empty_zookeeper: ZooKeeper) -> None:
     one, two, three_ = three
     create_topic(three, "orders", [[1, 2]])
     ledger = Ledger(three, "orders")
@@ -74,14 +74,12 @@ def test_reassignment_under_load(three: list[KstoreServer], zookeeper_of_its_own
     assert reassignments(one.port) == {}
     assert reassigned(reassign(one.port, "orders", {0: None})) == {0: NONE_IN_PROGRESS}
     assert reassigned(reassign(one.port, "orders", {0: [1, 8]})) == {0: BAD_ASSIGNMENT}
-    with znodes(zookeeper_of_its_own) as zk:
+    with znodes(empty_zookeeper) as zk:
         found = json_at(zk, "/brokers/topics/orders")
         assert (found["partitions"], found["adding_replicas"], found["removing_replicas"]) == ({"0": [3, 2]}, {}, {})
 
 
-def test_pending_reassignment_is_listed_and_cancelled(
-    three: list[KstoreServer], zookeeper_of_its_own: ZooKeeper
-) -> None:
+def test_pending_reassignment_is_listed_and_cancelled(three: list[KstoreServer], empty_zookeeper: ZooKeeper) -> None:
     one, _, three_ = three
     create_topic(three, "orders", [[1, 2]])
     ledger = Ledger(three, "orders")
@@ -91,7 +89,7 @@ def test_pending_reassignment_is_listed_and_cancelled(
     try:
         assert reassigned(reassign(one.port, "orders", {0: [3, 2]})) == {0: 0}
         assert reassignments(one.port) == {("orders", 0): ([3, 2, 1], [3], [1])}
-        with znodes(zookeeper_of_its_own) as zk:
+        with znodes(empty_zookeeper) as zk:
             found = json_at(zk, "/brokers/topics/orders")
             assert (found["adding_replicas"], found["removing_replicas"]) == ({"0": [3]}, {"0": [1]})
             assert reassigned(reassign(one.port, "orders", {0: None})) == {0: 0}
@@ -127,10 +125,10 @@ def test_new_controller_continues_a_reassignment(three: list[KstoreServer]) -> N
     assert consumed([two, three_], "orders", 200) == ledger.acknowledged
 
 
-def test_reassignment_by_znode(three: list[KstoreServer], zookeeper_of_its_own: ZooKeeper) -> None:
+def test_reassignment_by_znode(three: list[KstoreServer], empty_zookeeper: ZooKeeper) -> None:
     create_topic(three, "orders", [[1, 2]])
     path = "/admin/reassign_partitions"
-    with znodes(zookeeper_of_its_own) as zk:
+    with znodes(empty_zookeeper) as zk:
         for replicas in ([3, 2], [2, 1]):
             moves = [
                 {"topic": "orders", "partition": 0, "replicas": replicas},
@@ -142,12 +140,12 @@ def test_reassignment_by_znode(three: list[KstoreServer], zookeeper_of_its_own: 
 
 
 def test_topic_under_reassignment_is_deleted_after_all_brokers_return(
-    three: list[KstoreServer], zookeeper_of_its_own: ZooKeeper
+    three: list[KstoreServer], empty_zookeeper: ZooKeeper
 ) -> None:
     one, _, three_ = three
     create_topic(three, "orders", [[1, 2]])
     three_.signal(signal.SIGSTOP)
-    with znodes(zookeeper_of_its_own) as zk:
+    with znodes(empty_zookeeper) as zk:
         try:
             assert reassigned(reassign(one.port, "orders", {0: [3, 2]})) == {0: 0}
             admin = AdminClient({"bootstrap.servers": bootstrap([one])})
@@ -164,7 +162,7 @@ def test_topic_under_reassignment_is_deleted_after_all_brokers_return(
 
 
 def test_reassignment_tool_with_throttle(
-    three: list[KstoreServer], zookeeper_of_its_own: ZooKeeper, tools_39: KafkaTools, tmp_path: Path
+    three: list[KstoreServer], empty_zookeeper: ZooKeeper, tools_39: KafkaTools, tmp_path: Path
 ) -> None:
     create_topic(three, "orders", [[1, 2], [2, 1]])
     ledger = Ledger(three, "orders")
@@ -183,7 +181,7 @@ def test_reassignment_tool_with_throttle(
     said = eventually(lambda: tool("--verify"), wanted=lambda found: "still in progress" not in found)
     assert "Reassignment of partition orders-1 is completed." in said, said
     assert "Clearing topic-level throttles on topic orders" in said
-    with znodes(zookeeper_of_its_own) as zk:
+    with znodes(empty_zookeeper) as zk:
         assert json_at(zk, "/config/topics/orders")["config"] == {}
         assert json_at(zk, "/config/brokers/3")["config"] == {}
     assert reassignments(three[0].port) == {}
@@ -192,12 +190,10 @@ def test_reassignment_tool_with_throttle(
 
 
 @pytest.mark.parametrize("controller", ["kstore", slow("kafka")])
-def test_reassignment_between_kafka_and_kstore(
-    zookeeper_of_its_own: ZooKeeper, tmp_path: Path, controller: str
-) -> None:
+def test_reassignment_between_kafka_and_kstore(empty_zookeeper: ZooKeeper, tmp_path: Path, controller: str) -> None:
     """From kstore to Kafka and back, with each as the controller."""
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2))
-    kafka = kafka_member(tmp_path, 3, zookeeper_of_its_own)
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
+    kafka = kafka_member(tmp_path, 3, empty_zookeeper)
     members: list[Member] = [one, two, kafka]
     try:
         for member in members if controller == "kstore" else members[::-1]:

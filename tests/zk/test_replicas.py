@@ -40,12 +40,10 @@ RACK_AWARE = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
 
 
 @pytest.fixture
-def pair(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> Iterator[Pair]:
+def pair(empty_zookeeper: ZooKeeper, tmp_path: Path) -> Iterator[Pair]:
     """Brokers 1 and 2, in racks a and b."""
     one, two = (
-        kstore_member(
-            tmp_path, number, zookeeper_of_its_own, {"broker.rack": rack, "replica.selector.class": RACK_AWARE}
-        )
+        kstore_member(tmp_path, number, empty_zookeeper, {"broker.rack": rack, "replica.selector.class": RACK_AWARE})
         for number, rack in ((1, "a"), (2, "b"))
     )
     with one, two:

@@ -44,8 +44,8 @@ def test_produce_without_zookeeper_and_election_after_it_returns(
         assert consumed([two], "orders", 400) == ledger.acknowledged
 
 
-def test_leader_with_expired_session_becomes_follower(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2))
+def test_leader_with_expired_session_becomes_follower(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
     with one, two:
         create_topic([one, two], "orders", [[1, 2]])
         ledger = Ledger([one, two], "orders")

@@ -41,10 +41,10 @@ def lose_the_page_cache(broker: Member) -> None:
 
 
 @pytest.mark.parametrize("kind", ["kafka", "kstore"])
-def test_longer_log_of_a_former_isr_member_is_kept(zookeeper_of_its_own: ZooKeeper, tmp_path: Path, kind: str) -> None:
+def test_longer_log_of_a_former_isr_member_is_kept(empty_zookeeper: ZooKeeper, tmp_path: Path, kind: str) -> None:
     make = kafka_member if kind == "kafka" else kstore_member
-    controller = kstore_member(tmp_path, 1, zookeeper_of_its_own)
-    unlucky, lagging = (make(tmp_path, number, zookeeper_of_its_own) for number in (2, 3))
+    controller = kstore_member(tmp_path, 1, empty_zookeeper)
+    unlucky, lagging = (make(tmp_path, number, empty_zookeeper) for number in (2, 3))
     members: list[KafkaBroker | Member] = [controller, unlucky, lagging]
     try:
         for member in members:
@@ -58,7 +58,7 @@ def test_longer_log_of_a_former_isr_member_is_kept(zookeeper_of_its_own: ZooKeep
         wait_for_isr([controller, unlucky], "orders", {2})
         unlucky.kill()
         lose_the_page_cache(unlucky)
-        with znodes(zookeeper_of_its_own) as zk:
+        with znodes(empty_zookeeper) as zk:
             offline = eventually(lambda: json_at(zk, STATE), wanted=lambda state: state["leader"] == -1)
             lagging.start()
             eventually(
@@ -81,9 +81,9 @@ def test_longer_log_of_a_former_isr_member_is_kept(zookeeper_of_its_own: ZooKeep
             member.kill()
 
 
-def test_election_waits_for_the_only_complete_log(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
+def test_election_waits_for_the_only_complete_log(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     """With min.insync.replicas=2, one copy was on the crashed machine and the other one is on the stopped broker."""
-    behind, unlucky, away = members = [kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2, 3)]
+    behind, unlucky, away = members = [kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2, 3)]
     try:
         for member in members:
             member.start()
@@ -100,7 +100,7 @@ def test_election_waits_for_the_only_complete_log(zookeeper_of_its_own: ZooKeepe
         wait_for_isr([unlucky], "orders", {2})
         unlucky.kill()
         lose_the_page_cache(unlucky)
-        with znodes(zookeeper_of_its_own) as zk:
+        with znodes(empty_zookeeper) as zk:
             led = json_at(zk, STATE)
             # The first broker to start becomes the controller.
             behind.start()
@@ -118,8 +118,8 @@ def test_election_waits_for_the_only_complete_log(zookeeper_of_its_own: ZooKeepe
             member.kill()
 
 
-def test_last_isr_member_leads_at_once_after_a_kill(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    one, two = members = [kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2)]
+def test_last_isr_member_leads_at_once_after_a_kill(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    one, two = members = [kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2)]
     try:
         for member in members:
             member.start()

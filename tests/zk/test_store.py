@@ -64,11 +64,11 @@ def topic(name: str) -> TopicImage:
     return TopicImage(name, ID, {0: new_partition((1,))})
 
 
-def test_step_down_works_only_for_the_controllers_session(zookeeper_of_its_own: ZooKeeper) -> None:
+def test_step_down_works_only_for_the_controllers_session(empty_zookeeper: ZooKeeper) -> None:
     async def story(store: ClusterStore) -> None:
         # The result is dropped, like a lost response.
         assert await store.elect(1, 0) is not None
-        async with session(zookeeper_of_its_own) as other:
+        async with session(empty_zookeeper) as other:
             assert await other.elect(1, 0) is None
             assert not await other.step_down()
             assert await other.controller_id() == 1
@@ -76,10 +76,10 @@ def test_step_down_works_only_for_the_controllers_session(zookeeper_of_its_own: 
             assert await other.controller_id() is None
             assert await other.elect(2, 0) == ControllerEpoch(2, 2)
 
-    run_with_store(zookeeper_of_its_own, story)
+    run_with_store(empty_zookeeper, story)
 
 
-def test_topic_and_config_are_created_together(zookeeper_of_its_own: ZooKeeper) -> None:
+def test_topic_and_config_are_created_together(empty_zookeeper: ZooKeeper) -> None:
     async def story(store: ClusterStore) -> None:
         controller_epoch = await store.elect(1, 0)
         assert controller_epoch is not None
@@ -101,10 +101,10 @@ def test_topic_and_config_are_created_together(zookeeper_of_its_own: ZooKeeper) 
             await store.create_topic(topic("letters"), {}, late)
         assert not await store.session.exists(znodes.topic_config("letters"))
 
-    run_with_store(zookeeper_of_its_own, story)
+    run_with_store(empty_zookeeper, story)
 
 
-def test_delete_topic_removes_all_znodes(zookeeper_of_its_own: ZooKeeper) -> None:
+def test_delete_topic_removes_all_znodes(empty_zookeeper: ZooKeeper) -> None:
     async def story(store: ClusterStore) -> None:
         controller_epoch = await store.elect(1, 0)
         assert controller_epoch is not None
@@ -121,10 +121,10 @@ def test_delete_topic_removes_all_znodes(zookeeper_of_its_own: ZooKeeper) -> Non
         assert await store.topics_to_delete() == []
         assert not await store.session.exists(znodes.topic_config("orders"))
 
-    run_with_store(zookeeper_of_its_own, story)
+    run_with_store(empty_zookeeper, story)
 
 
-def test_only_states_with_matching_versions_are_written(zookeeper_of_its_own: ZooKeeper) -> None:
+def test_only_states_with_matching_versions_are_written(empty_zookeeper: ZooKeeper) -> None:
     async def story(store: ClusterStore) -> None:
         controller_epoch = await store.elect(1, 0)
         assert controller_epoch is not None
@@ -148,11 +148,11 @@ def test_only_states_with_matching_versions_are_written(zookeeper_of_its_own: Zo
         with pytest.raises(ControllerMovedError):
             await store.write_states(second, ControllerEpoch(controller_epoch.epoch, controller_epoch.version - 1))
 
-    run_with_store(zookeeper_of_its_own, story)
+    run_with_store(empty_zookeeper, story)
 
 
 @pytest.mark.parametrize("partitions", [1, 60])
-def test_state_write_does_not_recreate_a_deleted_topic(zookeeper_of_its_own: ZooKeeper, partitions: int) -> None:
+def test_state_write_does_not_recreate_a_deleted_topic(empty_zookeeper: ZooKeeper, partitions: int) -> None:
     """This used to leave a topic znode without an assignment, which no controller could parse."""
 
     async def story(store: ClusterStore) -> None:
@@ -169,10 +169,10 @@ def test_state_write_does_not_recreate_a_deleted_topic(zookeeper_of_its_own: Zoo
         assert not await store.session.exists(znodes.partitions("letters"))
         assert await store.topic_names() == ["letters"]
 
-    run_with_store(zookeeper_of_its_own, story)
+    run_with_store(empty_zookeeper, story)
 
 
-def test_damaged_znodes_are_skipped(zookeeper_of_its_own: ZooKeeper, caplog: pytest.LogCaptureFixture) -> None:
+def test_damaged_znodes_are_skipped(empty_zookeeper: ZooKeeper, caplog: pytest.LogCaptureFixture) -> None:
     async def story(store: ClusterStore) -> None:
         controller_epoch = await store.elect(1, 0)
         assert controller_epoch is not None
@@ -187,7 +187,7 @@ def test_damaged_znodes_are_skipped(zookeeper_of_its_own: ZooKeeper, caplog: pyt
         await store.session.create(znodes.state("letters", 0), b'{"leader":"x"}')
         assert list(await store.topics(["damaged", "letters", "orders"])) == ["orders"]
 
-    run_with_store(zookeeper_of_its_own, story)
+    run_with_store(empty_zookeeper, story)
     assert "broker 2: ignored, its registration is damaged: znode /brokers/ids/2" in caplog.text
     assert (
         "topic letters: ignored, its metadata is damaged: znode /brokers/topics/letters/partitions/0/state"
@@ -195,7 +195,7 @@ def test_damaged_znodes_are_skipped(zookeeper_of_its_own: ZooKeeper, caplog: pyt
     )
 
 
-def test_config_write_needs_the_version_that_was_read(zookeeper_of_its_own: ZooKeeper) -> None:
+def test_config_write_needs_the_version_that_was_read(empty_zookeeper: ZooKeeper) -> None:
     async def story(store: ClusterStore) -> None:
         controller_epoch = await store.elect(1, 0)
         assert controller_epoch is not None
@@ -210,10 +210,10 @@ def test_config_write_needs_the_version_that_was_read(zookeeper_of_its_own: ZooK
         with pytest.raises(UnknownTopicOrPartitionError):
             await configs.write((TOPIC_RESOURCE, "none"), {}, -1)
 
-    run_with_store(zookeeper_of_its_own, story)
+    run_with_store(empty_zookeeper, story)
 
 
-def test_election_is_repeated_after_a_lost_response(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
+def test_election_is_repeated_after_a_lost_response(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     async def story(store: ClusterStore) -> None:
         lost: list[Any] = []
         elect = store.elect
@@ -260,4 +260,4 @@ def test_election_is_repeated_after_a_lost_response(zookeeper_of_its_own: ZooKee
         for task in tasks:
             task.cancel()
 
-    run_with_store(zookeeper_of_its_own, story)
+    run_with_store(empty_zookeeper, story)

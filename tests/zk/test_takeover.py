@@ -36,12 +36,12 @@ def is_acknowledged(members: list[Member], topic: str) -> bool:
 
 @pytest.mark.parametrize("controller", ["kstore", pytest.param("kafka", marks=pytest.mark.slow)])
 def test_partitions_work_soon_after_a_kill_and_a_restart(
-    zookeeper_of_its_own: ZooKeeper, tmp_path: Path, controller: str
+    empty_zookeeper: ZooKeeper, tmp_path: Path, controller: str
 ) -> None:
-    own = [kstore_member(tmp_path, number, zookeeper_of_its_own, DEFAULT_SESSION) for number in (1, 2, 3)]
+    own = [kstore_member(tmp_path, number, empty_zookeeper, DEFAULT_SESSION) for number in (1, 2, 3)]
     members: list[Member] = [*own]
     if controller == "kafka":
-        members[0] = kafka_member(tmp_path, 1, zookeeper_of_its_own)
+        members[0] = kafka_member(tmp_path, 1, empty_zookeeper)
     with ExitStack() as stack:
         for member in members:
             stack.callback(member.kill)
@@ -63,9 +63,9 @@ def test_partitions_work_soon_after_a_kill_and_a_restart(
             wait_for_isr(members, f"shared-{number}", {1, 2, 3})
 
 
-def test_broker_with_a_copy_of_the_directory_is_refused(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    second = kstore_member(tmp_path / "second", 1, zookeeper_of_its_own, {"zookeeper.session.timeout.ms": "500"})
-    with kstore_member(tmp_path, 1, zookeeper_of_its_own, DEFAULT_SESSION) as first, znodes(zookeeper_of_its_own) as zk:
+def test_broker_with_a_copy_of_the_directory_is_refused(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    second = kstore_member(tmp_path / "second", 1, empty_zookeeper, {"zookeeper.session.timeout.ms": "500"})
+    with kstore_member(tmp_path, 1, empty_zookeeper, DEFAULT_SESSION) as first, znodes(empty_zookeeper) as zk:
         shutil.copytree(first.log_directory, second.log_directory)
         before = zk.get("/brokers/ids/1"), zk.get("/controller")
         with pytest.raises(JudgeError, match="two brokers have the id 1"):
@@ -74,10 +74,10 @@ def test_broker_with_a_copy_of_the_directory_is_refused(zookeeper_of_its_own: Zo
 
 
 def test_broker_whose_directory_was_emptied_waits_for_the_old_session(
-    zookeeper_of_its_own: ZooKeeper, tmp_path: Path
+    empty_zookeeper: ZooKeeper, tmp_path: Path
 ) -> None:
     overrides = {"zookeeper.session.timeout.ms": "4000"}
-    with kstore_member(tmp_path, 1, zookeeper_of_its_own, overrides) as broker, znodes(zookeeper_of_its_own) as zk:
+    with kstore_member(tmp_path, 1, empty_zookeeper, overrides) as broker, znodes(empty_zookeeper) as zk:
         before = json_at(zk, "/brokers/ids/1")
         broker.kill()
         subprocess.run("rm -r ./*", shell=True, cwd=broker.log_directory, check=True)
@@ -87,10 +87,10 @@ def test_broker_whose_directory_was_emptied_waits_for_the_old_session(
 
 
 @pytest.mark.slow
-def test_registration_outlasts_the_expiry_of_the_old_session(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    broker, other = (kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2))
+def test_registration_outlasts_the_expiry_of_the_old_session(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    broker, other = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
     other.overrides["zookeeper.session.timeout.ms"] = "4000"
-    with broker, other, znodes(zookeeper_of_its_own) as zk:
+    with broker, other, znodes(empty_zookeeper) as zk:
         broker.kill()
         other.kill()
         broker.overrides |= DEFAULT_SESSION
@@ -129,15 +129,15 @@ def outlast(members: list[Member], victim: Member, *, restarts: bool) -> None:
         assert consumer.communicate(timeout=90) == ("after\n", "")
 
 
-def test_commands_outlast_a_restart_of_the_only_broker(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    with kstore_member(tmp_path, 1, zookeeper_of_its_own, DEFAULT_SESSION) as broker:
+def test_commands_outlast_a_restart_of_the_only_broker(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    with kstore_member(tmp_path, 1, empty_zookeeper, DEFAULT_SESSION) as broker:
         create_topic([broker], "orders", [[1]])
         outlast([broker], broker, restarts=True)
 
 
 @pytest.mark.slow
-def test_commands_outlast_the_default_session_timeout(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own, DEFAULT_SESSION) for number in (1, 2))
+def test_commands_outlast_the_default_session_timeout(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper, DEFAULT_SESSION) for number in (1, 2))
     with one, two:
         create_topic([one], "orders", [[2, 1]])
         began = time.monotonic()
@@ -145,9 +145,9 @@ def test_commands_outlast_the_default_session_timeout(zookeeper_of_its_own: ZooK
         assert time.monotonic() - began > 10, "the failover has to be longer than the default of --timeout"
 
 
-def test_commands_that_need_the_offsets_of_a_dead_leader_fail(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
+def test_commands_that_need_the_offsets_of_a_dead_leader_fail(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     overrides = DEFAULT_SESSION | {"offsets.topic.replication.factor": "1", "offsets.topic.num.partitions": "1"}
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own, overrides) for number in (1, 2))
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper, overrides) for number in (1, 2))
     with one, two:
         create_topic([one], "__consumer_offsets", [[1]])
         create_topic([one], "orders", [[2]])

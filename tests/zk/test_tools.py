@@ -23,8 +23,8 @@ OF_KRAFT = {55, 64, 74}
 
 
 @pytest.fixture
-def pair(kafka_39_zookeeper: KafkaBroker, zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> Iterator[Pair]:
-    with kstore_member(tmp_path, 1, zookeeper_of_its_own) as kstore:
+def pair(kafka_39_zookeeper: KafkaBroker, empty_zookeeper: ZooKeeper, tmp_path: Path) -> Iterator[Pair]:
+    with kstore_member(tmp_path, 1, empty_zookeeper) as kstore:
         pair = Pair(kafka_39_zookeeper.port, kstore.port)
         yield pair
         pair.close()

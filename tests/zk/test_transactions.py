@@ -29,11 +29,11 @@ REPLICATED = {"offsets.topic.replication.factor": "3", "transaction.state.log.re
 
 @pytest.mark.parametrize("third", ["kstore", slow("kafka")])
 def test_every_record_is_copied_exactly_once_while_brokers_are_killed(
-    zookeeper_of_its_own: ZooKeeper, tmp_path: Path, third: str
+    empty_zookeeper: ZooKeeper, tmp_path: Path, third: str
 ) -> None:
-    members: list[Member] = [kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2)]
+    members: list[Member] = [kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2)]
     make_third = kstore_member if third == "kstore" else kafka_member
-    members.append(make_third(tmp_path, 3, zookeeper_of_its_own))
+    members.append(make_third(tmp_path, 3, empty_zookeeper))
 
     def killing(member: Member) -> Callable[[], None]:
         def kill() -> None:
@@ -54,9 +54,9 @@ def test_every_record_is_copied_exactly_once_while_brokers_are_killed(
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("client", ["java", "librdkafka"])
 def test_group_of_copiers_copies_exactly_once_while_brokers_are_paused_killed_and_restarted(
-    zookeeper_of_its_own: ZooKeeper, tmp_path: Path, client: str
+    empty_zookeeper: ZooKeeper, tmp_path: Path, client: str
 ) -> None:
-    members = [kstore_member(tmp_path, number, zookeeper_of_its_own, REPLICATED) for number in (1, 2, 3)]
+    members = [kstore_member(tmp_path, number, empty_zookeeper, REPLICATED) for number in (1, 2, 3)]
     paused, killed, restarted = members
     servers = bootstrap(members)
 
@@ -102,10 +102,10 @@ def under_replicated(members: Sequence[Member]) -> list[str]:
 
 @pytest.mark.slow
 def test_every_record_is_copied_exactly_once_while_kstore_replaces_kafka_and_back(
-    zookeeper_of_its_own: ZooKeeper, tmp_path: Path
+    empty_zookeeper: ZooKeeper, tmp_path: Path
 ) -> None:
     """One broker after the other, on the same directories."""
-    kafkas = [kafka_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2, 3)]
+    kafkas = [kafka_member(tmp_path, number, empty_zookeeper) for number in (1, 2, 3)]
     for kafka in kafkas:
         kafka.overrides |= REPLICATED
     replacements = [
@@ -114,7 +114,7 @@ def test_every_record_is_copied_exactly_once_while_kstore_replaces_kafka_and_bac
             port=kafka.port,
             overrides=QUICK
             | REPLICATED
-            | {"broker.id": str(kafka.node_id), "zookeeper.connect": zookeeper_of_its_own.connect},
+            | {"broker.id": str(kafka.node_id), "zookeeper.connect": empty_zookeeper.connect},
         )
         for kafka in kafkas
     ]
@@ -145,11 +145,11 @@ def test_every_record_is_copied_exactly_once_while_kstore_replaces_kafka_and_bac
 
 
 def test_kafka_gives_out_the_first_producer_id_in_a_cluster_that_kstore_founded(
-    zookeeper_of_its_own: ZooKeeper, tmp_path: Path
+    empty_zookeeper: ZooKeeper, tmp_path: Path
 ) -> None:
-    with kstore_member(tmp_path, 1, zookeeper_of_its_own) as founder:
+    with kstore_member(tmp_path, 1, empty_zookeeper) as founder:
         founder.stop()
-    with kafka_member(tmp_path, 2, zookeeper_of_its_own) as kafka, Client(kafka.port) as client:
+    with kafka_member(tmp_path, 2, empty_zookeeper) as kafka, Client(kafka.port) as client:
         assert until_success(client, "InitProducerId", 4, transactional_id=None).producer_id >= 0
 
 

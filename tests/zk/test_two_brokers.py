@@ -24,9 +24,9 @@ Pair = tuple[KstoreServer, KstoreServer]
 
 
 @pytest.fixture
-def pair(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> Iterator[Pair]:
+def pair(empty_zookeeper: ZooKeeper, tmp_path: Path) -> Iterator[Pair]:
     """Brokers 1 and 2."""
-    one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2))
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
     with one, two:
         yield one, two
 
