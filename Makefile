@@ -14,7 +14,7 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/*/*.p[xy][dx]) setup.py pyproject.toml
 
 .DEFAULT_GOAL := build
-.PHONY: help build run test test-fast test-slow stubs docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-kraft bench-console bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
+.PHONY: help build run test judges test-fast test-slow test-long stubs docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-kraft bench-console bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "make %-18s %s\n", $$1, $$2}' Makefile
@@ -56,15 +56,23 @@ run: build ## starts a broker: PORT=n DATA=dir
 	@$(BIN)/kstore-server --data-dir $(DATA) --port $(PORT)
 
 # tests/setup/prepare.py installs what is missing. KSTORE_CACHE names a cache of Kafka's jars to share between clones.
-# Three workers keep two cores busy, because many tests wait for other processes. The faulthandler ends a worker that hangs
-# within a client library, where pytest-timeout cannot interrupt it.
-test: $(VENV)/.test ## all tests but the slow ones
+judges: $(VENV)/.test
 	@$(PYTHON) tests/setup/prepare.py packages jars
-	$(BIN)/pytest -n 3 --dist worksteal -m "not slow" -o faulthandler_timeout=360 -o faulthandler_exit_on_timeout=true
+	@$(BIN)/python -m tests.judge.class_archives
 
-test-slow: $(VENV)/.test ## the tests that `make test` leaves out, except those of `make wheel-test`
-	@$(PYTHON) tests/setup/prepare.py packages jars
-	$(BIN)/pytest -n 3 --dist worksteal -m slow --ignore tests/setup/test_wheels.py
+# Four workers keep two cores busy, because many tests wait for other processes. Without bytecode each of them would
+# compile all tests. The faulthandler ends a worker that hangs within a client library, where pytest-timeout cannot.
+PARALLEL_PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -n 4 --dist worksteal
+QUICK_TESTS := -m "not slow" -o faulthandler_timeout=360 -o faulthandler_exit_on_timeout=true
+
+test: judges ## all tests but the slow ones
+	$(PARALLEL_PYTEST) $(QUICK_TESTS)
+
+test-long: judges ## the tests of `make test`, with many more random cases
+	KSTORE_LONG=1 $(PARALLEL_PYTEST) $(QUICK_TESTS)
+
+test-slow: judges ## the tests that `make test` leaves out, except those of `make wheel-test`
+	$(PARALLEL_PYTEST) -m slow --ignore tests/setup/test_wheels.py
 
 # The loop while you write code: under a minute, without Kafka, ZooKeeper or other processes.
 test-fast: $(VENV)/.test ## the unit tests, in under a minute
@@ -151,6 +159,7 @@ lint: $(VENV)/.lint ## linters and the type checker
 	$(BIN)/mypy
 	PATH="$(abspath $(BIN)):$$PATH" cython-lint kstore
 	$(BIN)/clang-format --dry-run --Werror src/*.[ch] tests/fuzz/native/*.[ch]
+	cd deploy/ansible && PATH="$(abspath $(BIN)):$$PATH" LC_ALL=C.UTF-8 ansible-lint --offline --strict --nocolor -q < /dev/null
 
 # The same modules once more, with AddressSanitizer and UBSan, beside the ordinary ones. Any finding aborts the run.
 # PYTHONMALLOC=malloc shows each object of Python to the sanitizer. Leaks are not looked for: CPython itself frees

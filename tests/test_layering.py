@@ -15,12 +15,14 @@ import pytest
 
 KSTORE = Path(__file__).resolve().parents[1] / "kstore"
 SOURCES = sorted([*KSTORE.rglob("*.py"), *KSTORE.rglob("*.pyx"), *KSTORE.rglob("*.pxd")])
+IN_LAYERS = [source for source in SOURCES if source != KSTORE / "__init__.py"]
 CYTHON_IMPORT = re.compile(r"^\s*(?:from\s+([\w.]+)\s+c?import\s+\(?([\w, ]*)|c?import\s+([\w.]+))", re.M)
 
 # Only layers from 5 on may use these, because lower layers never wait (kstore/cluster/zk wraps kazoo's threads).
 TOP_ONLY = {"asyncio", "selectors", "socket", "uvloop"}
 
 
+@cache
 def module_name(source: Path) -> str:
     parts = source.relative_to(KSTORE.parent).with_suffix("").parts
     return ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
@@ -31,6 +33,7 @@ def modules() -> frozenset[str]:
     return frozenset(module_name(source) for source in SOURCES)
 
 
+@cache
 def imported_names(source: Path) -> set[str]:
     """Full names of the modules that a file imports."""
     text = source.read_text()
@@ -92,15 +95,13 @@ def test_each_package_and_shared_module_has_a_layer() -> None:
     assert first_level <= set(layers()), "name it in the docstring of kstore/__init__.py"
 
 
-@pytest.mark.parametrize("source", SOURCES, ids=module_name)
-def test_layer_imports_only_lower_layers(source: Path) -> None:
-    if source.parent == KSTORE and source.name == "__init__.py":
-        return
-    own = module_name(source).split(".")[1]
-    for name in imports_of(source):
-        other = name.split(".")[1]
-        allowed = other == own or layers()[other] < layers()[own] or layers()[other] == layers()[own] == 0
-        assert allowed, f"{module_name(source)} (layer {layers()[own]}) imports {name} (layer {layers()[other]})"
+def test_layer_imports_only_lower_layers() -> None:
+    for source in IN_LAYERS:
+        own = module_name(source).split(".")[1]
+        for name in imports_of(source):
+            other = name.split(".")[1]
+            allowed = other == own or layers()[other] < layers()[own] or layers()[other] == layers()[own] == 0
+            assert allowed, f"{module_name(source)} (layer {layers()[own]}) imports {name} (layer {layers()[other]})"
 
 
 @pytest.mark.parametrize("package", PACKAGES, ids=lambda package: module_name(package / "__init__.py"))
@@ -146,13 +147,11 @@ def test_imports_have_no_cycles() -> None:
         pytest.fail(f"import cycle: {' -> '.join(error.args[1])}")
 
 
-@pytest.mark.parametrize("source", SOURCES, ids=module_name)
-def test_lower_layers_use_no_sockets_and_no_event_loop(source: Path) -> None:
-    name = module_name(source)
-    if name == "kstore" or layers()[name.split(".")[1]] >= 5 or name.startswith("kstore.cluster.zk"):
-        return
-    used = {imported.split(".")[0] for imported in imported_names(source)}
-    assert not used & TOP_ONLY
+def test_lower_layers_use_no_sockets_and_no_event_loop() -> None:
+    for source in IN_LAYERS:
+        name = module_name(source)
+        if layers()[name.split(".")[1]] < 5 and not name.startswith("kstore.cluster.zk"):
+            assert not {imported.split(".")[0] for imported in imported_names(source)} & TOP_ONLY, name
 
 
 def test_lower_layers_do_not_use_the_native_packages_of_the_server() -> None:

@@ -5,7 +5,7 @@ import re
 import shutil
 import struct
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import Any
 
@@ -179,6 +179,7 @@ def while_filling(bootstrap: str, count: int, *, keys: int = 1 << 30) -> Iterato
         writing = executor.submit(fill, bootstrap, count, keys=keys)
         while not writing.done():
             yield
+            wait([writing], timeout=0.05)  # leaves CPU time to the writer
         writing.result()
 
 
@@ -214,7 +215,8 @@ def test_no_damage_is_reported_while_compacting(kstore: Kstore, start_kstore: St
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize("version", [slow("3.9.1"), "4.3.0"])
+@pytest.mark.slow
+@pytest.mark.parametrize("version", ["3.9.1", "4.3.0"])
 def test_running_kafka_has_no_damage(kstore: Kstore, start_kafka: StartKafka, tmp_path: Path, version: str) -> None:
     broker = start_kafka(version, tmp_path / "kafka", overrides={"log.segment.bytes": "1048576"})
     for _ in while_filling(broker.bootstrap, 20_000):

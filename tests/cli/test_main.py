@@ -43,13 +43,14 @@ def test_each_command_has_a_help_with_examples(capsys: pytest.CaptureFixture[str
 
 @pytest.mark.parametrize("words", COMMANDS, ids=" ".join)
 def test_examples_in_help_texts_are_valid_commands(words: tuple[str, ...]) -> None:
-    parser = dict(parsers(build_parser()))[words]
+    whole = build_parser()
+    parser = dict(parsers(whole))[words]
     assert parser.epilog is not None
     for line in parser.epilog.splitlines()[1:]:
         for part in re.split(r"(?<![\w/])kstore (?! )", line)[1:]:
             command = part.split("   ")[0].split("|")[0].split("<")[0].split(">")[0].split("&&")[0]
             arguments = command.replace('"', "").replace("$(", "").replace(")", "").split()
-            habits.parse(build_parser(), arguments)
+            habits.parse(whole, arguments)
 
 
 def test_help_imports_no_client_library() -> None:

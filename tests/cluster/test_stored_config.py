@@ -125,7 +125,7 @@ def take_snapshot(directory: Path) -> None:
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize(("version", "has_snapshot"), [("3.9.1", False), slow("4.3.0", False), ("4.3.0", True)])
+@pytest.mark.parametrize(("version", "has_snapshot"), [slow("3.9.1", False), slow("4.3.0", False), ("4.3.0", True)])
 def test_kafka_starts_with_extreme_values_of_each_key(
     start_kafka: StartKafka, tmp_path: Path, tools_39: KafkaTools, version: str, has_snapshot: bool
 ) -> None:

@@ -37,11 +37,6 @@ def run(directory: Path, *command: str, status: int = 0) -> str:
     return " ".join((done.stdout + done.stderr).split())
 
 
-def test_syntax_and_ansible_lint(playbooks: Path) -> None:
-    """ansible-lint runs `ansible-playbook --syntax-check` for each playbook."""
-    assert "Passed" in run(playbooks, "ansible-lint", "--offline", "--strict", "--nocolor")
-
-
 def render(playbooks: Path, **variables: object) -> list[bytes]:
     """The server.properties of each broker."""
     shutil.copy(Path(__file__).with_name("render.yml"), playbooks)

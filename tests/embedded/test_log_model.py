@@ -11,6 +11,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 import kstore
 from kstore.embedded.options import LogOptions
+from tests.marks import amount
 
 OPTIONS: LogOptions = {"segment_bytes": 700, "index_interval_bytes": 50, "file_delete_delay_ms": 0}
 VALUES = st.binary(max_size=60)
@@ -113,5 +114,5 @@ class LogBesideList(RuleBasedStateMachine):
         shutil.rmtree(self.root)
 
 
-LogBesideList.TestCase.settings = settings(max_examples=60, stateful_step_count=25, deadline=None)
+LogBesideList.TestCase.settings = settings(max_examples=amount(30, long=120), stateful_step_count=25, deadline=None)
 test_a_log_holds_what_the_list_beside_it_holds = LogBesideList.TestCase

@@ -19,10 +19,12 @@ from typing import Any
 
 import pytest
 
+from tests.marks import amount
+
 HERE = Path(__file__).parent
 EXHAUSTIVE = os.environ.get("KSTORE_FAIL_CALLS") == "all"
 # In all; each call and error gets its share.
-SAMPLED = 60
+SAMPLED = amount(40, long=120)
 
 SHORT = 0
 OPEN, WRITE, SYNC, RENAME, READ, TRUNCATE, UNLINK = (1 << bit for bit in range(7))

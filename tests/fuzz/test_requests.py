@@ -14,12 +14,15 @@ from kstore.protocol.headers import encode_request_header
 from kstore.protocol.messages import schema
 from kstore.server.metadata.apis import APIS
 from tests.fuzz.target import ask, receive_frame, send_and_leave
+from tests.marks import slow
 from tests.protocol.slow_codec import SlowEncoder
-from tests.protocol.test_hostile import bombs, crowds, mutate
+from tests.protocol.test_hostile import TYPICAL_REQUESTS, bombs, crowds, mutate
 from tests.protocol.values import random_message
 
 API_VERSIONS = 18
 MIB = 1024 * 1024
+# `make test-slow` crowds the other requests.
+CROWDED = (*TYPICAL_REQUESTS, "ProduceRequest", "FetchRequest", "OffsetCommitRequest")
 
 every_api = pytest.mark.parametrize("api_key", sorted(APIS), ids=lambda key: APIS[key][0])
 
@@ -91,7 +94,11 @@ def test_api_keys_that_are_not_spoken_close_the_connection(target):
                 assert ask(target, struct.pack(">i", len(body)) + body) is None
 
 
-@every_api
+@pytest.mark.parametrize(
+    "api_key",
+    [key if schema(key)[0].__name__ in CROWDED else slow(key) for key in sorted(APIS)],
+    ids=lambda key: APIS[key][0],
+)
 def test_a_crowd_of_tiny_elements_is_survived_and_delays_other_clients_briefly(target, api_key):
     """2 MiB of the smallest elements that a request can have, in each of its arrays."""
     version = versions(api_key)[-1]

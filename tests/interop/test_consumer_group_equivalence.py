@@ -25,10 +25,11 @@ from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
 from tests.judge.topics import create_topic
 from tests.judge.wire_client import WireClient
+from tests.marks import amount
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(600)]
 
-STEPS = int(os.environ.get("KSTORE_GROUP_STEPS", "600"))
+STEPS = int(os.environ.get("KSTORE_GROUP_STEPS", amount(250, long=1200)))
 TOPICS = {"t": 5, "u": 2}
 ALL = [(name, index) for name, count in TOPICS.items() for index in range(count)]
 

@@ -39,11 +39,11 @@ from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
 from tests.judge.topics import create_topic
 from tests.judge.wire_client import WireClient, as_dictionary, message, response_class
-from tests.marks import slow
+from tests.marks import amount, slow
 
 pytestmark = pytest.mark.kafka
 
-STEPS = int(os.environ.get("KSTORE_GROUP_STEPS", "1000"))
+STEPS = int(os.environ.get("KSTORE_GROUP_STEPS", amount(400, long=2000)))
 SEEDS = [int(seed) for seed in os.environ.get("KSTORE_GROUP_SEEDS", "1").split(",")]
 SETTINGS = {
     "group.initial.rebalance.delay.ms": "0",

@@ -229,7 +229,7 @@ def commits(broker: Broker, group: str) -> list[int]:
     return found
 
 
-@pytest.mark.parametrize("program", ["CommitSync", "CommitAsync"])
+@pytest.mark.parametrize("program", ["CommitSync", slow("CommitAsync")])
 def test_a_consumer_that_commits_after_each_poll_resumes_exactly_there(
     send: Send, start: Start, broker: Broker, new_group: NewGroup, program: str
 ) -> None:

@@ -37,10 +37,11 @@ from tests.fix_kstore import StartKstore
 from tests.judge.features import set_transaction_version
 from tests.judge.topics import create_topic
 from tests.judge.wire_client import WireClient, batch, message
+from tests.marks import amount
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(600)]
 
-STEPS = int(os.environ.get("KSTORE_TRANSACTION_STEPS", "500"))
+STEPS = int(os.environ.get("KSTORE_TRANSACTION_STEPS", amount(200, long=1000)))
 SEEDS = [int(seed) for seed in os.environ.get("KSTORE_TRANSACTION_SEEDS", "1").split(",")]
 SETTINGS = {"transaction.state.log.num.partitions": "1", "offsets.topic.num.partitions": "1"}
 TOPIC, PARTITIONS, GROUP = "orders", 3, "g"

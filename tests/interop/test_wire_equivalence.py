@@ -30,10 +30,11 @@ from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
 from tests.judge.topics import create_topic, offset
 from tests.judge.wire_client import batch, message
+from tests.marks import amount
 
 pytestmark = pytest.mark.kafka
 
-REQUESTS = int(os.environ.get("KSTORE_WIRE_REQUESTS", "800"))
+REQUESTS = int(os.environ.get("KSTORE_WIRE_REQUESTS", amount(400, long=2000)))
 SEEDS = [int(seed) for seed in os.environ.get("KSTORE_WIRE_SEEDS", "1").split(",")]
 # Retention and compaction change logs when they like to, so they stay away.
 SETTINGS = {

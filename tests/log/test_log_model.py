@@ -22,6 +22,7 @@ from kstore.log.segment.segment import Segment
 from tests.log.build import NOW, TP, append, batch, content, crash, marker, open_log
 from tests.log.memory_directory import MemoryDirectory
 from tests.log.memory_log import MemoryLog
+from tests.marks import amount
 
 SIZE = len(batch())
 CONFIG = LogConfig(segment_bytes=6 * SIZE, index_interval_bytes=2 * SIZE, retention_bytes=20 * SIZE)
@@ -345,5 +346,5 @@ def assert_index_fits(segment: Segment) -> None:
     assert segment.load_max_timestamp() == largest
 
 
-LogMachine.TestCase.settings = settings(max_examples=60, stateful_step_count=40, deadline=None)
+LogMachine.TestCase.settings = settings(max_examples=amount(30, long=120), stateful_step_count=40, deadline=None)
 TestLogModel = LogMachine.TestCase

@@ -47,6 +47,19 @@ for name in module.__all__:
 print(json.dumps(surface))
 """
 
+# Runs in the other checkout too: the help of several commands, in one process.
+HELP = """
+import contextlib, io, json, runpy, sys
+module, texts = sys.argv[1], []
+for command in json.loads(sys.argv[2]):
+    sys.argv[1:] = [*command, "--help"]
+    with contextlib.redirect_stdout(io.StringIO()) as text, contextlib.suppress(SystemExit):
+        runpy.run_module(module, run_name="__main__")
+    assert text.getvalue(), command
+    texts.append(text.getvalue())
+print(json.dumps(texts))
+"""
+
 
 def run(checkout: Path, *arguments: str) -> str:
     environment = {**os.environ, "PYTHONPATH": str(checkout), "COLUMNS": "200"}
@@ -54,17 +67,26 @@ def run(checkout: Path, *arguments: str) -> str:
     return subprocess.run(command, cwd=checkout, env=environment, check=True, capture_output=True, text=True).stdout
 
 
-def flags(checkout: Path, module: str, *command: str) -> dict[str, list[str]]:
-    """Command -> its options, from the help of each command and of those below it."""
-    text = run(checkout, "-m", module, *command, "--help")
-    options = sorted(set(re.findall(r"(?<![\w-])--?[a-zA-Z][\w-]*", re.sub(r"(?s)\nexamples?:.*", "", text))))
-    found = {" ".join(command): options}
+def flags(checkout: Path, module: str) -> dict[str, list[str]]:
+    """Command -> its options, from the help of the program and of each of its commands."""
+    found = {}
+    level: list[list[str]] = [[]]
+    while level:
+        helps = list(zip(level, json.loads(run(checkout, "-c", HELP, module, json.dumps(level))), strict=True))
+        found |= {" ".join(command): options_in(text) for command, text in helps}
+        level = [[*command, name] for command, text in helps for name in commands_in(text)]
+    return found
+
+
+def options_in(text: str) -> list[str]:
+    return sorted(set(re.findall(r"(?<![\w-])--?[a-zA-Z][\w-]*", re.sub(r"(?s)\nexamples?:.*", "", text))))
+
+
+def commands_in(text: str) -> list[str]:
     commands = re.search(
         r"(?m)^(?:commands|positional arguments):\n(?:  [A-Z]+\n)?((?:    \w[\w-]*(?: .*)?\n?|\s{10,}.*\n?)+)", text
     )
-    for name in re.findall(r"(?m)^    (\w[\w-]*)(?: |$)", commands[1]) if commands else ():
-        found |= flags(checkout, module, *command, name)
-    return found
+    return re.findall(r"(?m)^    (\w[\w-]*)(?: |$)", commands[1]) if commands else []
 
 
 def pytest_names(checkout: Path) -> list[str]:

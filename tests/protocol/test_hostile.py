@@ -16,7 +16,7 @@ from kstore.protocol import messages
 from kstore.protocol.messages.control_records import CONTROL_RECORD_TYPES
 from kstore.protocol.messages.metadata_records import RECORD_TYPES
 from kstore.protocol.schema import Message
-from tests.marks import slow
+from tests.marks import amount, slow
 from tests.protocol.slow_codec import Count, SlowEncoder, uvarint
 from tests.protocol.values import fields_of, random_message
 
@@ -82,7 +82,7 @@ def test_mutated_bytes_are_refused_or_are_another_message(message: type[Message]
     for version in versions(message):
         rng = rng_for(message, version, "mutate")
         data = random_message(message, version, rng).encode(version)
-        for _ in range(150):
+        for _ in range(amount(50, long=300)):
             mutated = mutate(data, rng)
             read = decode(message, mutated, version)
             if read is not None:

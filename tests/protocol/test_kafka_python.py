@@ -9,6 +9,7 @@ import pytest
 
 from kstore.protocol import messages
 from kstore.protocol.api_keys import API_VERSIONS, api_name
+from tests.marks import amount
 from tests.protocol.values import plain, random_message
 
 pytestmark = pytest.mark.filterwarnings("ignore:(read|open)_text is deprecated:DeprecationWarning")
@@ -134,7 +135,7 @@ def assert_same(ours: Any, theirs: Any, where: str) -> None:
 def test_kafka_python_reads_and_writes_the_same_bytes(api_key: int, version: int, direction: str) -> None:
     message = messages.schema(api_key)[direction == "Response"]
     theirs_class = their_class(api_name(api_key) + direction)
-    for seed in range(40):
+    for seed in range(amount(10, long=80)):
         ours = random_message(message, version, random.Random(f"{api_key}/{version}/{direction}/{seed}"))
         if api_key == API_VERSIONS and direction == "Response":
             ours.error_code = 0  # kafka-python reads an answer with an error as version 0

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.marks import slow
+from tests.marks import amount, slow
 from tests.sim import __main__ as command
 from tests.sim.mutants.checks import first_violation
 from tests.sim.mutants.rules import MUTANTS
@@ -19,8 +19,8 @@ from tests.sim.shrink import shrink
 from tests.sim.world import Outcome, simulate
 
 # `make sim` runs more seeds.
-SEEDS = int(os.environ.get("KSTORE_SIM_SEEDS", "12"))
-GROUP = 4
+SEEDS = int(os.environ.get("KSTORE_SIM_SEEDS", amount(6, long=24)))
+GROUP = 2
 HERE = Path(__file__).resolve().parents[2]
 
 
@@ -69,7 +69,7 @@ def test_the_same_seed_gives_the_same_trace_with_any_object_addresses() -> None:
     """The iteration order of a set of objects depends on their addresses."""
     traces = set()
     held = []
-    for number in range(5):
+    for number in range(amount(3, long=5)):
         held.append(scattered(random.Random(number)))
         traces.add(simulate(plan_of(5)).trace)
     assert len(traces) == 1

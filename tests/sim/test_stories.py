@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.marks import slow
 from tests.sim.faults import Faults
 from tests.sim.plan import Event, Plan, plan_of
 from tests.sim.world import Outcome, simulate
@@ -26,7 +27,7 @@ def told(*events: Event, seed: int) -> Outcome:
     return outcome
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3, 4])
+@pytest.mark.parametrize("seed", [1, 2, slow(3), slow(4)])
 def test_a_new_controller_notices_a_leader_that_came_back_while_there_was_none(seed: int) -> None:
     """The leader loses power and restarts, and the controller dies before it sees the leader's znode disappear.
 
@@ -46,7 +47,9 @@ def test_restarted_broker_refuses_requests_for_its_earlier_registration(seed: in
 
 
 @pytest.mark.parametrize("loss", ["power", "wipe"])
-@pytest.mark.parametrize(("lags", "dies", "seed"), [("b3", "b1", 1), ("b1", "b2", 4), ("b1", "b2", 6), ("b2", "b3", 7)])
+@pytest.mark.parametrize(
+    ("lags", "dies", "seed"), [("b3", "b1", 1), ("b1", "b2", 4), slow("b1", "b2", 6), slow("b2", "b3", 7)]
+)
 def test_election_waits_for_the_only_complete_log(lags: str, dies: str, seed: int, loss: str) -> None:
     """One follower lags, the other dies, and then the leader, alone in the ISR, loses power or its whole disk.
 
@@ -61,7 +64,7 @@ def test_election_waits_for_the_only_complete_log(lags: str, dies: str, seed: in
     )
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3, 4])
+@pytest.mark.parametrize("seed", [1, 2, slow(3), slow(4)])
 def test_a_follower_keeps_fetching_after_its_clock_is_set_back(seed: int) -> None:
     """The follower has just lost its connections. By the wall clock, its back-off would end an hour later."""
     told(
@@ -76,7 +79,7 @@ def test_a_follower_keeps_fetching_after_its_clock_is_set_back(seed: int) -> Non
 POWER_CUTS = [Event(at_s, "power", broker, 1.0) for at_s in (20.0, 50.0) for broker in ("b1", "b2", "b3")]
 
 
-@pytest.mark.parametrize("seed", [1, 3, 4])
+@pytest.mark.parametrize("seed", [1, slow(3), slow(4)])
 def test_records_flushed_before_acknowledgement_survive_power_loss_of_all_brokers(
     monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
@@ -95,8 +98,8 @@ def test_records_flushed_before_acknowledgement_survive_power_loss_of_all_broker
     "seed",
     [
         pytest.param(702539, id="a late EndTxn splits a transaction"),
-        pytest.param(703928, id="late requests repeat offsets"),
-        pytest.param(710553, id="the last producer dies three times"),
+        pytest.param(703928, id="late requests repeat offsets", marks=pytest.mark.slow),
+        pytest.param(710553, id="the last producer dies three times", marks=pytest.mark.slow),
     ],
 )
 def test_faults_of_clients_are_no_violation(seed: int) -> None:

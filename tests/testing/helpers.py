@@ -73,6 +73,8 @@ class RawClient(WireClient):
 def run_pytest(directory, source, *options):
     (directory / "test_user.py").write_text(source)
     unused = [f"-pno:{name}" for name in ("hypothesispytest", "benchmark", "cacheprovider")]
-    command = [sys.executable, "-m", "pytest", "-q", "--strict-markers", "-Werror", *unused, *options]
+    # With the common directory, pytest would spend a long time deleting the files of earlier runs.
+    own = f"--basetemp={directory / 'temporary'}"
+    command = [sys.executable, "-m", "pytest", "-q", "--strict-markers", "-Werror", own, *unused, *options]
     done = subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=240)
     return done.stderr + done.stdout

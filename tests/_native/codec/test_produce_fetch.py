@@ -16,6 +16,7 @@ from kstore.protocol.headers import encode_request_header, encode_response_heade
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.protocol.messages.produce import ProduceRequest, ProduceResponse
 from kstore.protocol.schema import Message
+from tests.marks import amount, slow
 from tests.protocol.slow_codec import SlowEncoder, uvarint
 from tests.protocol.test_hostile import bombs, mutate
 from tests.protocol.values import random_message
@@ -115,7 +116,7 @@ def test_requests_are_read_as_the_tables_read_them(request_class: type[Message],
 def test_refusals_are_those_of_the_tables(request_class: type[Message], version: int) -> None:
     rng = random.Random(f"{request_class.__name__}{version}")
     verdicts = set()
-    for _ in range(25):
+    for _ in range(amount(8, long=50)):
         data = random_message(request_class, version, rng).encode(version)
         for damaged in [
             *(data[:size] for size in range(len(data))),
@@ -158,39 +159,49 @@ def test_a_forged_count_is_refused_before_anything_is_made_for_it(request_class:
         tracemalloc.stop()
 
 
-def crowded_requests() -> list[tuple[str, bytes, int]]:
-    fetch_partitions = [FetchRequest.FetchPartition(partition_max_bytes=1 << 20)] * 500_000
-    fetch_topics = [FetchRequest.FetchTopic(topic="", topic_id=b"u" * 16)] * 400_000
-    forgotten = [FetchRequest.ForgottenTopic(topic="t", partitions=[1 << 20] * 2_000_000)]
-    one_topic = FetchRequest.FetchTopic(topic="t", partitions=fetch_partitions)
-    partitions = [ProduceRequest.PartitionProduceData(index=1 << 20)] * 600_000
-    topic = ProduceRequest.TopicProduceData(name="t", partition_data=partitions)
-    produce_topics = [ProduceRequest.TopicProduceData(name="")] * 1_000_000
-    return [
-        ("fetch", FetchRequest(topics=[one_topic]).encode(4), 4),
-        ("fetch", FetchRequest(topics=[one_topic]).encode(17), 17),
-        ("fetch", FetchRequest(topics=fetch_topics).encode(4), 4),
-        ("fetch", FetchRequest(topics=fetch_topics).encode(17), 17),
-        ("fetch", FetchRequest(forgotten_topics_data=forgotten).encode(7), 7),
-        ("produce", ProduceRequest(topic_data=[topic]).encode(3), 3),
-        ("produce", ProduceRequest(topic_data=[topic]).encode(11), 11),
-        ("produce", ProduceRequest(topic_data=produce_topics).encode(3), 3),
-        ("produce", ProduceRequest(topic_data=produce_topics).encode(11), 11),
-    ]
+def crowded_request(crowd: str) -> Message:
+    match crowd:
+        case "fetched partitions":
+            partitions = [FetchRequest.FetchPartition(partition_max_bytes=1 << 20)] * 500_000
+            return FetchRequest(topics=[FetchRequest.FetchTopic(topic="t", partitions=partitions)])
+        case "fetched topics":
+            return FetchRequest(topics=[FetchRequest.FetchTopic(topic="", topic_id=b"u" * 16)] * 400_000)
+        case "forgotten partitions":
+            forgotten = FetchRequest.ForgottenTopic(topic="t", partitions=[1 << 20] * 2_000_000)
+            return FetchRequest(forgotten_topics_data=[forgotten])
+        case "produced partitions":
+            written = [ProduceRequest.PartitionProduceData(index=1 << 20)] * 600_000
+            return ProduceRequest(topic_data=[ProduceRequest.TopicProduceData(name="t", partition_data=written)])
+    return ProduceRequest(topic_data=[ProduceRequest.TopicProduceData(name="")] * 1_000_000)
 
 
 @pytest.mark.full
-def test_a_crowd_of_tiny_elements_stays_within_four_times_its_bytes_and_32_mib() -> None:
-    for what, data, version in crowded_requests():
-        decode = produce_fetch.decode_fetch if what == "fetch" else produce_fetch.decode_produce
-        tracemalloc.start()
-        try:
-            with pytest.raises(InvalidRequestError, match="grow beyond the memory allowed"):
-                decode(data, 0, len(data), version)
-            peak = tracemalloc.get_traced_memory()[1]
-        finally:
-            tracemalloc.stop()
-        assert peak <= 4 * len(data) + 33 * MIB, (what, version, len(data), peak)
+@pytest.mark.parametrize(
+    ("crowd", "version"),
+    [
+        slow("fetched partitions", 4),
+        ("fetched partitions", 17),
+        slow("fetched topics", 4),
+        slow("fetched topics", 17),
+        slow("forgotten partitions", 7),
+        slow("produced partitions", 3),
+        ("produced partitions", 11),
+        slow("produced topics", 3),
+        slow("produced topics", 11),
+    ],
+)
+def test_a_crowd_of_tiny_elements_stays_within_four_times_its_bytes_and_32_mib(crowd: str, version: int) -> None:
+    request = crowded_request(crowd)
+    data = request.encode(version)
+    decode = produce_fetch.decode_fetch if isinstance(request, FetchRequest) else produce_fetch.decode_produce
+    tracemalloc.start()
+    try:
+        with pytest.raises(InvalidRequestError, match="grow beyond the memory allowed"):
+            decode(data, 0, len(data), version)
+        peak = tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+    assert peak <= 4 * len(data) + 33 * MIB
 
 
 def test_a_fetch_of_ten_thousand_partitions_is_no_crowd() -> None:

@@ -13,11 +13,11 @@ from kstore._native.batches.builder import BatchBuilder, control_batch
 from kstore._native.storage.compaction import END, FULL, OTHER, Compactor, OffsetMap, check_chunk, siphash128
 from kstore.errors import CorruptRecordError, InvalidRecordError, UnsupportedForMessageFormatError
 from tests._native.sample_batches import damaged_batches, make_batch
-from tests.marks import slow
+from tests.marks import amount, slow
 from tests.oracle import compaction as oracle
 from tests.oracle.record_batch import OracleBatch, OracleRecord, read_batch, write_records
 
-EXAMPLES = int(os.environ.get("KSTORE_EXAMPLES", "120"))
+EXAMPLES = int(os.environ.get("KSTORE_EXAMPLES", amount(60, long=300)))
 MANY = settings(max_examples=EXAMPLES, deadline=None)
 NOW = 1_000_000
 RETENTION = 500

@@ -21,6 +21,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from tests.log.build import NOW, TP, append, batches_of, crash, marker, open_log
 from tests.log.cleaner.compacted import COMPACT, committed_records, latest, records_of
 from tests.log.memory_log import MemoryLog
+from tests.marks import amount
 
 pytestmark = pytest.mark.full
 
@@ -218,6 +219,6 @@ class CleanedLogOnDiskMachine(CleanedLogMachine):
 
 
 TestCleanedLog = CleanedLogMachine.TestCase
-TestCleanedLog.settings = settings(max_examples=150, stateful_step_count=30, deadline=None)
+TestCleanedLog.settings = settings(max_examples=amount(60, long=300), stateful_step_count=30, deadline=None)
 TestCleanedLogOnDisk = CleanedLogOnDiskMachine.TestCase
-TestCleanedLogOnDisk.settings = settings(max_examples=60, stateful_step_count=30, deadline=None)
+TestCleanedLogOnDisk.settings = settings(max_examples=amount(25, long=120), stateful_step_count=30, deadline=None)

@@ -42,7 +42,7 @@ def test_missing_function_is_refused() -> None:
         find_definition(SOURCE, "Log.truncate")
 
 
-@pytest.mark.full
+@pytest.mark.slow
 def test_native_mutant_fails_its_named_test() -> None:
     with COMPLETES_EARLY.prepared() as start, start(1) as process:
         failed = process.submit(failing_test, COMPLETES_EARLY.named_tests).result()
