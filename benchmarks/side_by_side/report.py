@@ -95,8 +95,9 @@ def markdown(
 ) -> str:
     other = "Kafka" if facts["kafka"].startswith("kafka-") else "the other kstore"
     subject = next((SUBJECTS[word] for word in name.split("-") if word in SUBJECTS), "One busy client")
+    sides = "kstore with and without them" if subject == "ACLs" else f"{facts['kafka']} and kstore side by side"
     lines = [
-        f"# {subject}: {facts['kafka']} and kstore side by side",
+        f"# {subject}: {sides}",
         "",
         *(f"- {key}: {value}" for key, value in facts.items()),
         "",
@@ -108,6 +109,9 @@ def markdown(
         *(line(figure) for figure in figures),
         "",
         *(f"- {figure.title}: {figure.notes}" for figure in figures if figure.notes),
+    ]
+    loads = [row for load, of_cell in runs.items() for row in details(load, of_cell)]
+    heading = [
         "",
         "Rates and latencies of the loads above (client and broker share two cores).",
         "`rest of machine` is the number of busy CPUs without the client: the broker, and the kernel's work for it.",
@@ -115,9 +119,7 @@ def markdown(
         "| load | broker | MB/s | broker CPUs | of it kernel % | rest of machine | p50 ms | p99 ms | p99.9 ms |",
         "|---|---|---|---|---|---|---|---|---|",
     ]
-    for load, of_cell in runs.items():
-        lines += details(load, of_cell)
-    return "\n".join(lines) + "\n"
+    return "\n".join(lines + (heading + loads if loads else [])) + "\n"
 
 
 def write(
