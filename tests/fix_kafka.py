@@ -43,14 +43,18 @@ def tools_43() -> Iterator[KafkaTools]:
 @pytest.fixture(scope="session")
 def kafka_39(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
     """A Kafka 3.9.1 broker in KRaft mode, shared by the session."""
-    with KafkaBroker("3.9.1", tmp_path_factory.mktemp("kafka-39") / "data", overrides=SHARED_KAFKA) as broker:
+    with KafkaBroker(
+        "3.9.1", tmp_path_factory.mktemp("kafka-39") / "data", overrides=SHARED_KAFKA, log_level="WARN"
+    ) as broker:
         yield broker
 
 
 @pytest.fixture(scope="session")
 def kafka_43(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
     """A Kafka 4.3.0 broker in KRaft mode, shared by the session."""
-    with KafkaBroker("4.3.0", tmp_path_factory.mktemp("kafka-43") / "data", overrides=SHARED_KAFKA) as broker:
+    with KafkaBroker(
+        "4.3.0", tmp_path_factory.mktemp("kafka-43") / "data", overrides=SHARED_KAFKA, log_level="WARN"
+    ) as broker:
         yield broker
 
 
@@ -77,7 +81,7 @@ def empty_zookeeper(shared_zookeeper: SharedZooKeeper) -> ZooKeeper:
 def kafka_39_zookeeper(zookeeper: ZooKeeper, tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
     """A Kafka 3.9.1 broker in ZooKeeper mode, shared by the session."""
     directory = tmp_path_factory.mktemp("kafka-39-zk") / "data"
-    with KafkaBroker("3.9.1", directory, zookeeper=zookeeper, overrides=SHARED_KAFKA) as broker:
+    with KafkaBroker("3.9.1", directory, zookeeper=zookeeper, overrides=SHARED_KAFKA, log_level="WARN") as broker:
         yield broker
 
 

@@ -19,7 +19,11 @@ from tests.judge.tools import KafkaTools
 
 
 @pytest.fixture(
-    params=["kstore_server", *(pytest.param(name, marks=pytest.mark.kafka) for name in ("kafka_39", "kafka_43"))]
+    params=[
+        "kstore_server",
+        pytest.param("kafka_39", marks=[pytest.mark.kafka, pytest.mark.slow]),
+        pytest.param("kafka_43", marks=pytest.mark.kafka),
+    ]
 )
 def broker(request: pytest.FixtureRequest) -> KstoreServer | KafkaBroker:
     found: KstoreServer | KafkaBroker = request.getfixturevalue(request.param)

@@ -179,6 +179,7 @@ def test_wrong_command_line_gives_one_line(kstore: Kstore, arguments: tuple[str,
     assert len(ran.err.splitlines()) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.kafka
 def test_output_matches_kafkas_tool(
     kstore: Kstore, kafka_39: KafkaBroker, tools_39: KafkaTools, topic: str, group: str, tmp_path: Any

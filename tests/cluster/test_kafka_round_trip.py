@@ -169,7 +169,8 @@ def broker_listeners(broker: KafkaBroker) -> dict[str, str]:
     return {"listeners": f"PLAINTEXT://127.0.0.1:{broker.port},{controller}"}
 
 
-@pytest.mark.parametrize(("version", "how"), [slow("3.9.1", "stop"), slow("4.3.0", "stop"), ("4.3.0", "kill")])
+@pytest.mark.slow
+@pytest.mark.parametrize(("version", "how"), [("3.9.1", "stop"), ("4.3.0", "stop"), ("4.3.0", "kill")])
 def test_kstore_and_then_kafka_start_on_a_directory_of_kafka(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, version: str, how: str
 ) -> None:

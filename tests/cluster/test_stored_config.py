@@ -142,6 +142,7 @@ def test_kafka_starts_with_extreme_values_of_each_key(
     tools_39.console_producer(kafka.bootstrap, "segment.bytes-0", "a\n")
 
 
+@pytest.mark.slow
 @pytest.mark.kafka
 def test_kstore_makes_small_segment_bytes_of_kafka_39_portable(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, tmp_path: Path

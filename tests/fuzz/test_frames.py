@@ -16,7 +16,7 @@ from kstore.protocol.messages.api_versions import ApiVersionsRequest
 from kstore.protocol.messages.metadata import MetadataRequest
 from tests.fix_broker import Client, batch, fetch_request, frame, produce_request
 from tests.fuzz.target import MIB, Target, ask, receive_frame, send_and_leave
-from tests.marks import slow
+from tests.marks import amount, slow
 
 MAX_FRAME = 100 * MIB
 
@@ -278,7 +278,7 @@ def test_attackers_at_once(target):
         for thread in threads:
             thread.start()
         try:
-            for _ in range(5):
+            for _ in range(amount(2, long=5)):
                 target.serves()
         finally:
             stop.set()

@@ -202,7 +202,8 @@ def assert_sound_but_for_holes(tools: KafkaTools, directory: Path) -> None:
     assert not complaints
 
 
-@pytest.mark.parametrize("version", ["3.9.1", slow("4.3.0")])
+@pytest.mark.slow
+@pytest.mark.parametrize("version", ["3.9.1", "4.3.0"])
 def test_kafka_and_kstore_leave_the_same_of_a_log_of_kafka(
     start_kstore: StartKstore, start_kafka: StartKafka, tmp_path: Path, version: str
 ) -> None:

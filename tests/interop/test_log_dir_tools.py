@@ -107,6 +107,7 @@ def filled(start: Start) -> tuple[LogDirs, str, str]:
     return dirs, here, dirs.other_than(here)
 
 
+@pytest.mark.slow
 def test_a_replica_is_moved_at_a_rate_shown_as_a_copy_and_verified(start: Start) -> None:
     dirs, here, there = filled(start)
     printed = dirs.reassign("orders", there, "--execute", "--replica-alter-log-dirs-throttle", SLOW)

@@ -131,7 +131,8 @@ def test_open_transaction_ends(start: Start, tmp_path: Path, before: str, after:
     assert found.offset == (9 if decision is True else 7)
 
 
-@pytest.mark.parametrize(("after", "level"), [("4.3.0", 2), slow("3.9.1", 0)])
+@pytest.mark.slow
+@pytest.mark.parametrize(("after", "level"), [("4.3.0", 2), ("3.9.1", 0)])
 def test_kafka_starts_after_transactions_of_version_2(start: Start, tmp_path: Path, after: str, level: int) -> None:
     """Kafka 3.9 needs the feature at level 0 again."""
     directory = tmp_path / "data"

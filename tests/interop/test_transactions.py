@@ -35,6 +35,7 @@ def test_every_record_is_copied_exactly_once_while_the_broker_is_killed(
     assert copied == expected_copies(RECORDS)
 
 
+@pytest.mark.slow
 def test_broker_is_killed_after_every_call_of_the_producer(start_kstore: StartKstore) -> None:
     server = start_kstore(overrides={"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"})
     command = [*java_command("3.9.1", heap="128m", log_level="OFF"), "TransactionSteps", server.bootstrap]

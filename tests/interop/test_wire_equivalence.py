@@ -239,6 +239,7 @@ def test_unknown_version_of_api_versions_is_answered_alike(shared_pair: Pair) ->
     assert answers[0] == answers[1]
 
 
+@pytest.mark.slow
 def test_auto_created_topics_are_alike(shared_pair: Pair) -> None:
     """Metadata makes the topic that it does not find, where the request and the broker allow it."""
     pair = shared_pair

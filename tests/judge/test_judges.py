@@ -33,6 +33,7 @@ def test_kafka_runs_in_zookeeper_mode(kafka_39_zookeeper: KafkaBroker, tools_39:
     assert "here" in tools_39.topics(kafka_39_zookeeper.bootstrap, "--list").split()
 
 
+@pytest.mark.slow
 def test_dump_of_both_versions_finds_kafkas_files_sound(
     start_kafka: StartKafka, tools_39: KafkaTools, tools_43: KafkaTools
 ) -> None:

@@ -37,7 +37,8 @@ RULES = [
     ["All Topic * 127.0.0.2", "All Group *", "!Read Group readers 127.0.0.3"],
 ]
 USERS = {f"user{number}": rules for number, rules in enumerate(RULES)}
-# Two clients use all versions of a request. The others use the newest one, and so many of the oldest ones.
+# So many clients use all versions of a request. The others use the newest one, and so many of the oldest ones.
+THOROUGH_CLIENTS = amount(1, long=2)
 OLDEST_VERSIONS = amount(0, long=1)
 HOSTS = ("127.0.0.2", "127.0.0.3", "127.0.0.4")
 CLIENTS = [(user, host) for user, rules in USERS.items() for host in (HOSTS if "127." in str(rules) else HOSTS[:1])]
@@ -86,7 +87,7 @@ def verdicts(side, versions_by_api):
             for api, versions in versions_by_api.items():
                 for index, sample in enumerate(side.samples[api]):
                     usable = [version for version in versions if version >= sample.get("since", 0)]
-                    for version in usable if number < 2 else {*usable[:OLDEST_VERSIONS], *usable[-1:]}:
+                    for version in usable if number < THOROUGH_CLIENTS else {*usable[:OLDEST_VERSIONS], *usable[-1:]}:
                         response = ask(client, api, version, **sample)
                         found[api, index, version, host, *USERS[user]] = verdict(response)
     return found
@@ -144,7 +145,7 @@ def test_kafka_and_kstore_deny_the_same(tmp_path, in_cluster, is_open):
 
         kafka, kstore = map(answers, sides)
     print(f"{len(kafka)} cases")
-    assert len(kafka) > amount(1500, long=3000)
+    assert len(kafka) > amount(1000, long=3000)
     # One example of each request that differs.
     different = {case[:2]: case for case in kafka if kafka[case] != kstore[case]}.values()
     assert not different, "".join(f"\n{case}\n Kafka:  {kafka[case]}\n kstore: {kstore[case]}" for case in different)

@@ -58,6 +58,7 @@ def test_changed_source_is_newer_than_its_commit(clone: Path) -> None:
     assert Version(version(clone)) > Version(first)
 
 
+@pytest.mark.slow
 def test_version_is_the_same_without_history(clone: Path, tmp_path: Path) -> None:
     git(clone, "commit", "-q", "--allow-empty", "-m", "second", at=1_800_000_001)
     git(tmp_path, "clone", "-q", "--depth=1", clone.as_uri(), "shallow")

@@ -19,7 +19,7 @@ from tests.sim.shrink import shrink
 from tests.sim.world import Outcome, simulate
 
 # `make sim` runs more seeds.
-SEEDS = int(os.environ.get("KSTORE_SIM_SEEDS", amount(6, long=24)))
+SEEDS = int(os.environ.get("KSTORE_SIM_SEEDS", amount(4, long=24)))
 GROUP = 2
 HERE = Path(__file__).resolve().parents[2]
 
@@ -65,11 +65,12 @@ def scattered(chance: random.Random) -> list[bytearray]:
     return [each for each in found if chance.random() < 0.5]
 
 
+@pytest.mark.slow
 def test_the_same_seed_gives_the_same_trace_with_any_object_addresses() -> None:
     """The iteration order of a set of objects depends on their addresses."""
     traces = set()
     held = []
-    for number in range(amount(3, long=5)):
+    for number in range(5):
         held.append(scattered(random.Random(number)))
         traces.add(simulate(plan_of(5)).trace)
     assert len(traces) == 1

@@ -145,6 +145,7 @@ def test_commands_outlast_the_default_session_timeout(empty_zookeeper: ZooKeeper
         assert time.monotonic() - began > 10, "the failover has to be longer than the default of --timeout"
 
 
+@pytest.mark.slow
 def test_commands_that_need_the_offsets_of_a_dead_leader_fail(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     overrides = DEFAULT_SESSION | {"offsets.topic.replication.factor": "1", "offsets.topic.num.partitions": "1"}
     one, two = (kstore_member(tmp_path, number, empty_zookeeper, overrides) for number in (1, 2))

@@ -144,6 +144,7 @@ def test_every_record_is_copied_exactly_once_while_kstore_replaces_kafka_and_bac
     assert copied == expected_copies(RECORDS)
 
 
+@pytest.mark.slow
 def test_kafka_gives_out_the_first_producer_id_in_a_cluster_that_kstore_founded(
     empty_zookeeper: ZooKeeper, tmp_path: Path
 ) -> None:

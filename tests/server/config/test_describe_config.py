@@ -133,6 +133,7 @@ def lines(printed: str) -> dict[str, str]:
     return {line.partition("=")[0]: line for line in found}
 
 
+@pytest.mark.slow
 @pytest.mark.kafka
 def test_kafkas_tool_shows_the_same_of_a_broker_and_a_topic(start_kafka: StartKafka, tools_39: KafkaTools) -> None:
     overrides = {"log.retention.minutes": "600", "log.segment.bytes": "5000000", "message.max.bytes": " 2000000"}
