@@ -35,9 +35,11 @@ def test_members_join_leave_and_are_killed_while_the_coordinator_moves(kstore_cl
             joined = members.start(client)
             cluster.faults.move_coordinator("g")
             members.settle()
+            # A member that dies before it has confirmed its partitions would keep the group from becoming stable.
+            cluster.wait_for_group("g", members=3, timeout_s=60)
             members.kill(joined)
             cluster.faults.move_coordinator("g")
-            cluster.time.expire_member("g", joined)
+            cluster.time.expire_member("g", joined, timeout_s=60)
             members.settle()
             members.start("librdkafka")
             members.stop(name)

@@ -127,7 +127,11 @@ def filtered(side):
 def test_kafka_and_kstore_deny_the_same(tmp_path, in_cluster, is_open):
     # Some resources have to be without ACLs, or the setting would make no difference.
     acls = {each for each in ACLS if not is_open or each.pattern.name not in ("*", "secret", "copier")}
-    overrides = {"allow.everyone.if.no.acl.found": str(is_open).lower()}
+    # The consumer protocol is off in Kafka 3.9, which then refuses its requests before it looks at the rights.
+    overrides = {
+        "allow.everyone.if.no.acl.found": str(is_open).lower(),
+        "group.coordinator.rebalance.protocols": "classic",
+    }
     with ExitStack() as running:
         zookeeper = running.enter_context(ZooKeeper(tmp_path / "zookeeper")) if in_cluster else None
         membership = {"zookeeper.connect": f"{zookeeper.connect}/kstore", "broker.id": "1"} if zookeeper else {}

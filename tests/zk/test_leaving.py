@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from kstore.cluster.zk.znodes import LOCK_IDS
 from kstore.server.app import App
 from kstore.server.config.server_config import ServerConfig
 from tests.judge.kafka import ZooKeeper
@@ -48,6 +49,7 @@ def test_broker_registers_after_its_id_becomes_free(empty_zookeeper: ZooKeeper, 
     with one, two, znodes(empty_zookeeper) as zk:
         create_topic([one, two], "orders", [[1, 2]])
         registration = json_at(zk, "/brokers/ids/1")
+        del registration[LOCK_IDS]  # with them, the broker would take the copy for its own
         one.signal(signal.SIGSTOP)
         eventually(lambda: zk.exists("/brokers/ids/1"), wanted=lambda found: found is None)
         zk.create("/brokers/ids/1", json.dumps(registration).encode(), ephemeral=True)
