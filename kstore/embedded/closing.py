@@ -1,5 +1,6 @@
 """Closes the library's objects: at the end of a `with` block, and several at once."""
 
+from abc import abstractmethod
 from collections.abc import Callable, Iterable
 from types import TracebackType
 from typing import Self
@@ -8,12 +9,13 @@ from typing import Self
 class Closable:
     """A context manager that refuses a closed object, and closes it at the end."""
 
+    @abstractmethod
     def _check(self) -> None:
         """Raises ClosedError or ForkedError if the object cannot be used."""
-        raise NotImplementedError
 
+    @abstractmethod
     def close(self) -> None:
-        raise NotImplementedError
+        """A second call does nothing."""
 
     def __enter__(self) -> Self:
         self._check()
