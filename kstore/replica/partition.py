@@ -237,10 +237,10 @@ class Partition(PartitionCore):
         """Moves the log start to `before_offset` (-1: the high watermark) and returns it. The records are deleted
         everywhere when the low watermark has reached that offset (rule offset-order).
 
-        Raises PolicyViolationError if cleanup.policy has no "delete", OffsetOutOfRangeError.
+        Raises PolicyViolationError if cleanup.policy is only "compact", OffsetOutOfRangeError.
         """
         self.require_leader(NO_EPOCH)
-        if not self.log.config.delete:
+        if self.log.config.compact and not self.log.config.delete:
             raise PolicyViolationError(f"cleanup.policy of {self.topic_partition} has no delete")
         start = self.log.high_watermark if before_offset == -1 else before_offset
         if start < 0:

@@ -164,3 +164,8 @@ def test_waiting_delete_records_fails_after_a_leader_change(broker, client):
 
     broker.call(follow)
     assert received(client) == (NOT_LEADER, -1)
+
+
+def test_records_of_a_topic_without_a_cleanup_policy_are_deleted(client):
+    filled(client, "kept", cleanup_policy="")
+    assert delete(client, "kept", 3) == (NONE, 3)
