@@ -15,6 +15,7 @@ from kstore.errors import (
     NotEnoughReplicasAfterAppendError,
     NotEnoughReplicasError,
     NotLeaderOrFollowerError,
+    RequestTimedOutError,
     UnknownTopicOrPartitionError,
 )
 
@@ -80,13 +81,18 @@ def is_too_long(text: str, more_bytes: int = 0) -> bool:
     return len(text) * 4 > limit and len(text.encode("utf-8", "surrogatepass")) > limit
 
 
-_UNREACHABLE = (UnknownTopicOrPartitionError, NotEnoughReplicasError, NotEnoughReplicasAfterAppendError)
+_UNREACHABLE = (
+    UnknownTopicOrPartitionError,
+    NotEnoughReplicasError,
+    NotEnoughReplicasAfterAppendError,
+    RequestTimedOutError,
+)
 _MOVED = (NotLeaderOrFollowerError, KafkaStorageError)
 
 
 def coordinator_error(error: KafkaError) -> KafkaError:
-    """The error that a coordinator's client expects instead of an error of the log (GroupMetadataManager.storeGroup,
-    TransactionStateManager.appendTransactionToLog)."""
+    """The error that a coordinator's client expects instead of an error of the log
+    (CoordinatorOperationExceptionHelper.java, TransactionStateManager.appendTransactionToLog)."""
     if isinstance(error, _UNREACHABLE):
         return CoordinatorNotAvailableError(str(error))
     if isinstance(error, _MOVED):

@@ -43,7 +43,6 @@ from kstore.errors import (
     NONE,
     ConcurrentTransactionsError,
     CoordinatorLoadInProgressError,
-    CoordinatorNotAvailableError,
     InvalidProducerIdMappingError,
     InvalidRequestError,
     InvalidTransactionTimeoutError,
@@ -53,7 +52,6 @@ from kstore.errors import (
     NotCoordinatorError,
     ProducerFencedError,
     RecordListTooLargeError,
-    RequestTimedOutError,
     TransactionAbortableError,
     TransactionalIdNotFoundError,
     UnknownServerError,
@@ -194,9 +192,7 @@ class TransactionShard:
         call: "Call",
         ticket: Ticket,
     ) -> None:
-        _check_not_writing(transaction)
-        if transaction.metadata.state in PREPARED:
-            raise ConcurrentTransactionsError("the last transaction is being ended")
+        _check_not_busy(transaction)
         if transaction.may_be_outdated:
             self._catch_up_with_partitions(transaction, call)
         metadata, expected = transaction.metadata, request.expected
@@ -251,11 +247,9 @@ class TransactionShard:
         """Adds partitions to the transaction, and starts one if there is none."""
         call = Call(self, monotonic_ms)
         try:
+            _check_not_busy(self._transactions.get(transactional_id) if self.is_loaded else None)
             transaction = self._of_producer(transactional_id, producer)
-            _check_not_writing(transaction)
             metadata = transaction.metadata
-            if metadata.state in PREPARED:
-                raise ConcurrentTransactionsError("the last transaction is being ended")
             if metadata.state is ONGOING and partitions <= metadata.partitions:
                 call.respond(ticket, None)
             else:
@@ -321,14 +315,15 @@ class TransactionShard:
         try:
             self._check(transactional_id)
             transaction = self._transactions.get(transactional_id)
+            _check_not_busy(transaction)
+            if transaction is not None and transaction.has_failed_fence:
+                # The producer may go on when the abort is written, so it is not fenced.
+                raise ConcurrentTransactionsError("the transaction is being aborted")
             if transaction is not None and transaction.metadata.was_ended_by(producer):
                 call.respond(ticket, _result_of_repeated_end(transaction, commit=commit))
                 return call.decision()
             transaction = self._of_producer(transactional_id, producer)
-            _check_not_writing(transaction)
             metadata = transaction.metadata
-            if metadata.state in PREPARED:
-                raise ProducerFencedError(f"{transactional_id!r} is being ended by epoch {metadata.producer_epoch}")
             if commit and metadata.state is not ONGOING:
                 raise InvalidTxnStateError(f"{transactional_id!r} is in state {metadata.state.value} and cannot commit")
             next_id = new_producer_id() if metadata.is_epoch_exhausted else NO_PRODUCER_ID
@@ -633,12 +628,9 @@ class Call:
 
 def _result_of_repeated_end(transaction: Transaction, *, commit: bool) -> ProducerEpoch:
     """The response to a producer that repeats EndTxn, because it missed the first response."""
-    _check_not_writing(transaction)
     metadata = transaction.metadata
-    if commit != (metadata.state in (PREPARE_COMMIT, COMPLETE_COMMIT)):
+    if commit != (metadata.state is COMPLETE_COMMIT):
         raise InvalidTxnStateError(f"{transaction.transactional_id!r} is in state {metadata.state.value} already")
-    if metadata.state in PREPARED:
-        raise ConcurrentTransactionsError("the transaction is being ended")
     if metadata.producer_epoch > LAST_EPOCH_OF_PRODUCERS:
         raise ProducerFencedError("the epochs are exhausted: the producer has to be initialized again")
     return metadata.producer
@@ -649,9 +641,17 @@ def _check_not_writing(transaction: Transaction) -> None:
         raise ConcurrentTransactionsError("the last step of the transaction is being written")
 
 
+def _check_not_busy(transaction: Transaction | None) -> None:
+    """Makes the producer repeat its request while a record or the markers are being written. A final error would
+    depend on a state that is about to change (TransactionMetadata.pendingTransitionInProgress)."""
+    if transaction is None:
+        return
+    _check_not_writing(transaction)
+    if transaction.metadata.state in PREPARED:
+        raise ConcurrentTransactionsError("the last transaction is being ended")
+
+
 def _append_error(error: KafkaError) -> KafkaError:
-    if isinstance(error, RequestTimedOutError):
-        return CoordinatorNotAvailableError(str(error))
     if isinstance(error, (MessageTooLargeError, RecordListTooLargeError)):
         return UnknownServerError(f"the state of the transaction is too large: {error}")
     return coordinator_error(error)

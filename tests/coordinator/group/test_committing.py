@@ -116,7 +116,7 @@ def test_an_offset_with_a_commit_in_flight_is_not_stable() -> None:
         (NotLeaderOrFollowerError(), NotCoordinatorError),
         (MessageTooLargeError(), InvalidCommitOffsetSizeError),
         (RecordListTooLargeError(), InvalidCommitOffsetSizeError),
-        (RequestTimedOutError(), RequestTimedOutError),
+        (RequestTimedOutError(), CoordinatorNotAvailableError),
     ],
 )
 def test_a_failed_append_fails_the_commit_and_keeps_the_old_offset(

@@ -139,3 +139,27 @@ def test_transaction_of_version_0_ends_after_the_upgrade():
     coordinator.mark_all()
     coordinator.add(producer)
     assert coordinator.end_and_continue(producer, commit=True).epoch == producer.epoch + 1
+
+
+@pytest.mark.parametrize("commit", [True, False])
+def test_abort_waits_for_the_markers_of_the_previous_transaction(coordinator, commit):
+    first = coordinator.init()
+    coordinator.add(first)
+    second = coordinator.end_and_continue(first, commit=commit)
+    with pytest.raises(ConcurrentTransactionsError):
+        coordinator.end_and_continue(second, commit=False)
+    coordinator.mark_all()
+    assert coordinator.end_and_continue(second, commit=False) == ProducerEpoch(second.id, second.epoch + 1)
+
+
+def test_producer_is_not_fenced_while_the_abort_after_its_timeout_cannot_be_written(coordinator):
+    first = coordinator.init()
+    coordinator.add(first)
+    coordinator.error = NotEnoughReplicasError("too few")
+    coordinator.advance(2 * TIMEOUT_MS)
+    with pytest.raises(ConcurrentTransactionsError):
+        coordinator.end_and_continue(first, commit=False)
+    coordinator.error = None
+    coordinator.advance(TIMEOUT_MS)
+    coordinator.mark_all()
+    assert coordinator.end_and_continue(first, commit=False) == ProducerEpoch(first.id, first.epoch + 1)

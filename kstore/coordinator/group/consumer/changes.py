@@ -28,7 +28,7 @@ from kstore.coordinator.group.decision_context import (
 from kstore.coordinator.group.group import Group
 from kstore.coordinator.group.results import Result
 from kstore.coordinator.writes import Record, Ticket, Write
-from kstore.errors import CoordinatorNotAvailableError, KafkaError, RebalanceInProgressError, RequestTimedOutError
+from kstore.errors import CoordinatorNotAvailableError, KafkaError, RebalanceInProgressError
 
 Undo = Callable[[], object]
 
@@ -110,8 +110,7 @@ class ChangeWrite(GroupWrite[ConsumerGroup]):
         is_undone = self.follows is not None and self.follows.is_refused
         if self.is_refused and not is_undone:
             self._undo_with_later_writes(context)
-        is_late = isinstance(error, RequestTimedOutError)
-        context.respond(self.ticket, CoordinatorNotAvailableError(str(error)) if is_late else group_append_error(error))
+        context.respond(self.ticket, group_append_error(error))
         self._finish(context)
 
     def _undo_with_later_writes(self, context: DecisionContext) -> None:

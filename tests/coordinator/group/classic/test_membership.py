@@ -76,7 +76,7 @@ def test_an_assignment_is_committed_before_members_get_it() -> None:
     [
         (NotLeaderOrFollowerError(), NotCoordinatorError),
         (NotEnoughReplicasError(), CoordinatorNotAvailableError),
-        (RequestTimedOutError(), RebalanceInProgressError),
+        (RequestTimedOutError(), CoordinatorNotAvailableError),
         (MessageTooLargeError(), UnknownServerError),
         (CoordinatorNotAvailableError(), CoordinatorNotAvailableError),
     ],
