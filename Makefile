@@ -114,7 +114,7 @@ chaos: $(VENV)/.test ## three brokers under random faults: MINUTES=n
 	$(BIN)/python -m tests.chaos --minutes $(or $(MINUTES),60) $(if $(SEED),--seed $(SEED)) \
 		$(if $(BESIDE_KAFKA),--kafka) $(if $(KRAFT),--kraft)
 
-.PHONY: chaos-version-2 transaction-test security-test
+.PHONY: chaos-version-2 transaction-test franz-go-test security-test
 
 # One broker at transaction version 2, with kills and late EndTxn requests, for MINUTES.
 chaos-version-2: $(VENV)/.test ## the same for transaction version 2
@@ -126,8 +126,18 @@ transaction-test: $(VENV)/.test ## transactions with all clients and faults
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/pytest -q tests/server/transactions tests/interop/test_transactions.py tests/zk/test_transactions.py
 
+# Three brokers under a controller of Kafka 4.3, with its defaults. Needs Go. ONLY=TestTxnEtl selects tests.
+franz-go-test: $(VENV)/.test ## franz-go's own tests with Kafka 4's defaults
+	@$(PYTHON) tests/setup/prepare.py packages jars
+	$(if $(ONLY),KSTORE_GO_TESTS='$(ONLY)') $(BIN)/pytest -q -s tests/kraft/test_franz_go.py
+
 # TLS, logins and ACLs with all clients, beside Kafka and in clusters. Needs Node.js with npm.
-security-test: $(VENV)/.test ## TLS, logins and ACLs with all clients
+security-test: $(VENV)/.test ## Three brokers under a controller of Kafka 4.3, with its defaults. Needs Go. ONLY=TestTxnEtl selects tests.
+franz-go-test: $(VENV)/.test ## franz-go's own tests with Kafka 4's defaults
+	@$(PYTHON) tests/setup/prepare.py packages jars
+	$(if $(ONLY),KSTORE_GO_TESTS='$(ONLY)') $(BIN)/pytest -q -s tests/kraft/test_franz_go.py
+
+# TLS, logins and ACLs with all clients
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/pytest -q tests/security
 

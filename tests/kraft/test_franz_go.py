@@ -1,0 +1,63 @@
+"""The tests of franz-go against three brokers under a controller of Kafka 4.3 (`make franz-go-test`).
+
+The cluster has Kafka 4's defaults: transaction version 2, the consumer protocol and eligible leader replicas. Only the
+share and streams features are off, because kstore does not serve them.
+"""
+
+import json
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.judge import home
+from tests.judge.kraft import Quorum
+from tests.judge.kstore import KstoreServer
+from tests.kraft.members import errors_of, running
+from tests.zk.members import bootstrap
+
+GO_MODULE = home.REPOSITORY / "tests/interop/go"
+# The defaults of Kafka. The other tests have shorter times.
+SESSIONS = {"broker.session.timeout.ms": "9000", "broker.heartbeat.interval.ms": "2000"}
+# These need transactions and groups, and must not be skipped.
+REQUIRED = {"TestTxnEtl", "TestGroupETL", "Test848RegexBrokerResolves"}
+
+
+def run_go_tests(seeds: str, output: Path) -> dict[str, set[str]]:
+    """The names of the tests by their outcome: pass, fail or skip. The package as a whole is named `kgo`."""
+    settings = {"KGO_SEEDS": seeds, "KGO_TEST_RF": "3", "KGO_TEST_RECORDS": "10000"}
+    command = ["go", "test", "-json", "-count=1", "-timeout=20m", f"-run={os.environ.get('KSTORE_GO_TESTS', '')}"]
+    ran = subprocess.run(
+        [*command, "github.com/twmb/franz-go/pkg/kgo"],
+        cwd=GO_MODULE,
+        env=os.environ | settings,
+        stdout=subprocess.PIPE,
+        check=False,
+    )
+    events = [json.loads(line) for line in ran.stdout.splitlines()]
+    output.write_text("".join(each.get("Output", "") for each in events))
+    return {
+        outcome: {each.get("Test", "kgo") for each in events if each["Action"] == outcome}
+        for outcome in ("pass", "fail", "skip")
+    }
+
+
+@pytest.mark.kafka
+@pytest.mark.slow
+@pytest.mark.timeout(1500)
+def test_franz_go_passes_its_own_tests(tmp_path: Path) -> None:
+    output = tmp_path / "franz-go.txt"
+    with Quorum("4.3.0", tmp_path / "controllers", overrides=SESSIONS) as quorum:
+        servers = [
+            KstoreServer(tmp_path / f"broker-{number}", overrides=quorum.broker_settings(number) | SESSIONS)
+            for number in (1, 2, 3)
+        ]
+        with running(*servers) as members:
+            tests = run_go_tests(bootstrap(members), output)
+            errors = errors_of(*members)
+    print({outcome: len(names) for outcome, names in tests.items()}, f"in {output}")
+    assert sorted(tests["fail"]) == [], f"see {output}"
+    assert "kgo" in tests["pass"]
+    assert "KSTORE_GO_TESTS" in os.environ or tests["pass"] >= REQUIRED
+    assert errors == []
