@@ -11,6 +11,7 @@
 
 from collections.abc import Collection, Iterator, Sequence
 
+from kstore.coordinator.group.classic.group import ClassicGroup
 from kstore.coordinator.group.decision_context import EXPIRY, DecisionContext, GroupWrite, commit_append_error
 from kstore.coordinator.group.group import Group
 from kstore.coordinator.group.offsets import PartitionKey
@@ -218,6 +219,9 @@ def delete_groups(
         if codes[index] != NONE:
             continue
         group = context.state.groups.get(group_id)
+        if group is None and group_id in context.state.newer_groups and not context.is_reserved(group_id):
+            # An empty streams group without offsets ends like one with offsets.
+            group = context.state.groups[group_id] = ClassicGroup(group_id, context.wall_ms)
         if group is None or group.is_dead:
             codes[index] = GroupIdNotFoundError.code
         elif not group.is_empty or context.is_reserved(group_id):

@@ -27,6 +27,7 @@ class GroupConfig(NamedTuple):
     consumer_max_size: int = 2**31 - 1  # group.consumer.max.size
     assignors: tuple[str, ...] = ("uniform", "range")  # group.consumer.assignors; the first is the default
     pattern_refresh_interval_ms: int = 600_000  # group.consumer.regex.refresh.interval.ms
+    streams_session_timeout_ms: int = 45_000  # group.streams.session.timeout.ms
     # group.consumer.migration.policy: a group with members may change from the classic protocol, or back to it.
     may_upgrade: bool = True
     may_downgrade: bool = True

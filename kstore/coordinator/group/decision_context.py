@@ -19,9 +19,7 @@ from kstore.errors import (
     InvalidCommitOffsetSizeError,
     KafkaError,
     MessageTooLargeError,
-    RebalanceInProgressError,
     RecordListTooLargeError,
-    RequestTimedOutError,
     UnknownServerError,
 )
 
@@ -30,6 +28,7 @@ SESSION = "session"  # (SESSION, group_id, member_id): a member's session expire
 JOIN = "join"  # (JOIN, group_id): the wait for JoinGroup requests ends
 SYNC = "sync"  # (SYNC, group_id): the wait for SyncGroup requests ends
 REBALANCE = "rebalance"  # (REBALANCE, group_id, member_id): the wait for one member of a consumer group ends
+STREAMS_SESSIONS = "streams"  # (STREAMS_SESSIONS, group_id): the sessions of all members of a streams group end
 EXPIRY = "expiry"  # (EXPIRY,): the next check for expired offsets is due
 
 GroupType = TypeVar("GroupType", bound=Group)
@@ -176,8 +175,6 @@ _TOO_LARGE = (MessageTooLargeError, RecordListTooLargeError)
 
 
 def group_append_error(error: KafkaError) -> KafkaError:
-    if isinstance(error, RequestTimedOutError):
-        return RebalanceInProgressError(str(error))
     if isinstance(error, _TOO_LARGE):
         return UnknownServerError(f"the group's records exceed max.message.bytes of the offsets topic: {error}")
     return coordinator_error(error)

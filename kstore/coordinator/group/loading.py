@@ -20,6 +20,7 @@ from kstore.coordinator.group.group import Group
 from kstore.coordinator.group.newer_groups import CONSUMER, NewerGroup
 from kstore.coordinator.group.records import GroupKey, NewerKey, OffsetKey, read_key, read_offset_value
 from kstore.coordinator.group.state import EMPTY, STABLE
+from kstore.coordinator.group.streams_members import start_sessions
 from kstore.errors import CorruptRecordError
 
 # The consumer groups during a replay. They enter the shard at its end, when their ids are known to be free.
@@ -133,6 +134,8 @@ def finish_loading(context: DecisionContext, consumer_groups: ConsumerGroups) ->
     members can commit before some of them are removed (KIP-389)."""
     for consumer_group in consumer_groups.values():
         _install(consumer_group, context.state)
+    for newer in context.state.newer_groups.values():
+        start_sessions(newer, context)
     for group in list(context.state.groups.values()):
         resume(group, context)
         if not isinstance(group, ClassicGroup):

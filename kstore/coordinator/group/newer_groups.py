@@ -5,6 +5,7 @@ Kafka may come back to the directory. It refuses to load a whole partition whose
 (GroupMetadataManager.java, ConsumerGroup.createGroupTombstoneRecords):
 
 - The id of a share group, or of a streams group with members, is reserved.
+- The members of a streams group are removed one session timeout after the load, because kstore renews no session.
 - Any other group ends in a single batch, which first has tombstones for all its keys.
 
 Every key of these groups is a record type followed by the group id, so no value has to be decoded.
@@ -64,6 +65,11 @@ class NewerGroup:
     @property
     def is_consumer_group(self) -> bool:
         return not (self.is_share_group or self.is_streams_group)
+
+    def streams_member_keys(self) -> list[NewerKey]:
+        """The keys whose tombstones remove all members of a streams group, in Kafka's order."""
+        members = sorted(key for key in self.keys if key.record_type == STREAMS.member)
+        return [key._replace(record_type=each) for key in members for each in (*STREAMS.of_member, STREAMS.member)]
 
     def tombstones(self) -> list[Record]:
         """The records that end this group, which is not reserved."""

@@ -11,7 +11,7 @@ Kafka's: Heartbeat succeeds, SyncGroup gets REBALANCE_IN_PROGRESS, and others ge
 import os
 from collections.abc import Callable, Collection, Iterator, Sequence
 
-from kstore.coordinator.group import cleanup, committing, loading
+from kstore.coordinator.group import cleanup, committing, loading, streams_members
 from kstore.coordinator.group.classic import joining, membership, rebalance
 from kstore.coordinator.group.classic.group import ClassicGroup
 from kstore.coordinator.group.config import GroupConfig
@@ -24,6 +24,7 @@ from kstore.coordinator.group.decision_context import (
     NO_METADATA,
     REBALANCE,
     SESSION,
+    STREAMS_SESSIONS,
     SYNC,
     DecisionContext,
     GroupWrite,
@@ -214,6 +215,9 @@ class GroupShard:
         if kind == EXPIRY:
             cleanup.run_expiry_step(context)
             return
+        if kind == STREAMS_SESSIONS:
+            streams_members.on_session_timeout(key[1], context)
+            return
         group = self.state.groups.get(key[1])
         if isinstance(group, ConsumerGroup):
             if kind == SESSION:
@@ -369,7 +373,7 @@ class GroupShard:
     def commit_offsets(self, ticket: Ticket, request: CommitRequest, monotonic_ms: int) -> Decision:
         context = DecisionContext(self.state, monotonic_ms)
         try:
-            self._check_group_id(request.group_id, may_be_empty=True)
+            self._check_group_id(request.group_id, may_be_empty=request.producer is None)
             committing.check_not_reserved(self.state.newer_groups.get(request.group_id))
             group = self.state.groups.get(request.group_id)
             if group is None:

@@ -78,6 +78,7 @@ group.initial.rebalance.delay.ms int 3000 ro
 group.max.session.timeout.ms int 1800000 ro
 group.max.size int 2147483647 ro 1..
 group.min.session.timeout.ms int 6000 ro
+group.streams.session.timeout.ms int 45000 ro,4 1..
 inter.broker.listener.name string - ro
 leader.replication.throttled.rate long 9223372036854775807 cluster 0..
 listener.security.protocol.map string SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT broker
@@ -295,7 +296,6 @@ group.streams.min.assignment.interval.ms int 0 ro,4 0..
 group.streams.min.heartbeat.interval.ms int 5000 ro,4 1..
 group.streams.min.session.timeout.ms int 45000 ro,4 1..
 group.streams.num.standby.replicas int 0 ro,4 0..
-group.streams.session.timeout.ms int 45000 ro,4 1..
 share.coordinator.append.linger.ms int -1 ro,4 -1..
 share.coordinator.cached.buffer.max.bytes int 1048588 cluster,4 524288..
 share.coordinator.cold.partition.snapshot.interval.ms int 300000 ro,4,i 1..

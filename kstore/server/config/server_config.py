@@ -107,6 +107,7 @@ class ServerConfig:
     fetch_max_bytes: int
     follower_replication_throttled_rate: int
     group_consumer_max_size: int
+    group_streams_session_timeout_ms: int
     group_consumer_migration_policy: str
     group_consumer_regex_refresh_interval_ms: int
     group_initial_rebalance_delay_ms: int

@@ -29,6 +29,7 @@ def group_config(config: "ServerConfig") -> GroupConfig:
         consumer_max_size=config.group_consumer_max_size,
         assignors=config.assignors,
         pattern_refresh_interval_ms=config.group_consumer_regex_refresh_interval_ms,
+        streams_session_timeout_ms=config.group_streams_session_timeout_ms,
         may_upgrade=policy in ("upgrade", "bidirectional"),
         may_downgrade=policy in ("downgrade", "bidirectional"),
     )

@@ -109,3 +109,47 @@ def test_id_is_free_after_kafka_has_deleted_its_group():
     coordinator.restart()
     coordinator.stable_group()
     assert coordinator.batches() == ["2"]
+
+
+def with_streams_members_removed(*, has_offset):
+    coordinator = left_by_kafka(STREAMS, has_offset=has_offset)
+    coordinator.advance(coordinator.config.streams_session_timeout_ms - 1)
+    assert coordinator.error(coordinator.join()) is InconsistentGroupProtocolError
+    coordinator.advance(1)
+    assert coordinator.batches() == ["22x 21x 19x"]
+    return coordinator
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_classic_group_takes_the_id_and_offsets_of_a_streams_group_after_its_sessions(restarts):
+    coordinator = with_streams_members_removed(has_offset=True)
+    if restarts:
+        coordinator.restart()
+    coordinator.stable_group()
+    assert (coordinator.batches()[1:], coordinator.committed("t", 0)) == (["20x 17x 23x 2"], 5)
+
+
+def test_consumer_group_takes_the_id_of_a_streams_group_after_its_sessions():
+    coordinator = with_streams_members_removed(has_offset=False)
+    assert coordinator.response(coordinator.consumer_heartbeat("a", 0, **JOIN)).member_epoch > 0
+    assert coordinator.batches()[1:] == ["20x 17x 23x 5 3 7 6 8"]
+
+
+@pytest.mark.parametrize("has_offset", [False, True])
+def test_streams_group_is_deleted_after_its_sessions(has_offset):
+    coordinator = with_streams_members_removed(has_offset=has_offset)
+    assert coordinator.response(coordinator.delete_groups("g")) == [0]
+    assert not coordinator.shard.state.groups
+    coordinator.restart()
+    assert (coordinator.shard.state.groups, coordinator.shard.state.newer_groups) == ({}, {})
+
+
+def test_removal_of_streams_members_is_repeated_after_a_failed_write():
+    coordinator = left_by_kafka(STREAMS)
+    coordinator.hold_writes = True
+    coordinator.advance(coordinator.config.streams_session_timeout_ms)
+    coordinator.fail_next_write(RequestTimedOutError("late"))
+    coordinator.hold_writes = False
+    assert coordinator.error(coordinator.join()) is InconsistentGroupProtocolError
+    coordinator.advance(coordinator.config.streams_session_timeout_ms)
+    coordinator.stable_group()

@@ -50,7 +50,9 @@ logger = logging.getLogger(__name__)
 
 def join(group: ClassicGroup, request: JoinRequest, context: DecisionContext, ticket: Ticket, new_id: str) -> None:
     """Handles a JoinGroup request. `new_id` is the unique part of a new member id. Raises KafkaError."""
-    if not has_room_for(group, request.member_id, context.config.max_size):
+    # The successor of a static member takes the place of that member.
+    place = request.member_id or group.static_members.get(request.group_instance_id or "", UNKNOWN_MEMBER_ID)
+    if not has_room_for(group, place, context.config.max_size):
         # Above the limit, a known member is removed too, unless it has joined already (KIP-389).
         remove_excess_member(group, request.member_id, context)
         raise GroupMaxSizeReachedError(f"{group.group_id!r} may have {context.config.max_size} members")

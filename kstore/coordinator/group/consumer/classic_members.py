@@ -7,6 +7,7 @@ member is the leader, because the coordinator assigns (GroupMetadataManager.clas
 
 from collections.abc import Sequence
 
+from kstore.coordinator.group.classic.rebalance import join_result
 from kstore.coordinator.group.classic.subscription import CONSUMER_PROTOCOL_TYPE
 from kstore.coordinator.group.consumer import conversion, membership
 from kstore.coordinator.group.consumer.changes import Changes, begin_wait, end_wait, renew_session
@@ -17,6 +18,7 @@ from kstore.coordinator.group.consumer.subscriptions import has_other_topics
 from kstore.coordinator.group.decision_context import DecisionContext
 from kstore.coordinator.group.requests import UNKNOWN_MEMBER_ID, JoinRequest, LeavingMember, SyncRequest
 from kstore.coordinator.group.results import JoinResult, LeaveResult, LeftMember, SyncResult
+from kstore.coordinator.group.state import STABLE
 from kstore.coordinator.writes import Ticket, is_too_long
 from kstore.errors import (
     NONE,
@@ -37,7 +39,7 @@ def join(group: ConsumerGroup, request: JoinRequest, context: DecisionContext, t
     """Handles a JoinGroup request. `new_id` is the unique part of a new member id. Raises KafkaError."""
     instance_id, is_unknown = request.group_instance_id, request.member_id == UNKNOWN_MEMBER_ID
     member_id = f"{instance_id or request.client_id}-{new_id}" if is_unknown else request.member_id
-    membership.check_room(group, member_id, context)
+    membership.check_room(group, member_id, instance_id, context)
     asked = _read_subscription(group, request)
     if is_unknown and instance_id is None and request.requires_known_member_id:
         error = MemberIdRequiredError(f"join {group.group_id!r} with member id {member_id!r}")
@@ -64,9 +66,14 @@ def join(group: ConsumerGroup, request: JoinRequest, context: DecisionContext, t
         end_wait(group, member_id, context)
         begin_wait(group, member_id, context)  # for its SyncGroup
         protocol_name, _ = request.protocols[0]
-        if replaced_id is not None and conversion.should_downgrade(group, (), context):
-            protocol_name = conversion.downgrade(changes, (), former_id=replaced_id).protocol_name or protocol_name
         changes.result = JoinResult(epoch, CONSUMER_PROTOCOL_TYPE, protocol_name, NO_LEADER, False, member_id, ())
+        if replaced_id is not None and conversion.should_downgrade(group, (), context):
+            leader_id = member_id if request.supports_skip_assignment else None
+            classic = conversion.downgrade(changes, (), former_id=replaced_id, leader_id=leader_id)
+            if classic.state is STABLE:
+                changes.result = join_result(classic, classic.members[member_id])._replace(skip_assignment=True)
+            else:
+                changes.result = changes.result._replace(protocol_name=classic.protocol_name or protocol_name)
 
 
 def _read_subscription(group: ConsumerGroup, request: JoinRequest) -> ConsumerProtocolSubscription:

@@ -37,6 +37,9 @@ logger = logging.getLogger(__name__)
 
 NamedPartitions = ConsumerProtocolAssignment.TopicPartition | ConsumerProtocolSubscription.TopicPartition
 
+# The user data of these assignors only repeats the member's earlier partitions, so a conversion may drop it.
+STICKY_ASSIGNORS = ("sticky", "cooperative-sticky")
+
 
 def read_subscription(protocols: Sequence[tuple[str, bytes]]) -> ConsumerProtocolSubscription:
     """The subscription in the preferred protocol of a classic member. Raises InvalidRequestError."""
@@ -86,6 +89,7 @@ def upgraded(classic: ClassicGroup, context: DecisionContext) -> ConsumerGroup:
     topics = context.state.metadata.topics()
     try:
         for member in classic.members.values():
+            _check_user_data(member, classic.protocol_name)
             _add_classic_member(group, member, classic.generation_id)
         # A rebalance that is interrupted forgets the assignments, but cooperative members keep their partitions.
         for read_partitions in (_assigned_partitions, _owned_partitions):
@@ -98,13 +102,20 @@ def upgraded(classic: ClassicGroup, context: DecisionContext) -> ConsumerGroup:
     return group
 
 
-def _assigned_partitions(member: Member) -> Iterable[NamedPartitions]:
+def _read_assignment(member: Member) -> ConsumerProtocolAssignment:
     if not member.assignment:
-        return ()
+        return ConsumerProtocolAssignment()
     assignment, _ = decode_versioned(ConsumerProtocolAssignment, member.assignment)
-    if assignment.user_data:
+    return assignment
+
+
+def _check_user_data(member: Member, protocol_name: str | None) -> None:
+    if protocol_name not in STICKY_ASSIGNORS and _read_assignment(member).user_data:
         raise InvalidRequestError("its assignments have user data of a custom assignor")
-    return assignment.assigned_partitions
+
+
+def _assigned_partitions(member: Member) -> Iterable[NamedPartitions]:
+    return _read_assignment(member).assigned_partitions
 
 
 def _owned_partitions(member: Member) -> Iterable[NamedPartitions]:
@@ -153,8 +164,12 @@ def should_downgrade(group: ConsumerGroup, leaving: Collection[str], context: De
     return context.config.may_downgrade and 0 < remaining == classic_count <= context.config.max_size
 
 
-def downgrade(changes: Changes, leaving: Collection[str], former_id: str) -> ClassicGroup:
-    """Replaces the group by a classic one without the `leaving` members. `former_id` is a member that has left."""
+def downgrade(changes: Changes, leaving: Collection[str], former_id: str, leader_id: str | None = None) -> ClassicGroup:
+    """Replaces the group by a classic one without the `leaving` members. `former_id` is a member that has left.
+
+    In a classic group only the leader notices new partitions. So the group rebalances, unless it is stable and
+    `leader_id` can become its leader without an assignment (KIP-814).
+    """
     group, context = changes.group, changes.context
     topics = context.state.metadata.topics()
     classic = ClassicGroup(group.group_id, context.wall_ms)
@@ -169,7 +184,8 @@ def downgrade(changes: Changes, leaving: Collection[str], former_id: str) -> Cla
     classic.subscribed_topics = classic.read_subscriptions()
     changes.take_group_id(classic)
     logger.info("%s: converted from the consumer protocol", classic)
-    if not leaving and group.state is STABLE:
+    if leader_id is not None and group.state is STABLE:
+        classic.leader_id = leader_id
         changes.records.append(classic.current_record())
         return classic
     # The record names the former member too, like that of any classic group during a rebalance. A coordinator that

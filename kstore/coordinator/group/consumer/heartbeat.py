@@ -1,10 +1,10 @@
 """ConsumerGroupHeartbeat: a member joins, reports its partitions, learns of its new ones, and leaves.
 
-- Epoch 0 joins, or joins again without partitions.
+- Epoch 0 joins, or joins again without partitions. It states the whole subscription, so a successor inherits none.
 - The previous epoch is accepted too if the member owns only assigned partitions, because a response may be lost. Any
   other epoch is fenced.
 - A static member that leaves with epoch -2 keeps its partitions until its session times out. Only after that request
-  can a successor take its place.
+  can a successor take its place. The member itself may join again at any time, because a response may be lost.
 
 (GroupMetadataManager.consumerGroupHeartbeat, GroupCoordinatorService.throwIfConsumerGroupHeartbeatRequestIsInvalid.)
 """
@@ -81,7 +81,7 @@ def find_group(request: HeartbeatRequest, context: DecisionContext) -> ConsumerG
     group_id = request.group_id
     group = context.state.groups.get(group_id)
     newer = context.state.newer_groups.get(group_id)
-    if newer is not None and not newer.is_consumer_group:
+    if newer is not None and newer.is_reserved:
         raise GroupIdNotFoundError(f"{group_id!r} is a share or streams group of Kafka")
     if group is not None:
         group.check_not_dead()
@@ -90,7 +90,7 @@ def find_group(request: HeartbeatRequest, context: DecisionContext) -> ConsumerG
             raise GroupIdNotFoundError(f"there is no group {group_id!r} of the consumer protocol")
         group = conversion.upgraded(group, context) if isinstance(group, ClassicGroup) else ConsumerGroup(group_id)
     if request.member_epoch >= JOIN_EPOCH:
-        membership.check_room(group, request.member_id, context)
+        membership.check_room(group, request.member_id, request.instance_id, context)
     return group
 
 
@@ -132,9 +132,10 @@ def _take_instance(changes: Changes, request: HeartbeatRequest) -> None:
     if old_id is None:
         return
     # A classic member does not say that it leaves.
-    if group.subscriptions[old_id].classic is None and group.assignments[old_id].epoch != STATIC_LEAVE_EPOCH:
+    if group.subscriptions[old_id].classic is not None or group.assignments[old_id].epoch == STATIC_LEAVE_EPOCH:
+        membership.replace_static_member(changes, old_id, request.member_id)
+    elif old_id != request.member_id:
         raise UnreleasedInstanceIdError(f"instance {request.instance_id!r} still belongs to member {old_id!r}")
-    membership.replace_static_member(changes, old_id, request.member_id)
 
 
 def _check_epoch(assignment: Assignment, request: HeartbeatRequest) -> None:
@@ -147,6 +148,8 @@ def _check_epoch(assignment: Assignment, request: HeartbeatRequest) -> None:
 
 
 def _updated(known: Subscription, request: HeartbeatRequest) -> Subscription:
+    if request.member_epoch == JOIN_EPOCH:
+        known = Subscription(instance_id=known.instance_id)
     timeout_ms = request.rebalance_timeout_ms
     return Subscription(
         client_id=request.client_id,

@@ -20,9 +20,11 @@ from kstore.errors import GroupMaxSizeReachedError
 logger = logging.getLogger(__name__)
 
 
-def check_room(group: ConsumerGroup, member_id: str, context: DecisionContext) -> None:
+def check_room(group: ConsumerGroup, member_id: str, instance_id: str | None, context: DecisionContext) -> None:
+    """The successor of a static member needs no room, because it takes the place of that member."""
     max_size = context.config.consumer_max_size
-    if group.member_count >= max_size and member_id not in group.subscriptions:
+    has_place = member_id in group.subscriptions or instance_id in group.static_members
+    if group.member_count >= max_size and not has_place:
         raise GroupMaxSizeReachedError(f"{group.group_id!r} may have {max_size} members (group.consumer.max.size)")
 
 

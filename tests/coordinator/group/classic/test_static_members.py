@@ -2,13 +2,15 @@
 
 import pytest
 
+from kstore.coordinator.group.config import GroupConfig
 from kstore.coordinator.group.requests import LeavingMember
 from kstore.coordinator.group.results import SyncResult
 from kstore.errors import (
+    CoordinatorNotAvailableError,
     FencedInstanceIdError,
+    GroupMaxSizeReachedError,
     NotCoordinatorError,
     NotLeaderOrFollowerError,
-    RebalanceInProgressError,
     RequestTimedOutError,
     UnknownMemberIdError,
 )
@@ -97,7 +99,7 @@ def test_a_replacement_is_committed_before_its_join_response() -> None:
 
 @pytest.mark.parametrize(
     ("error", "expected"),
-    [(NotLeaderOrFollowerError(), NotCoordinatorError), (RequestTimedOutError(), RebalanceInProgressError)],
+    [(NotLeaderOrFollowerError(), NotCoordinatorError), (RequestTimedOutError(), CoordinatorNotAvailableError)],
 )
 def test_a_replacement_that_could_not_be_written_is_undone(error: Exception, expected: type[Exception]) -> None:
     coordinator = Coordinator()
@@ -254,3 +256,10 @@ def test_removing_a_member_fails_its_waiting_sync() -> None:
     waiting = coordinator.sync(follower.member_id, 1, group_instance_id="two")
     coordinator.leave(LeavingMember("", "two"))
     assert coordinator.error(waiting) is UnknownMemberIdError
+
+
+def test_successor_of_a_static_member_has_its_place_in_a_full_group() -> None:
+    coordinator = Coordinator(GroupConfig(max_size=2))
+    coordinator.stable_static_group("one", "two")
+    assert coordinator.response(coordinator.join(group_instance_id="two")).generation_id == 1
+    assert coordinator.error(coordinator.join(group_instance_id="three")) is GroupMaxSizeReachedError

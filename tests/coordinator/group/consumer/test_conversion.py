@@ -152,3 +152,31 @@ def test_join_with_a_stale_member_id_leaves_an_empty_consumer_group_alone():
     Member(coordinator, "new").beat(-1)
     assert coordinator.error(coordinator.join(member_id="stale")) is UnknownMemberIdError
     assert group_type(coordinator) == "consumer"
+
+
+def test_static_member_that_downgrades_becomes_the_leader_so_that_it_watches_the_topics():
+    coordinator = with_topics()
+    Member(coordinator, "new", instance_id="i").beat(-2)
+    joined = coordinator.response(coordinator.join(group_instance_id="i", protocols=classic_protocols()))
+    assert (joined.leader, joined.skip_assignment, len(joined.members)) == (joined.member_id, True, 1)
+    coordinator.restart()
+    again = coordinator.join(member_id=joined.member_id, group_instance_id="i", protocols=classic_protocols())
+    assert coordinator.response(again).generation_id == joined.generation_id + 1
+
+
+def test_downgrade_rebalances_if_the_static_member_cannot_lead_without_assigning():
+    coordinator = with_topics()
+    Member(coordinator, "new", instance_id="i").beat(-2)
+    coordinator.join(group_instance_id="i", protocols=classic_protocols(), supports_skip_assignment=False)
+    assert (group_type(coordinator), coordinator.state()) == ("classic", "PreparingRebalance")
+
+
+@pytest.mark.parametrize("name", ["sticky", "cooperative-sticky"])
+def test_user_data_of_a_sticky_assignor_does_not_prevent_the_upgrade(name):
+    coordinator = with_topics()
+    ticket = coordinator.join(protocols=classic_protocols(name=name))
+    coordinator.advance(DELAY_MS)
+    member_id = coordinator.response(ticket).member_id
+    coordinator.sync(member_id, 1, [(member_id, classic_assignment(ALL, user_data=b"earlier"))], protocol_name=name)
+    assert Member(coordinator, "new").owned == frozenset()
+    assert group_type(coordinator) == "consumer"

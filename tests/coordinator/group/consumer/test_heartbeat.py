@@ -200,3 +200,31 @@ def test_coordinator_makes_the_member_id_in_version_0():
     coordinator = with_topics()
     result = coordinator.response(coordinator.consumer_heartbeat("", 0, requires_member_id=False, **JOIN))
     assert member_ids(coordinator) == [result.member_id] == ["id1"]
+
+
+def test_static_member_that_missed_the_response_joins_again():
+    coordinator = with_topics()
+    first = Member(coordinator, "a", instance_id="i")
+    again = Member(coordinator, "a", instance_id="i")
+    assert (again.epoch, again.owned, member_ids(coordinator)) == (first.epoch, ALL, ["a"])
+
+
+def test_successor_of_a_static_member_has_its_place_in_a_full_group():
+    coordinator = with_topics(GroupConfig(consumer_max_size=1))
+    Member(coordinator, "a", instance_id="i").beat(-2)
+    assert Member(coordinator, "b", instance_id="i").owned == ALL
+    with pytest.raises(GroupMaxSizeReachedError):
+        Member(coordinator, "c", instance_id="other")
+
+
+@pytest.mark.parametrize(
+    ("before", "after"), [({"topics": None, "pattern": "t"}, {"topics": ["u"]}), ({}, {"topics": None, "pattern": "u"})]
+)
+def test_successor_of_a_static_member_inherits_no_subscription(before, after):
+    coordinator = with_topics(t=4, u=1)
+    static, other = Member(coordinator, "a", instance_id="i", **before), Member(coordinator, "b", **before)
+    settle(static, other)
+    static.beat(-2)
+    successor = Member(coordinator, "c", instance_id="i", **after)
+    settle(successor, other)
+    assert (successor.owned, other.owned) == (partitions(0, topic="u"), ALL)
