@@ -4,6 +4,8 @@
   append fails.
 - A group is Dead while its tombstone is written. If the append fails, the group returns to its old state.
 - The tombstones of a large group are written in several batches. The last one has the tombstone of the group.
+- A coordinator may miss the deletion of a topic. Such offsets get their tombstones when a new topic has the name: at
+  the next load or expiry check.
 - An expiry check runs in steps, and each visits a bounded number of groups and offsets.
 
 (GroupMetadataManager.cleanupGroupMetadata; GroupCoordinator.handleDeleteGroups, handleDeleteOffsets; KIP-229, KIP-496.)
@@ -12,11 +14,13 @@
 from collections.abc import Collection, Iterator, Sequence
 
 from kstore.coordinator.group.classic.group import ClassicGroup
+from kstore.coordinator.group.committing import OffsetWrite
 from kstore.coordinator.group.decision_context import EXPIRY, DecisionContext, GroupWrite, commit_append_error
 from kstore.coordinator.group.group import Group
 from kstore.coordinator.group.offsets import PartitionKey
 from kstore.coordinator.group.records import offset_tombstone
 from kstore.coordinator.group.results import ErrorCodes
+from kstore.coordinator.group.topics import Topics
 from kstore.coordinator.writes import Record, Ticket
 from kstore.errors import (
     NONE,
@@ -180,6 +184,7 @@ def run_expiry_step(context: DecisionContext) -> None:
         if group is not None:
             budget -= 1 + len(group.offsets)
             with isolated("expiry of %r", group):
+                delete_replaced_offsets(group, context)
                 expire(group, context, context.wall_ms)
     if state.expiry_queue:
         context.timers.set((EXPIRY,), context.monotonic_ms + 1)
@@ -258,8 +263,32 @@ def delete_offsets(group: Group, partitions: Sequence[PartitionKey], context: De
 
 
 def on_topics_deleted(topics: Collection[str], context: DecisionContext) -> None:
-    """Deletes offsets of deleted topics, because a new topic with the same name must not get them."""
+    """Deletes offsets of deleted topics, because a new topic with the same name must not get them.
+
+    That topic may exist already, and have offsets of its own.
+    """
+    existing = context.state.metadata.topics()
     for group in list(context.state.groups.values()):
-        partitions = group.offsets.partitions_of(topics)
+        partitions = [key for key in group.offsets.partitions_of(topics) if not _is_in_use(group, key, existing)]
         if partitions and not group.is_dead:
             write_tombstones(group, partitions, context, deletion=Deletion(None, []))
+
+
+def _is_in_use(group: Group, key: PartitionKey, existing: Topics) -> bool:
+    """True if the partition has an offset of the existing topic: committed, in flight or in a transaction."""
+    topic, _ = key
+    if topic not in existing.by_name:
+        return False
+    offsets = group.offsets
+    known = [offsets.get(*key), *(each.get(key) for each in offsets.transactional.values())]
+    topic_ids = [each.topic_id for each in known if each is not None]
+    if isinstance(write := offsets.pending.get(key), OffsetWrite):
+        topic_ids.append(write.topic_id_of(topic))
+    return any(existing.has(topic, topic_id) for topic_id in topic_ids)
+
+
+def delete_replaced_offsets(group: Group, context: DecisionContext) -> None:
+    """OffsetFetch hides these offsets already. They need tombstones too, because Kafka 3.9 ignores topic ids."""
+    partitions = group.offsets.replaced(context.state.metadata.topics())
+    if partitions and group.tombstone_write is None:
+        write_tombstones(group, partitions, context, deletion=Deletion(None, []))

@@ -6,6 +6,7 @@
   commit. While the leader assigns, no member may commit, because its partitions may belong to another member by now.
 - OffsetFetch returns an offset only after its record is committed, and that of a transaction only after the commit
   marker. Until then the offset is unstable (KIP-447).
+- An offset belongs to the id of its topic, so OffsetFetch never returns that of a deleted topic for its successor.
 - In a transaction a producer may commit without member id and generation, because older versions have neither.
 """
 
@@ -30,6 +31,7 @@ from kstore.coordinator.group.records import NO_EXPIRY, OffsetAndMetadata, offse
 from kstore.coordinator.group.requests import NO_RETENTION_MS, UNKNOWN_MEMBER_ID, CommitRequest
 from kstore.coordinator.group.results import ErrorCodes, FetchedOffset
 from kstore.coordinator.group.state import COMPLETING_REBALANCE
+from kstore.coordinator.group.topics import Topics
 from kstore.coordinator.writes import Marker, ProducerEpoch, Record, Ticket, is_too_long
 from kstore.errors import (
     NONE,
@@ -40,6 +42,7 @@ from kstore.errors import (
     UnknownMemberIdError,
     UnstableOffsetCommitError,
 )
+from kstore.model import ZERO_UUID
 
 INVALID_OFFSET = -1
 NO_LEADER_EPOCH = -1
@@ -58,12 +61,15 @@ def commit(group: Group, request: CommitRequest, context: DecisionContext, ticke
     codes: ErrorCodes = []
     entries: list[tuple[str, int, OffsetAndMetadata]] = []
     records: list[Record] = []
-    for topic, partition, offset, leader_epoch, metadata in request.offsets:
+    for topic, partition, offset, leader_epoch, metadata, topic_id in request.offsets:
         if metadata is not None and (len(metadata) > limit or is_too_long(metadata)):
             codes.append(OffsetMetadataTooLargeError.code)
             continue
         codes.append(NONE)
-        committed = OffsetAndMetadata(offset, leader_epoch, metadata or NO_METADATA, wall_ms, expire_timestamp_ms)
+        stored_id = topic_id if expire_timestamp_ms == NO_EXPIRY else ZERO_UUID  # a record has only one of the two
+        committed = OffsetAndMetadata(
+            offset, leader_epoch, metadata or NO_METADATA, wall_ms, expire_timestamp_ms, -1, stored_id
+        )
         entries.append((topic, partition, committed))
         records.append(offset_record(group_id, topic, partition, committed))
     if records:
@@ -127,11 +133,14 @@ class OffsetWrite(GroupWrite[Group]):
         for topic, partition, _ in entries:
             pending[topic, partition] = self
 
+    def topic_id_of(self, name: str) -> bytes:
+        return next(entry.topic_id for topic, _, entry in self.entries if topic == name)
+
     def on_committed(self, context: DecisionContext, base_offset: int) -> None:
         offsets = self.group.offsets
         for topic, partition, entry in self.entries:
-            offset, leader_epoch, metadata, commit_ms, expire_ms, _ = entry
-            known = OffsetAndMetadata(offset, leader_epoch, metadata, commit_ms, expire_ms, base_offset)
+            offset, leader_epoch, metadata, commit_ms, expire_ms, _, topic_id = entry
+            known = OffsetAndMetadata(offset, leader_epoch, metadata, commit_ms, expire_ms, base_offset, topic_id)
             if self.producer is None:
                 offsets.put(topic, partition, known)
             else:
@@ -186,7 +195,11 @@ def end_transaction(state: ShardState, producer_id: int, *, commit: bool) -> Non
 
 
 def fetch(
-    offsets: GroupOffsets | None, topics: Sequence[tuple[str, Sequence[int]]] | None, *, require_stable: bool
+    offsets: GroupOffsets | None,
+    topics: Sequence[tuple[str, Sequence[int]]] | None,
+    existing: Topics,
+    *,
+    require_stable: bool,
 ) -> list[tuple[str, list[FetchedOffset]]]:
     """Committed offsets of `topics`, or of all topics if it is None. With `require_stable`, a partition with a commit
     in flight gets UNSTABLE_OFFSET_COMMIT, and the consumer retries (KIP-447)."""
@@ -195,10 +208,10 @@ def fetch(
     # The response has each partition once, even if the request repeats it, because metadata can be a thousand times as
     # long as the request.
     wanted: dict[str, dict[int, None]] = {}
-    for topic, partitions in offsets.committed.items() if topics is None else topics:
+    for topic, partitions in offsets.valid(existing).items() if topics is None else topics:
         wanted.setdefault(topic, {}).update(dict.fromkeys(partitions))
     return [
-        (topic, [_fetch_one(offsets, topic, partition, require_stable) for partition in partitions])
+        (topic, [_fetch_one(offsets, topic, partition, existing, require_stable) for partition in partitions])
         for topic, partitions in wanted.items()
     ]
 
@@ -206,11 +219,13 @@ def fetch(
 _NO_OFFSETS = GroupOffsets()
 
 
-def _fetch_one(offsets: GroupOffsets, topic: str, partition: int, require_stable: bool) -> FetchedOffset:
+def _fetch_one(
+    offsets: GroupOffsets, topic: str, partition: int, existing: Topics, require_stable: bool
+) -> FetchedOffset:
     if require_stable and not offsets.is_stable(topic, partition):
         code = UnstableOffsetCommitError.code
         return FetchedOffset(partition, INVALID_OFFSET, NO_LEADER_EPOCH, NO_METADATA, code)
     known = offsets.get(topic, partition)
-    if known is None:
+    if known is None or existing.is_gone(known.topic_id):
         return FetchedOffset(partition, INVALID_OFFSET, NO_LEADER_EPOCH, NO_METADATA, NONE)
     return FetchedOffset(partition, known.offset, known.leader_epoch, known.metadata, NONE)

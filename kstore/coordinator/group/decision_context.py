@@ -35,7 +35,7 @@ GroupType = TypeVar("GroupType", bound=Group)
 
 
 class Metadata:
-    """The cluster's metadata as it is now, for groups of the consumer protocol. The broker overrides the methods."""
+    """The cluster's metadata as it is now. The broker overrides the methods."""
 
     def topics(self) -> Topics:
         return NO_TOPICS

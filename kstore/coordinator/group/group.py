@@ -7,6 +7,7 @@ from typing import ClassVar, NamedTuple
 from kstore.coordinator.group.offsets import GroupOffsets, PartitionKey
 from kstore.coordinator.group.records import OffsetAndMetadata
 from kstore.coordinator.group.results import GroupDescription, ListedGroup
+from kstore.coordinator.group.topics import Topics
 from kstore.coordinator.writes import Record, Write
 from kstore.errors import CoordinatorNotAvailableError, FencedInstanceIdError, UnknownMemberIdError
 
@@ -95,8 +96,8 @@ class Group(ABC):
     @abstractmethod
     def member_count(self) -> int: ...
 
-    def summary(self) -> GroupSummary:
-        committed = [(topic, list(partitions.items())) for topic, partitions in self.offsets.committed.items()]
+    def summary(self, existing: Topics) -> GroupSummary:
+        committed = [(topic, list(partitions.items())) for topic, partitions in self.offsets.valid(existing).items()]
         return GroupSummary(self.group_id, self.TYPE, self.listed().state, self.member_count, committed)
 
 

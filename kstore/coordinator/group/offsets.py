@@ -11,6 +11,7 @@
 from collections.abc import Callable, Collection, Iterator
 
 from kstore.coordinator.group.records import NO_EXPIRY, OffsetAndMetadata
+from kstore.coordinator.group.topics import Topics
 from kstore.coordinator.writes import Write
 
 PartitionKey = tuple[str, int]  # topic and partition
@@ -38,6 +39,24 @@ class GroupOffsets:
     def get(self, topic: str, partition: int) -> OffsetAndMetadata | None:
         partitions = self.committed.get(topic)
         return None if partitions is None else partitions.get(partition)
+
+    def valid(self, existing: Topics) -> dict[str, dict[int, OffsetAndMetadata]]:
+        """The committed offsets without those of deleted topics."""
+        return {
+            topic: found
+            for topic, partitions in self.committed.items()
+            if (found := {index: each for index, each in partitions.items() if not existing.is_gone(each.topic_id)})
+        }
+
+    def replaced(self, existing: Topics) -> list[PartitionKey]:
+        """Partitions whose only offset belongs to an earlier topic of the same name as an existing one."""
+        return [
+            (topic, partition)
+            for topic, partitions in self.committed.items()
+            if topic in existing.by_name
+            for partition, offset in partitions.items()
+            if existing.is_gone(offset.topic_id) and self.is_stable(topic, partition)
+        ]
 
     def is_stable(self, topic: str, partition: int) -> bool:
         """True if the partition has no commit in flight or in an open transaction (KIP-447)."""

@@ -1,7 +1,8 @@
 """Keys of `__consumer_offsets`, and the values of committed offsets.
 
-They are written in the versions that Kafka 3.9 writes. The value of an offset has version 3, or 1 if it has its own
-expiry time (GroupMetadataManager.scala, KIP-915). All versions can be read. Each protocol has the values of its groups.
+The value of an offset has version 4, whose topic id is a tagged field that Kafka 3.9 skips (KIP-915). Without a topic
+id it has version 3. With its own expiry time it has version 1, which has no topic id
+(GroupCoordinatorRecordHelpers.java). All versions can be read. Each protocol has the values of its groups.
 """
 
 from struct import Struct
@@ -9,6 +10,7 @@ from typing import NamedTuple
 
 from kstore.coordinator.writes import Record
 from kstore.errors import CorruptRecordError, InvalidRequestError, UnsupportedVersionError
+from kstore.model import ZERO_UUID
 from kstore.protocol.messages.group_records import (
     GroupMetadataKey,
     OffsetCommitKey,
@@ -21,6 +23,7 @@ GROUP_KEY_VERSION = GroupMetadataKey.max_version
 NEWER_RECORD_TYPES = range(3, 24)
 OFFSET_VALUE_VERSION = 3
 OFFSET_VALUE_VERSION_WITH_EXPIRY = 1
+OFFSET_VALUE_VERSION_WITH_TOPIC_ID = 4
 
 NO_EXPIRY = -1
 
@@ -37,6 +40,7 @@ class OffsetAndMetadata(NamedTuple):
     commit_timestamp_ms: int
     expire_timestamp_ms: int = NO_EXPIRY
     log_offset: int = -1  # base offset of its batch, which tells the later of two commits
+    topic_id: bytes = ZERO_UUID  # without an id the offset counts for any topic of its name
 
 
 class OffsetKey(NamedTuple):
@@ -71,15 +75,18 @@ def offset_key(group_id: str, topic: str, partition: int) -> bytes:
 
 
 def offset_record(group_id: str, topic: str, partition: int, committed: OffsetAndMetadata) -> Record:
-    expires = committed.expire_timestamp_ms != NO_EXPIRY
     value = OffsetCommitValue(
         offset=committed.offset,
         leader_epoch=committed.leader_epoch,
         metadata=committed.metadata,
         commit_timestamp=committed.commit_timestamp_ms,
         expire_timestamp=committed.expire_timestamp_ms,
+        topic_id=committed.topic_id,
     )
-    version = OFFSET_VALUE_VERSION_WITH_EXPIRY if expires else OFFSET_VALUE_VERSION
+    if committed.expire_timestamp_ms != NO_EXPIRY:
+        version = OFFSET_VALUE_VERSION_WITH_EXPIRY
+    else:
+        version = OFFSET_VALUE_VERSION if committed.topic_id == ZERO_UUID else OFFSET_VALUE_VERSION_WITH_TOPIC_ID
     return offset_key(group_id, topic, partition), encode_part(value, version)
 
 
@@ -141,4 +148,5 @@ def read_offset_value(value: bytes, log_offset: int) -> OffsetAndMetadata:
         commit_timestamp_ms=stored.commit_timestamp,
         expire_timestamp_ms=stored.expire_timestamp,
         log_offset=log_offset,
+        topic_id=stored.topic_id,
     )

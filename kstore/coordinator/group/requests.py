@@ -6,6 +6,7 @@ from typing import NamedTuple
 from kstore.coordinator.group.topics import PartitionId
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import InvalidRequestError
+from kstore.model import ZERO_UUID
 
 UNKNOWN_MEMBER_ID = ""
 NO_GENERATION = -1
@@ -83,6 +84,7 @@ class OffsetToCommit(NamedTuple):
     offset: int
     leader_epoch: int = -1
     metadata: str | None = None
+    topic_id: bytes = ZERO_UUID
 
 
 class CommitRequest(NamedTuple):

@@ -136,7 +136,8 @@ class GroupShard:
         return sum(len(group.offsets) for group in self.state.groups.values())
 
     def summaries(self) -> Iterator[GroupSummary]:
-        return (group.summary() for group in self.state.groups.values())
+        existing = self.state.metadata.topics()
+        return (group.summary(existing) for group in self.state.groups.values())
 
     # --- loading and unloading ---
 
@@ -155,6 +156,8 @@ class GroupShard:
         context = DecisionContext(self.state, monotonic_ms)
         loading.finish_loading(context, self._replayed_groups)
         self._replayed_groups = {}
+        for group in list(self.state.groups.values()):
+            cleanup.delete_replaced_offsets(group, context)
         return self._decision(context)
 
     def unload(self, error: KafkaError | None = None) -> Decision:
@@ -415,7 +418,7 @@ class GroupShard:
         if isinstance(group, ConsumerGroup):
             offset_checks.check_fetch(group, member_id, member_epoch)
         offsets = None if group is None or group.is_dead else group.offsets
-        return committing.fetch(offsets, topics, require_stable=require_stable)
+        return committing.fetch(offsets, topics, self.state.metadata.topics(), require_stable=require_stable)
 
     def delete_offsets(
         self, ticket: Ticket, group_id: str, partitions: Sequence[tuple[str, int]], monotonic_ms: int

@@ -1,7 +1,9 @@
-"""The topics of the cluster, as far as groups need them to assign partitions."""
+"""The topics of the cluster, as far as groups need them to assign partitions and to check offsets."""
 
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
+
+from kstore.model import ZERO_UUID
 
 PartitionId = tuple[bytes, int]  # topic id and partition
 
@@ -22,6 +24,14 @@ class Topics:
 
     def existing(self, names: Iterable[str]) -> list[Topic]:
         return [topic for name in names if (topic := self.by_name.get(name)) is not None]
+
+    def has(self, name: str, topic_id: bytes) -> bool:
+        """True if the topic of this name has this id."""
+        return self.names.get(topic_id) == name
+
+    def is_gone(self, topic_id: bytes) -> bool:
+        """True if the topic of an offset does not exist. That is never known of an offset without a topic id."""
+        return topic_id not in self.names and topic_id != ZERO_UUID
 
 
 NO_TOPICS = Topics({})

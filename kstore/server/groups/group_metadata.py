@@ -1,4 +1,4 @@
-"""The topics and times that groups of the consumer protocol read from the broker's metadata."""
+"""The topics and times that groups read from the broker's metadata."""
 
 from collections.abc import Mapping
 from functools import lru_cache

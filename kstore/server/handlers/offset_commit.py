@@ -44,6 +44,7 @@ def handle(context: Context, request: Request) -> object:
                     partition.committed_offset,
                     partition.committed_leader_epoch,
                     partition.committed_metadata,
+                    known.id,
                 )
                 for partition in topic.partitions
                 if partition.partition_index in known.partitions

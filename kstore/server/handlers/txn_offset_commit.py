@@ -48,6 +48,7 @@ def handle(context: Context, request: Request) -> object:
             partition.committed_offset,
             partition.committed_leader_epoch,
             partition.committed_metadata,
+            topics[topic.name].id,
         )
         for topic in asked.topics
         if topic.name in topics and topic.name not in denials

@@ -151,7 +151,8 @@ class ControllerRequestHandler:
             removed = {(TOPIC_RESOURCE, name) for name in deleted}
             configs = {key: found for key, found in image.configs.items() if key not in removed}
             broker.image = image._replace(configs=configs)
-            self.on_topics_deleted(deleted)
+        if gone := deleted + _replaced_topics(before, image, request):
+            self.on_topics_deleted(gone)
 
     def _stop_removed_replicas(self, request: UpdateMetadataRequest) -> None:
         """Stops replicas that this broker no longer has. If its session had expired when a replica was removed, it got
@@ -173,6 +174,13 @@ class ControllerRequestHandler:
                 else:
                     continue
                 context.deliver(replicas.stop(key))
+
+
+def _replaced_topics(before: ClusterImage, after: ClusterImage, request: UpdateMetadataRequest) -> list[str]:
+    """The topics that were deleted and created again while this broker got no requests."""
+    names = (topic.topic_name for topic in request.topic_states)
+    known = [name for name in names if name in before.topics and name in after.topics]
+    return [name for name in known if before.topics[name].id not in (ZERO_UUID, after.topics[name].id)]
 
 
 def _deposed_leaders(before: ClusterImage, after: ClusterImage, request: UpdateMetadataRequest) -> set[int]:
