@@ -1,1 +1,3 @@
-"""Coordinator of transactions, in dependency order: config, requests, metadata, records, transaction, shard."""
+"""Coordinator of transactions, in dependency order: config, requests, metadata, records, lost_markers, transaction,
+shard.
+"""

@@ -134,6 +134,10 @@ class TransactionShard:
     def replay_marker(self, producer_id: int, *, commit: bool) -> None:
         """Does nothing, because the records of `__transaction_state` are not transactional."""
 
+    def replayed(self) -> list[tuple[str, TransactionMetadata]]:
+        """All transactional ids with their state, before the end of the loading."""
+        return [(name, transaction.metadata) for name, transaction in self._transactions.items()]
+
     def finish_loading(self, monotonic_ms: int) -> Decision:
         """Ends the loading, and starts the timeouts of open transactions.
 

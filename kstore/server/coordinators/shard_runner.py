@@ -117,6 +117,7 @@ class ShardRunner(Generic[ShardType]):
                 max_bytes=self._settings().load_buffer_bytes,
                 is_given_up=lambda: self.is_gone,
             )
+            await self.on_replayed()
         except Exception as error:
             # Do not serve a partly loaded shard: a consumer whose offset is missing would start from the beginning or
             # the end.
@@ -131,6 +132,9 @@ class ShardRunner(Generic[ShardType]):
         self.load_ms = self._monotonic_ms() - began_ms
         self.finish_loading()
         log.info("loaded %s: %d records, %s in %d ms", self.topic_partition, records, self.shard.contents, self.load_ms)
+
+    async def on_replayed(self) -> None:
+        """Runs between the replay and the first request. An error fails the load."""
 
     def finish_loading(self) -> None:
         """The shard begins to act on the loaded state, and to accept requests."""

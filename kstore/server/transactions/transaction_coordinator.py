@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
     from kstore.server.groups.group_coordinator import GroupCoordinator
     from kstore.server.transactions.addition import Addition
+    from kstore.server.transactions.marker_repair import MarkerRepair
     from kstore.server.transactions.marker_writer import MarkerWriter
     from kstore.server.transactions.other_brokers import OtherBrokers
     from kstore.server.transactions.stored_producers import StoredProducers
@@ -47,17 +48,23 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
         self._groups = groups
         self._markers: MarkerWriter | None = None
         self._stored: StoredProducers | None = None
+        self._repair: MarkerRepair | None = None
 
     def _new_transaction_runner(self, topic_partition: TopicPartition, leader_epoch: int) -> "TransactionRunner":
         # Most brokers have no transactions. The modules are imported with the first one.
+        from kstore.server.transactions.marker_repair import MarkerRepair
         from kstore.server.transactions.marker_writer import MarkerWriter
         from kstore.server.transactions.stored_producers import StoredProducers
         from kstore.server.transactions.transaction_runner import TransactionRunner
 
         if self._markers is None:
             self._markers = MarkerWriter(self._context, self._groups, self.other_brokers)
-            self._stored = StoredProducers(self._context.replicas) if self.other_brokers is None else None
-        return TransactionRunner(self._context, self._markers, self._stored, topic_partition, leader_epoch)
+            if self.other_brokers is None:
+                self._stored = StoredProducers(self._context.replicas)
+                self._repair = MarkerRepair(self._context, self._groups)
+        return TransactionRunner(
+            self._context, self._markers, self._stored, topic_partition, leader_epoch, self._repair
+        )
 
     def listed(self) -> "Iterator[tuple[str, TransactionMetadata]]":
         """All transactional ids. Raises KafkaError if a partition is being loaded."""

@@ -12,6 +12,7 @@ from kstore.replica.partition import Partition
 from kstore.server.coordinators.coordinator_append import ALL_REPLICAS, TIMEOUT_MS
 from kstore.server.coordinators.shard_runner import LogSettings, ShardRunner
 from kstore.server.requests.purgatory import DelayedRequest
+from kstore.server.transactions.marker_repair import MarkerRepair
 from kstore.server.transactions.marker_writer import MarkerWriter
 from kstore.server.transactions.stored_producers import StoredProducers
 
@@ -45,6 +46,7 @@ class TransactionRunner(ShardRunner[TransactionShard]):
         stored: StoredProducers | None,
         topic_partition: TopicPartition,
         leader_epoch: int,
+        repair: MarkerRepair | None = None,
     ) -> None:
         shard = TransactionShard(
             topic_partition.partition,
@@ -54,6 +56,11 @@ class TransactionRunner(ShardRunner[TransactionShard]):
         )
         super().__init__(context, topic_partition, shard, self._log_settings, leader_epoch=leader_epoch)
         self._markers = markers
+        self._repair = repair
+
+    async def on_replayed(self) -> None:
+        if self._repair is not None and not self.is_gone:
+            await self._repair.run(self)
 
     def _log_settings(self) -> LogSettings:
         return LogSettings(

@@ -1,10 +1,11 @@
-"""A power cut may take the last records of the coordinator, and leave those of the partitions."""
+"""A power cut may take the last records of the coordinator, and leave those of the partitions, or the reverse."""
 
 import shutil
 import time
 
 import pytest
 
+from kstore.clock import ManualClock
 from tests.fix_broker import batch
 from tests.judge.java import wait_until
 from tests.server.handlers.test_update_features import TRANSACTION_VERSION, update
@@ -49,3 +50,42 @@ def test_transaction_that_the_coordinator_has_lost_is_aborted(start_broker, tmp_
     initialized(client)
     assert client.produce("orders", batch(b"later", timestamp=int(time.time() * 1000))).error_code == NONE
     wait_until(lambda: committed_values(client) == [b"later"], timeout=20, what="readers pass the lost transaction")
+
+
+def commit(producer):
+    assert producer.end(commit=True) == NONE
+    # The repeated request succeeds when the transaction is complete.
+    wait_until(lambda: producer.end(commit=True) == NONE, timeout=20, what="the markers are written")
+
+
+@pytest.mark.parametrize(
+    ("lost", "expected"), [("orders-0", [b"first", b"second", b"later"]), (STATE, [b"first", b"later"])]
+)
+def test_open_records_are_committed_only_if_their_marker_is_missing(start_broker, tmp_path, lost, expected):
+    """Both cases have a complete commit in the coordinator's log, and open records with the same producer epoch."""
+    clock = ManualClock(int(time.time() * 1000))
+    broker = start_broker(overrides=OVERRIDES, clock=clock)
+    client = broker.connect()
+    client.create_topic("orders", 1)
+    producer = TransactionalProducer(client)
+    directory, kept = tmp_path / "data" / lost, tmp_path / "kept"
+    producer.add(0)
+    assert producer.produce(0, b"first") == NONE
+    commit(producer)
+    clock.advance(10)
+    if lost == STATE:
+        shutil.copytree(directory, kept)
+    producer.add(0)
+    assert producer.produce(0, b"second") == NONE
+    if lost != STATE:
+        shutil.copytree(directory, kept)
+        commit(producer)
+    broker.stop()
+    shutil.rmtree(directory)
+    shutil.copytree(kept, directory)
+
+    client = start_broker(overrides=OVERRIDES, clock=clock).connect()
+    initialized(client)
+    assert client.produce("orders", batch(b"later", timestamp=clock.now_ms())).error_code == NONE
+    wait_until(lambda: committed_values(client)[-1:] == [b"later"], timeout=20, what="the transaction has ended")
+    assert committed_values(client) == expected
