@@ -167,7 +167,7 @@ class ReplicaSelector:
     def redirect(self, wanted: FetchPartition) -> FetchResult | None:
         """The result that names another replica, None if the partition is read here."""
         partition = self._context.replicas.partitions.get((wanted.topic or "", wanted.partition))
-        if partition is None or partition.leader is None:
+        if partition is None or partition.leader is None or wanted.topic_id not in (None, partition.log.topic_id):
             return None
         replica = self._select(partition.leader, self._rack, wanted.fetch_offset, self._racks)
         if replica is None:

@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING
 
 from kstore.error_names import error_name
 from kstore.errors import BrokerUnreachableError, InvalidRequestError, NotControllerError, StaleBrokerEpochError
-from kstore.model import TopicPartition
+from kstore.model import ZERO_UUID, TopicPartition
 from kstore.protocol.messages.alter_partition import AlterPartitionRequest, AlterPartitionResponse
 from kstore.replica.effects import IsrProposed
+from kstore.replica.partition import Partition
 from kstore.server.replication.member import Member
 
 if TYPE_CHECKING:
@@ -65,9 +66,16 @@ class AlterPartitionManager:
         finally:
             self._sending = False
 
+    def _partition_of(self, proposal: IsrProposed) -> Partition | None:
+        """None if the topic was deleted. A new topic of its name goes through the same epochs."""
+        partition = self._context.replicas.partitions.get(proposal.topic_partition)
+        if partition is None or (partition.log.topic_id or ZERO_UUID) != proposal.topic_id:
+            return None
+        return partition
+
     def _is_current(self, proposal: IsrProposed) -> bool:
         """True if the leader still waits for the response."""
-        partition = self._context.replicas.partitions.get(proposal.topic_partition)
+        partition = self._partition_of(proposal)
         leader = None if partition is None else partition.leader
         if leader is None or leader.isr_state.proposed is None:
             return False
@@ -102,7 +110,7 @@ class AlterPartitionManager:
         return True
 
     def _on_result(self, proposal: IsrProposed, result: AlterPartitionResponse.PartitionData | None) -> None:
-        partition = self._context.replicas.partitions.get(proposal.topic_partition)
+        partition = self._partition_of(proposal)
         if partition is None:
             return
         replicas = self._context.replicas

@@ -28,6 +28,7 @@ class Leading:
         self.leader: Any = SimpleNamespace(
             epoch=4, partition_epoch=7, isr={1}, isr_state=PendingExpand(frozenset({1}), 2)
         )
+        self.log = SimpleNamespace(topic_id=ID)
         self.agreed: list[frozenset[int]] = []
 
     def on_isr_confirmed(self, isr: frozenset[int], **_epochs: int) -> tuple:
@@ -136,3 +137,18 @@ def test_isr_proposal_of_an_old_epoch_is_not_retried(monkeypatch: pytest.MonkeyP
     scene = Scene([new_epoch], monkeypatch)
     scene.run()
     assert len(scene.asked) == 1
+
+
+@pytest.mark.parametrize(
+    "response", [AGREED, part(STALE_BROKER_EPOCH), AlterPartitionResponse(error_code=NOT_CONTROLLER)]
+)
+def test_late_response_does_not_count_for_a_new_topic_of_the_same_name(
+    response: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def created_again() -> Any:
+        scene.partition.log.topic_id = bytes(15) + b"\x02"
+        return response
+
+    scene = Scene([created_again], monkeypatch)
+    scene.run()
+    assert (scene.partition.agreed, len(scene.asked), scene.replicas.failed_isr_updates) == ([], 1, 0)
