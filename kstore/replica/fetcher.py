@@ -95,6 +95,8 @@ class Fetcher(FetcherCore):
         # Size of all records received.
         self.bytes_in = 0
         self.last_response_ms = NEVER_MS
+        # Requests before this time wait only briefly. `has_long_wait` tells whether the last one may wait longer.
+        self.short_waits_until_ms = NEVER_MS
         # Partitions on a full disk whose log start the request in flight reports.
         self._start_reports: dict[TopicPartition, PartitionFetchState] = {}
         self._unflushed: dict[TopicPartition, Partition] = {}

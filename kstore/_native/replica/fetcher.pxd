@@ -37,6 +37,8 @@ cdef class FetcherCore:
     cdef public dict fetch_states
     cdef public int64_t bytes_in
     cdef public int64_t last_response_ms
+    cdef public int64_t short_waits_until_ms
+    cdef readonly bint has_long_wait
     cdef public object _partitions
     cdef public FetchSession _session
     cdef public dict _changed
@@ -51,7 +53,7 @@ cdef class FetcherCore:
     cdef dict topic_names
     cdef int64_t log_starts_checked_ms
 
-    cdef FollowerFetchRequest new_request(self, int64_t broker_epoch)
+    cdef FollowerFetchRequest new_request(self, int64_t broker_epoch, int64_t monotonic_ms)
     cdef bint may_fetch(self, PartitionCore partition, PartitionFetchState state, int64_t monotonic_ms) except -1
     cdef RequestedPartition wanted(self, PartitionCore partition, PartitionFetchState state)
     cdef int check_log_starts(self, int64_t monotonic_ms) except -1

@@ -24,7 +24,8 @@ from kstore.model import ZERO_UUID
 cpdef enum:
     # How often the log starts are checked: retention moves them, and the leader has to know (rule offset-order).
     LOG_START_CHECK_MS = 1000
-    # The longest wait of a request while a partition waits for the disk, because only the next request can fetch that.
+    # The longest wait of a request while a partition waits for the disk or partitions are being added, because only the
+    # next request can fetch them.
     DISK_WAIT_MS = 20
 
 cdef enum:
@@ -120,9 +121,10 @@ cdef class FetcherCore:
         cdef PartitionFetchState state
         cdef PartitionCore partition
         cdef FetchSession session = self._session
-        cdef FollowerFetchRequest request = self.new_request(broker_epoch)
+        cdef FollowerFetchRequest request = self.new_request(broker_epoch, monotonic_ms)
         if session.epoch == FULL:
             session.partitions = {}
+            self.topic_names = {}
             self._requested = {}
             self._changed = dict.fromkeys(self.fetch_states)
         elif monotonic_ms - self.log_starts_checked_ms >= LOG_START_CHECK_MS:
@@ -149,7 +151,7 @@ cdef class FetcherCore:
             return None
         return request
 
-    cdef FollowerFetchRequest new_request(self, int64_t broker_epoch):
+    cdef FollowerFetchRequest new_request(self, int64_t broker_epoch, int64_t monotonic_ms):
         cdef FollowerFetchRequest request = FollowerFetchRequest.__new__(FollowerFetchRequest)
         request.replica_id = self.broker_id
         request.replica_epoch = broker_epoch
@@ -159,8 +161,9 @@ cdef class FetcherCore:
         request.max_bytes = self.limits.response_max_bytes
         request.partition_max_bytes = self.limits.max_bytes
         request.max_wait_ms = self.limits.wait_max_ms
-        if self._on_disk and request.max_wait_ms > DISK_WAIT_MS:
+        if (self._on_disk or monotonic_ms < self.short_waits_until_ms) and request.max_wait_ms > DISK_WAIT_MS:
             request.max_wait_ms = DISK_WAIT_MS
+        self.has_long_wait = request.max_wait_ms > DISK_WAIT_MS
         return request
 
     cdef bint may_fetch(self, PartitionCore partition, PartitionFetchState state, int64_t monotonic_ms) except -1:
@@ -221,6 +224,8 @@ cdef class FetcherCore:
             state, requested = self.fetch_states.get(key), self._session.partitions.get(key)
             if state is None or requested is None or self._requested.get(key) is not state:
                 continue
+            if requested.topic_id != data.topic_id:
+                continue  # The response is for an earlier topic of this name.
             if state.offset != requested.offset or partition.leader_epoch != state.leader_epoch:
                 continue
             effects += self.apply(partition, state, data, now_ms, monotonic_ms)

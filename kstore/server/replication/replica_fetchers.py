@@ -26,6 +26,10 @@ log = logging.getLogger(__name__)
 
 # How long the other partitions of a fetcher wait for a flush.
 FLUSH_WAIT_MS = 50
+# How long a new partition waits for the response to a request that does not fetch it.
+CANCEL_AFTER_MS = 10
+# For this time after a new partition, more are expected.
+ADDING_MS = 1000
 
 
 class FetcherKey(NamedTuple):
@@ -147,6 +151,7 @@ class FetchTask:
         self._stopped = False
         self._is_fetching = False
         self._was_cancelled = False
+        self._cancellation: asyncio.TimerHandle | None = None
         # The last error in the log, so that a repeated one is logged once.
         self._logged_error = ""
         self._task = context.start_task(self._run())
@@ -154,11 +159,20 @@ class FetchTask:
     def wake(self) -> None:
         """Wakes the task after a partition was added.
 
-        The request in flight does not fetch it, and may wait for `replica.fetch.wait.max.ms`. It is cancelled, because
-        producers with acks=all would wait too.
+        The request in flight does not fetch it, and may wait for `replica.fetch.wait.max.ms`. Producers with acks=all
+        would wait too, so it is cancelled unless its response comes soon. That costs the other partitions their
+        connection and session. So the next requests wait only briefly, and further partitions need no cancellation.
         """
         self._has_work.set()
-        if self._is_fetching and self.fetcher.has_added_partitions:
+        if not self._is_fetching:
+            return
+        self.fetcher.short_waits_until_ms = self._context.clock.monotonic_ms() + ADDING_MS
+        if self.fetcher.has_long_wait and self._cancellation is None:
+            self._cancellation = self._context.loop.call_later(CANCEL_AFTER_MS / 1000, self._cancel_long_wait)
+
+    def _cancel_long_wait(self) -> None:
+        self._cancellation = None
+        if self._is_fetching and self.fetcher.has_long_wait and self.fetcher.has_added_partitions:
             self._was_cancelled = True
             self._close()
 

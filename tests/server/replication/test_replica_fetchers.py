@@ -15,7 +15,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.replica.throttle import ReplicationQuotas
-from kstore.server.replication.replica_fetchers import FetcherKey, FetchTask, ReplicaFetchers, fetcher_number
+from kstore.server.replication.replica_fetchers import ADDING_MS, FetcherKey, FetchTask, ReplicaFetchers, fetcher_number
 
 
 class Replica:
@@ -163,3 +163,25 @@ def test_setting_the_wall_clock_does_not_change_the_follower_throttle(fetching: 
     assert not fetching.turn()
     fetching.clock.advance(seconds=12)
     assert fetching.turn()
+
+
+def test_many_new_partitions_cancel_one_request(fetching: Fetching) -> None:
+    timers, closed = [], []
+    fetcher, clock = fetching.fetcher, fetching.clock
+    (partition,) = fetching._context.replicas.partitions.values()
+    fetching._context.loop = SimpleNamespace(call_later=lambda _, call: timers.append(call) or call)
+    fetching._close = lambda: closed.append(True)
+    fetcher.limits = fetcher.limits._replace(wait_max_ms=500)
+    fetching._is_fetching = True
+    for _ in range(50):
+        fetching._next_request(clock.monotonic_ms())
+        for _ in range(3):
+            fetcher.add(partition)
+            fetching.wake()
+        while timers:
+            timers.pop()()
+        clock.advance(100)
+    assert (len(closed), fetcher.has_long_wait) == (1, False)
+    clock.advance(ADDING_MS)
+    fetching._next_request(clock.monotonic_ms())
+    assert fetcher.has_long_wait
