@@ -320,9 +320,11 @@ cdef class LogCore:
                 self.prepare_append(epoch, start_offset, wait)
         if self._unsynced:
             self.prepare_append(-1, info.first_offset, wait)
-        cdef SegmentCore segment = self.segment_for(
-            info.size_in_bytes, info.first_offset, info.last_offset, info.max_timestamp, now_ms
-        )
+        # The leader has accepted these batches, maybe before segment.bytes was lowered. If they exceed it, they fill a
+        # segment of their own.
+        cdef SegmentCore segment = self._active
+        if not segment.fits(info.size_in_bytes, info.last_offset, info.max_timestamp, now_ms):
+            segment = self.roll_for(0, info.first_offset, now_ms)
         cdef int64_t start = self.write(segment, records, position, batches.data, info)
         for batch in batches.with_producer:
             self.add_to_producer(batch, segment, start + batch.position - position, now_ms)

@@ -503,3 +503,12 @@ def test_sealed_segments_time_index_ends_with_its_largest_timestamp(make_log: Ma
         append(log, batch(timestamp=timestamp))
     log.roll(now_ms=NOW)
     assert log.segments.first.time_index.last_entry == (NOW + 9, 1)
+
+
+def test_follower_takes_more_than_a_segment_at_once(make_log: MakeLog) -> None:
+    """segment.bytes may have been lowered since the leader wrote the batches."""
+    log = make_log(segment_bytes=len(batch()) - 1)
+    for first in (0, 3):
+        records = b"".join(batch(base_offset=first + number) for number in range(3))
+        log.append_as_follower(records, leader_epoch=0, now_ms=NOW)
+    assert (log.log_end_offset, [segment.base_offset for segment in log.segments]) == (6, [0, 3])
