@@ -25,7 +25,7 @@ from kstore._native.network.connection cimport Request
 from kstore._native.replica.leader cimport LeaderCore, ReplicaState
 from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.requests.fetch_session cimport FetchContext, FetchPartition
-from kstore._native.requests.quotas cimport ByteCounter, Limit
+from kstore._native.requests.quotas cimport ByteCounter
 from kstore._native.requests.traffic cimport TopicTraffic
 
 from kstore._native.batches.batch import ZSTD
@@ -390,15 +390,16 @@ cdef class ConsumerFetch(Fetch):
     """Reads up to the high watermark or the last stable offset, from any replica (KIP-98, KIP-392)."""
 
     cdef int begin(self) except -1:
-        cdef Limit limit
+        cdef ByteCounter counter
         self.upper_bound = TXN_COMMITTED if self.payload.isolation_level == READ_COMMITTED else HIGH_WATERMARK
         if self.payload.rack_id:
             self.selector = self.handler.selector_for(self.request, self.payload)
         if self.handler.quotas.is_enabled:
-            limit = self.handler.quotas.find_limit(self.request.connection.principal, self.request.client_id)
-            if limit is not None:
+            counter = self.handler.quotas.find_counter(self.request.connection.principal, self.request.client_id)
+            if counter is not None:
                 self.has_quota = True
-                self.max_bytes = min(self.max_bytes, self.handler.quotas.burst_bytes(limit))
+                self.max_bytes = min(self.max_bytes, self.handler.quotas.burst_bytes(counter.limit))
+                self.max_bytes = min(self.max_bytes, counter.fetch_bytes(self.request))
         return 0
 
     cdef FetchData read_log(
@@ -428,7 +429,8 @@ cdef class ConsumerFetch(Fetch):
         """
         cdef list parts
         # A single batch may be larger than a burst. In Kafka the consumer then never gets it.
-        cdef int32_t delay_ms = counter.delay_ms(min(self.size, self.handler.quotas.burst_bytes(counter.limit)))
+        cdef int64_t planned_bytes = min(self.size, self.handler.quotas.burst_bytes(counter.limit))
+        cdef int32_t delay_ms = counter.fetch_delay_ms(self.request, planned_bytes)
         if delay_ms == 0 or (self.size == 0 and self.handler.is_log_end_query(self.request, self.results)):
             parts = Fetch.respond(self)
             counter.add(ks_frame_claim(<const uint8_t *>PyBytes_AS_STRING(parts[0])))

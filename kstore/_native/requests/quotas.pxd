@@ -29,6 +29,8 @@ cdef class ByteCounter:
     cdef Py_ssize_t capacity
     cdef int64_t size
     cdef int64_t used_ms
+    # id() of a connection whose last fetch was refused -> the end of its pause. None before the first refusal.
+    cdef dict refused
 
     cdef void drop_old_samples(self, int64_t monotonic_ms) noexcept
     cdef int advance(self, int64_t monotonic_ms) except -1
@@ -36,6 +38,8 @@ cdef class ByteCounter:
     cdef double span_ms(self, int64_t monotonic_ms) noexcept
     cpdef void add(self, int64_t size) noexcept
     cpdef int32_t delay_ms(self, int64_t planned_bytes) noexcept
+    cdef int64_t fetch_bytes(self, Request request) except -1
+    cdef int32_t fetch_delay_ms(self, Request request, int64_t planned_bytes) except -1
     cdef int throttle(self, Request request, int32_t delay_ms) except -1
 
 

@@ -4,6 +4,9 @@ A counter has one sample for each window in which there was a request. Its rate 
 their span, and the span is padded to all windows but one. So a client that was idle may use the quota of these windows
 at once. The delay is the time after which the rate would equal the quota (KIP-13, KIP-55; ClientQuotaManager.scala,
 Rate.java, SampledStat.java).
+
+A fetch is refused if its records would exceed the quota. Other consumers of the same counter may never leave room for a
+large one. So a fetch is cut to the room that is left, and after a refusal it needs room only for its first byte.
 """
 
 cimport cython
@@ -68,6 +71,10 @@ cdef class ByteCounter:
             self.samples, self.capacity = <Sample *>grown, 2 * self.capacity + 1
         self.samples[self.count] = Sample(self.used_ms, self.used_ms, 0)
         self.count += 1
+        if self.refused:
+            # A connection that has not come back within all windows may be closed.
+            oldest_ms = self.used_ms - self.windows * <double>self.window_ms
+            self.refused = {key: end_ms for key, end_ms in self.refused.items() if end_ms > oldest_ms}
         return 0
 
     cdef double span_ms(self, int64_t monotonic_ms) noexcept:
@@ -84,6 +91,26 @@ cdef class ByteCounter:
         """The pause that the counted bytes and `planned_bytes` need together; 0 if they are within the quota."""
         cdef double needed_ms = 1000.0 * (self.size + planned_bytes) / self.limit.bytes_per_second
         return <int32_t>llround(min(max(needed_ms - self.span_ms(self.used_ms), 0.0), <double>INT32_MAX))
+
+    cdef int64_t fetch_bytes(self, Request request) except -1:
+        """The size limit of a fetch. Before a refusal it is at least the quota of one window, because a consumer should
+        pause and not ask for tiny pieces."""
+        cdef double per_ms = self.limit.bytes_per_second / 1000.0
+        cdef double room = per_ms * self.span_ms(self.used_ms) - self.size
+        if not self.refused or id(request.connection) not in self.refused:
+            room = max(room, per_ms * self.window_ms)
+        return <int64_t>min(max(room, 1.0), <double>INT32_MAX)
+
+    cdef int32_t fetch_delay_ms(self, Request request, int64_t planned_bytes) except -1:
+        """0 if the records of a fetch may be sent, else the pause of its connection."""
+        cdef int32_t delay_ms = self.delay_ms(planned_bytes)
+        if self.refused and self.refused.pop(id(request.connection), None) is not None and self.delay_ms(0) == 0:
+            return 0
+        if delay_ms:
+            if self.refused is None:
+                self.refused = {}
+            self.refused[id(request.connection)] = self.used_ms + delay_ms
+        return delay_ms
 
     cdef int throttle(self, Request request, int32_t delay_ms) except -1:
         """Reads nothing from the connection for this time, because a client may ignore `throttle_time_ms` (KIP-219)."""

@@ -150,6 +150,31 @@ def test_batch_above_ten_seconds_of_the_quota_is_sent_and_paid_for_later(admin: 
     assert app.ask(fetch_request({("t", 0): 1}), 12).throttle_time_ms == pytest.approx(50_000, abs=200)
 
 
+def use_quota(broker: Broker, size: int) -> None:
+    """Counts bytes that another consumer with the client id "app" has got."""
+    broker.call(lambda app: app.context.quotas.fetch.find_counter("User:ANONYMOUS", "app").add(size))
+
+
+def test_consumer_with_a_backlog_gets_the_rest_of_a_shared_quota(broker: Broker, admin: Client, app: Client) -> None:
+    for _ in range(20):
+        admin.produce("t", batch(bytes(930)))
+    use_quota(broker, 2500)
+    response = app.ask(fetch_request({("t", 0): 0}), 12)
+    assert (response.throttle_time_ms, offsets_in(response)) == (0, {0: list(range(7))})
+
+
+def test_batch_that_never_fits_into_a_shared_quota_is_sent_after_one_pause(
+    broker: Broker, admin: Client, app: Client
+) -> None:
+    admin.produce("t", batch(bytes(5000)))
+    use_quota(broker, 5000)
+    request = fetch_request({("t", 0): 0})
+    assert app.ask(request, 12).throttle_time_ms > 0
+    assert offsets_in(app.ask(request, 12)) == {0: [0]}
+    for _ in range(2):  # The quota is exceeded now, and a pause gives no right to more.
+        assert app.ask(fetch_request({("t", 0): 1}), 12).throttle_time_ms > 0
+
+
 def test_metrics_have_rate_quota_and_pauses(broker: Broker, admin: Client, app: Client, clock: ManualClock) -> None:
     def samples() -> dict[str, float]:
         found = broker.call(lambda app: by_name(collect(app.context, app.listeners)))
