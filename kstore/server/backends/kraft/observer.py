@@ -1,6 +1,10 @@
 """Fetches the metadata log from the leader of the controllers, and finds that leader (KIP-595, KIP-630).
 
 Every voter names the leader that it knows. If the leader does not respond, the next address is asked.
+
+A leader may have two addresses: the one that the controllers name, and the one in `controller.quorum.voters`. Both are
+tried, in a dynamic quorum the named one first. Any other address may lead to several controllers, so it is used only if
+the leader's own addresses have failed.
 """
 
 import logging
@@ -48,6 +52,10 @@ class Observer:
         self._on_update = on_update
         self.follower = MetadataFollower()
         self._epoch = 0
+        # Addresses of the named leader that are asked next.
+        self._untried: list[ControllerAddress] = []
+        # True from an attempt at the leader's own addresses until a fetch succeeds.
+        self._has_tried_leader = False
         # The error of the last response as a whole, such as INCONSISTENT_CLUSTER_ID.
         self.error_code = 0
 
@@ -55,20 +63,27 @@ class Observer:
         """Never returns. Raises the errors of MetadataFollower."""
         address = self._quorum.next_candidate()
         while True:
-            named, epoch = None, self._epoch
+            named: list[ControllerAddress] = []
+            epoch = self._epoch
             try:
                 named = await self._follow(address)
             except BrokerUnreachableError as error:
                 rarely.log(address, logging.WARNING, "metadata not fetched: %s", error)
-            if named is None or epoch == self._epoch:
+            if named and epoch != self._epoch:
+                self._untried = named
+            else:
+                self._untried = self._untried or [each for each in named if each != address]
+                self._quorum.disconnect(PURPOSE)
                 await sleep(RETRY_S)
-            address = named or self._quorum.next_candidate()
+            self._has_tried_leader |= bool(self._untried)
+            address = self._untried.pop(0) if self._untried else self._quorum.next_candidate()
 
-    async def _follow(self, address: ControllerAddress) -> ControllerAddress | None:
-        """Fetches from one controller while it is the leader. Returns the leader that it names then."""
+    async def _follow(self, address: ControllerAddress) -> list[ControllerAddress]:
+        """Fetches from one controller while it is the leader. Returns the addresses of the leader that it names."""
         await self._quorum.read_versions(address, PURPOSE)
         offered = [each.max_version for each in self._quorum.versions.api_keys if each.api_key == FETCH]
         version = min([HIGHEST_FETCH_VERSION, *offered])
+        is_first = True
         while True:
             response = await self._quorum.ask_at(
                 address, PURPOSE, self._request(), version, MAX_WAIT_MS + QUICK_TIMEOUT_MS
@@ -81,6 +96,12 @@ class Observer:
                 return self._named_leader(response, result.current_leader)
             if result.error_code:
                 raise BrokerUnreachableError(f"{address} refuses the fetch with {error_name(result.error_code)}")
+            if is_first:
+                own = self._addresses_of(result.current_leader.leader_id, response)
+                if own and address != own[0] and not self._has_tried_leader:
+                    return own
+                is_first = self._has_tried_leader = False
+                self._untried = []
             self._quorum.on_leader(result.current_leader.leader_id, address)
             await self._take(address, result)
 
@@ -102,13 +123,19 @@ class Observer:
 
     def _named_leader(
         self, response: FetchResponse, leader: "FetchResponse.LeaderIdAndEpoch"
-    ) -> ControllerAddress | None:
+    ) -> list[ControllerAddress]:
         """The epoch may go back, because a voter that is cut off can raise its own without ever being elected."""
         if leader.leader_id < 0 or leader.leader_epoch < self.follower.replay.epoch:
-            return None
+            return []
         self._epoch = leader.leader_epoch
-        named = {each.node_id: ControllerAddress(each.host, each.port) for each in response.node_endpoints}
-        return self._voters.get(leader.leader_id) or named.get(leader.leader_id)
+        return self._addresses_of(leader.leader_id, response)
+
+    def _addresses_of(self, leader_id: int, response: FetchResponse) -> list[ControllerAddress]:
+        named = [
+            ControllerAddress(each.host, each.port) for each in response.node_endpoints if each.node_id == leader_id
+        ]
+        configured = [self._voters[leader_id]] if leader_id in self._voters else []
+        return list(dict.fromkeys(named + configured if self._quorum.is_dynamic else configured + named))
 
     async def _take(self, address: ControllerAddress, result: "FetchResponse.PartitionData") -> None:
         if result.snapshot_id.end_offset >= 0:

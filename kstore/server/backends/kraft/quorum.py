@@ -8,8 +8,8 @@ import logging
 from itertools import cycle
 
 from kstore.client.broker_client import BrokerClient, FindSecurity
-from kstore.cluster.image import BrokerEndpoint
-from kstore.errors import BrokerUnreachableError
+from kstore.cluster.image import KRAFT_VERSION, BrokerEndpoint
+from kstore.errors import BrokerUnreachableError, NotControllerError
 from kstore.model import NO_LEADER
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kstore.protocol.schema import RequestMessage, ResponseType
@@ -82,7 +82,20 @@ class Quorum:
             except TimeoutError:
                 raise BrokerUnreachableError("no controller is known to be active") from None
         assert self.leader is not None
-        return await self.ask_at(self.leader, purpose, request, version, timeout_ms)
+        response = await self.ask_at(self.leader, purpose, request, version, timeout_ms)
+        if getattr(response, "error_code", None) == NotControllerError.code:
+            self.disconnect(purpose)
+        return response
+
+    def disconnect(self, purpose: str) -> None:
+        """Makes the next request connect again, because one address may lead to several controllers."""
+        if purpose in self._clients:
+            self._clients.pop(purpose)[1].close()
+
+    @property
+    def is_dynamic(self) -> bool:
+        """True if the metadata log has the voters and their addresses (KIP-853)."""
+        return any(each.name == KRAFT_VERSION and each.max_version_level for each in self.versions.finalized_features)
 
     async def read_versions(self, address: ControllerAddress, purpose: str) -> None:
         """Raises BrokerUnreachableError."""
