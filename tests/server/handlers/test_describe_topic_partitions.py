@@ -2,8 +2,10 @@
 
 import pytest
 
+from kstore.cluster.image import PartitionImage, TopicImage
 from kstore.model import ZERO_UUID
 from kstore.protocol.messages.describe_topic_partitions import DescribeTopicPartitionsRequest
+from kstore.server.handlers.describe_topic_partitions import describe as describe_topic
 
 NONE, UNKNOWN_TOPIC, INVALID_TOPIC, INVALID_REQUEST = 0, 3, 17, 42
 Topic = DescribeTopicPartitionsRequest.TopicRequest
@@ -108,3 +110,10 @@ def test_a_cursor_that_points_nowhere_is_refused(client, ids, cursor):
     answer = describe(client, "a", "b", cursor=cursor)
     assert {topic.error_code for topic in answer.topics} == {INVALID_REQUEST}
     assert next_of(answer) is None
+
+
+def test_eligible_leaders_of_the_metadata_are_shown(broker):
+    partition = PartitionImage((1, 2, 3), (1,), 1, 0, 0, eligible_leader_replicas=(2,), last_known_elr=(3,))
+    topic = TopicImage("eligible", ZERO_UUID, {0: partition})
+    (part,) = broker.call(lambda app: describe_topic(app.context, topic, range(1))).partitions
+    assert (part.eligible_leader_replicas, part.last_known_elr) == ([2], [3])
