@@ -59,6 +59,16 @@ TOPIC_KEYS: dict[str, ConfigKey] = {
     for name, kind, default, valid, *effect in _ROWS
 }
 
+# The keys that say how long records are kept, with the value that deletes none. It replaces a stored value that cannot
+# be used.
+KEEP_EVERYTHING = {
+    "cleanup.policy": "",
+    "delete.retention.ms": str(2**62),
+    "min.compaction.lag.ms": str(2**62),
+    "retention.bytes": "-1",
+    "retention.ms": "-1",
+}
+
 HOUR_MS = 3_600_000
 MINUTE_MS = 60_000
 

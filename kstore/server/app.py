@@ -187,23 +187,19 @@ class App:
         if rules is not None and rules.is_open(ResourceType.CLUSTER, CLUSTER_NAME):
             log.warning("the cluster has no ACL: with allow.everyone.if.no.acl.found, every client may administer it")
 
-    def _effective(self, image: ClusterImage) -> ServerConfig:
-        """The configuration of the file with the dynamic changes."""
+    def _effective(self, image: ClusterImage, running: ServerConfig | None = None) -> ServerConfig:
+        """The configuration of the file with the dynamic changes. It is to replace `running`."""
         if not any(resource_type == BROKER_RESOURCE for resource_type, _ in image.configs):
             return self.config
         # Imported only if there are dynamic configurations, which most brokers do not have.
         from kstore.server.config.dynamic_config import effective_config
 
-        return effective_config(self.config, image, self.context.node_id)
+        return effective_config(self.config, image, self.context.node_id, running)
 
     def _reconfigure(self, image: ClusterImage) -> None:
         """Applies a changed broker configuration. The topics apply it to existing logs."""
         known_warnings = self.context.config.warnings
-        try:
-            config = self.context.config = self.listeners.config = self._effective(image)
-        except ConfigError as error:
-            log.error("the changed configuration is not applied: %s", error)
-            return
+        config = self.context.config = self.listeners.config = self._effective(image, self.context.config)
         if new_warnings := [each for each in config.warnings if each not in known_warnings]:
             log.warning("%.1000s", "; ".join(new_warnings))
         if self.context.secured_listeners is not None:

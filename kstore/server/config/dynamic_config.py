@@ -10,7 +10,7 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
+from kstore.cluster.image import ClusterImage
 from kstore.config_def import ConfigKey
 from kstore.errors import ConfigError, InvalidConfigError, InvalidRequestError
 from kstore.log.topic_keys import TOPIC_KEYS, validate
@@ -19,10 +19,10 @@ from kstore.server.config.endpoints import parse_endpoints, parse_protocol_map
 from kstore.server.config.properties_file import Property
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.config.stored_passwords import from_stored
+from kstore.server.config.usable_values import KEEPING, Stored, with_usable_values
 
 log = logging.getLogger(__name__)
 
-MIN_ISR = "min.insync.replicas"
 # ConfigResource.Type
 TOPIC = 2
 BROKER = 4
@@ -181,41 +181,49 @@ def _check_threads(name: str, *, before: int, after: int) -> None:
 def usable_dynamic(configs: Mapping[str, str], *, per_broker: bool) -> dict[str, str]:
     """Those of the stored dynamic `configs` that can take effect.
 
-    Kafka stores keys that kstore does not take, and ignores what is not valid (fromPersistentProps).
+    Kafka stores keys that kstore does not take, and ignores what is not valid (fromPersistentProps). kstore keeps all
+    records instead if that is a key about retention, because the value that it has replaced is unknown.
     """
-    return {name: text for name, text in configs.items() if _broker_fault(name, text, per_broker=per_broker) is None}
+    usable = {name: text for name, text in configs.items() if _broker_fault(name, text, per_broker=per_broker) is None}
+    return {name: text for name, text in KEEPING.items() if name in configs} | usable
 
 
 def unusable_values(image: ClusterImage, broker_id: int) -> Iterator[str]:
-    """Describes the stored values of this broker and of the topics that kstore ignores."""
+    """Describes the stored values of this broker that kstore ignores."""
     for (resource_type, resource_name), configs in image.configs.items():
         if resource_type == BROKER and resource_name in ("", str(broker_id)):
             faults = (_broker_fault(name, text, per_broker=bool(resource_name)) for name, text in configs.items())
             yield from filter(None, faults)
-        elif resource_type == TOPIC_RESOURCE and configs.get("remote.storage.enable", "").lower() == "true":
-            yield f"topic {resource_name}: remote.storage.enable: this broker has no remote storage"
 
 
-def effective_config(started_with: ServerConfig, image: ClusterImage, broker_id: int) -> ServerConfig:
+def effective_config(
+    started_with: ServerConfig, image: ClusterImage, broker_id: int, running: ServerConfig | None = None
+) -> ServerConfig:
     """The effective configuration: dynamic changes override the configuration of the start.
 
-    Raises ConfigError if stored keys for TLS or SASL cannot take effect, because the file may be more permissive.
+    Raises ConfigError if stored keys for TLS or SASL cannot take effect, because the file may be more permissive. A
+    broker that has the configuration `running` keeps those keys instead, so that the others take effect.
     """
     cluster = usable_dynamic(image.configs.get((BROKER, ""), {}), per_broker=False)
-    stored = from_stored(image.configs.get((BROKER, str(broker_id)), {}), started_with)
-    _check_stored_listeners(stored, started_with)
-    broker = _with_provided_passwords(usable_dynamic(stored, per_broker=True), started_with)
-    if not cluster and not broker:
-        return started_with
+    own = image.configs.get((BROKER, str(broker_id)), {})
     try:
-        return started_with.with_dynamic(cluster, broker)
+        stored = from_stored(own, started_with)
+        _check_stored_listeners(stored, started_with)
+        broker = _with_provided_passwords(usable_dynamic(stored, per_broker=True), started_with)
+        return with_usable_values(started_with, Stored(cluster, broker))
     except ConfigError as error:
-        # The file has changed, or a KRaft controller has stored values that contradict each other.
-        log.warning("the configuration changed at run time does not fit the one of the file: %s", error)
-    # Security keys stay. So does MIN_ISR, because the controller elects leaders by it.
-    cluster = {name: text for name, text in cluster.items() if name == MIN_ISR}
-    broker = {name: text for name, text in broker.items() if name == MIN_ISR or is_security_key(name)}
-    return started_with.with_dynamic(cluster, broker) if cluster or broker else started_with
+        if running is None:
+            raise
+        log.error("the changed keys for TLS and SASL are not applied: %s", error)
+    broker = usable_dynamic(own, per_broker=True)
+    return with_usable_values(
+        started_with, Stored(_with_security_of(running.cluster, cluster), _with_security_of(running.broker, broker))
+    )
+
+
+def _with_security_of(running: Mapping[str, str], changed: Mapping[str, str]) -> dict[str, str]:
+    others = {name: text for name, text in changed.items() if not is_security_key(name)}
+    return others | {name: text for name, text in running.items() if is_security_key(name)}
 
 
 def _check_stored_listeners(stored: Mapping[str, str], config: ServerConfig) -> None:

@@ -450,6 +450,13 @@ class ServerConfig:
         self.log_dirs = tuple(dict.fromkeys(filter(None, map(str.strip, directories.split(",")))))
         if not self.log_dirs:
             self._fault("log.dirs", "must name a directory")
+        elif "log.dirs" in self.static and not self.value("log.dirs"):
+            self.warnings.append(f"log.dirs is empty, so the logs are in {self.log_dirs[0]}, the value of log.dir")
+        if self.value("remote.log.storage.system.enable"):
+            self.warnings.append(
+                "remote.log.storage.system.enable: kstore has no tiered storage and could not read tiered records. It"
+                " does not start with a replica of a topic that has remote.storage.enable=true"
+            )
         self.metadata_dir = self.value("metadata.log.dir") or (self.log_dirs or ("",))[0]
         if self.log_cleaner_threads < 1:
             self._fault("log.cleaner.threads", "must be 1 or more; log.cleaner.enable=false is for no cleaning")

@@ -18,7 +18,7 @@ from kstore.config_def import ConfigValue
 from kstore.errors import InvalidConfigError, KafkaError
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.config import LogConfig
-from kstore.log.topic_keys import TOPIC_KEYS
+from kstore.log.topic_keys import KEEP_EVERYTHING, TOPIC_KEYS
 from kstore.model import TopicPartition
 from kstore.protocol.schema import Message
 from kstore.rate_limited_logger import RateLimitedLogger
@@ -36,7 +36,8 @@ Decision = Callable[[ClusterImage], Sequence[Message]]
 def log_config(config: ServerConfig, overrides: Mapping[str, str]) -> LogConfig:
     """The configuration of a topic's logs: the topic's own values override the broker's.
 
-    A stored value that this version cannot read is ignored with a log line, and the broker's value is used.
+    A stored value that this version cannot read is ignored with a log line. The broker's value is used then, except
+    for a key that says how long records are kept.
     """
     own: dict[str, ConfigValue] = {}
     for name, text in overrides.items():
@@ -45,6 +46,8 @@ def log_config(config: ServerConfig, overrides: Mapping[str, str]) -> LogConfig:
                 own[name] = TOPIC_KEYS[name].parse(text)
             except InvalidConfigError as error:
                 log.warning("a topic's value is not used: %s", error)
+                if name in KEEP_EVERYTHING:
+                    own[name] = TOPIC_KEYS[name].parse(KEEP_EVERYTHING[name])
     return LogConfig.from_values(config.topic_defaults | own)
 
 

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 import pytest
 
 from kstore.cluster.image import BROKER_RESOURCE, ClusterImage
-from kstore.errors import InvalidConfigError, InvalidRequestError
+from kstore.errors import ConfigError, InvalidConfigError, InvalidRequestError
 from kstore.server.config.config_keys import find_broker_key
 from kstore.server.config.dynamic_config import (
     APPEND,
@@ -24,6 +24,7 @@ from kstore.server.config.dynamic_config import (
     usable_dynamic,
 )
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.metadata.catalog import log_config
 
 
 def config(*overrides: str) -> ServerConfig:
@@ -222,4 +223,38 @@ def test_stored_changes_that_contradict_the_file_do_not_stop_a_start() -> None:
 def test_stored_minimum_of_replicas_stays_beside_values_that_do_not_fit() -> None:
     stored = {"min.insync.replicas": "2", "log.retention.ms": "0"}
     effective = effective_config(config(), ClusterImage(configs={(BROKER_RESOURCE, ""): stored}), 1)
-    assert (effective.value("min.insync.replicas"), effective.value("log.retention.ms")) == (2, None)
+    assert (effective.value("min.insync.replicas"), effective.value("log.retention.ms")) == (2, -1)
+
+
+def test_only_a_key_at_fault_is_left_out() -> None:
+    for_all = {"log.retention.ms": "-1", "log.cleaner.threads": "2", "max.connections": "20"}
+    own = {"log.cleaner.dedupe.buffer.size": "1500000", "log.retention.bytes": "77", "max.connections.per.ip": "0"}
+    image = ClusterImage(configs={(BROKER_RESOURCE, ""): for_all, (BROKER_RESOURCE, "1"): own})
+    effective = effective_config(config(), image, 1)
+    assert effective.cluster == {"log.retention.ms": "-1", "max.connections": "20"}
+    assert effective.broker == {"log.cleaner.dedupe.buffer.size": "1500000", "log.retention.bytes": "77"}
+
+
+@pytest.mark.parametrize(
+    ("broker_key", "topic_key"),
+    [
+        ("log.retention.ms", "retention.ms"),
+        ("log.retention.bytes", "retention.bytes"),
+        ("log.cleanup.policy", "cleanup.policy"),
+        ("log.cleaner.delete.retention.ms", "delete.retention.ms"),
+        ("log.cleaner.min.compaction.lag.ms", "min.compaction.lag.ms"),
+    ],
+)
+def test_unusable_value_about_retention_keeps_all_records(broker_key: str, topic_key: str) -> None:
+    file, field = config("log.retention.bytes=5"), topic_key.replace(".", "_")
+    of_broker = effective_config(file, ClusterImage(configs={(BROKER_RESOURCE, ""): {broker_key: "long"}}), 1)
+    for found in (log_config(of_broker, {}), log_config(file, {topic_key: "long"})):
+        assert getattr(found, field) in (-1, (), 2**62)
+
+
+def test_running_broker_applies_other_keys_beside_unusable_security_keys() -> None:
+    own = {"listeners": "SSL://:9092", "log.retention.ms": "-1"}
+    image, file = ClusterImage(configs={(BROKER_RESOURCE, "1"): own}), config()
+    with pytest.raises(ConfigError, match="listeners"):
+        effective_config(file, image, 1)
+    assert effective_config(file, image, 1, running=file).topic_defaults["retention.ms"] == -1

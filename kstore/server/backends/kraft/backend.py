@@ -33,7 +33,8 @@ from kstore.server.backends.kraft.replicas import all_partitions, apply_partitio
 from kstore.server.backends.kraft.stores import ONLY_CONTROLLERS, FollowedAcls, FollowedQuotas, FollowedUsers
 from kstore.server.backends.kraft.topics import KraftTopics
 from kstore.server.config.cluster.controllers import Controllers
-from kstore.server.config.dynamic_config import MIN_ISR, unusable_values
+from kstore.server.config.dynamic_config import unusable_values
+from kstore.server.config.usable_values import MIN_ISR
 from kstore.server.context import Context
 from kstore.server.metadata.apis import APIS, Apis
 from kstore.server.metadata.backend import Features, Reconfigure, Results, Status, Stores, Targets
