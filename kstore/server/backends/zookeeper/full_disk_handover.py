@@ -5,15 +5,13 @@ LeaderAndIsr request, and responds KAFKA_STORAGE_ERROR for these replicas. The c
 shrinks the ISRs. Then the broker reports the replicas as online again, because a Kafka controller deletes no topic that
 has an offline replica. They stay out of the ISR, because they do not fetch (replica/fetcher.py).
 
-A replica is reported only if another ISR member has been heard from since the disk became full, because a dead broker
-stays in its ISRs until its session expires. The disks of a cluster often fill together, so brokers take turns
-(cluster/zk/turns.py). Otherwise the last two members could leave at once, and a Kafka controller would not elect one
-when they are online again.
+The disks of a cluster often fill together, so brokers take turns (cluster/zk/turns.py). Otherwise the last two members
+could leave at once, and a Kafka controller would not elect one when they are online again.
 """
 
 import logging
 from asyncio.tasks import sleep
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import PartitionImage
@@ -21,11 +19,11 @@ from kstore.cluster.zk.session import Session
 from kstore.cluster.zk.turns import Turns
 from kstore.cluster.zk.znodes import HANDOVER, LOG_DIR_EVENT_PREFIX, log_dir_event_json
 from kstore.errors import NONE, CorruptMetadataError, KafkaStorageError, SessionLostError, StaleControllerEpochError
-from kstore.model import NO_LEADER, TopicPartition
+from kstore.model import TopicPartition
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest
 from kstore.replica.fetcher import Fetcher
-from kstore.replica.partition import Partition
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
+from kstore.server.replication.full_disks import FullDisks
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -37,8 +35,6 @@ POLL_S = 0.05
 CONTROLLER_WAIT_S = 2
 # A longer turn is ended by the next broker, because its owner has probably died.
 MAX_TURN_MS = 3000
-# A broker that is silent for this time beyond two fetches may be dead.
-SILENCE_MS = 2500
 
 
 class FullDiskHandover:
@@ -48,12 +44,8 @@ class FullDiskHandover:
         self._context = context
         self._broker = broker
         self._session = session
-        self._fetchers = fetchers
+        self._full_disks = FullDisks(context, broker, fetchers)
         self._turns = Turns(session, HANDOVER, max_turn_ms=MAX_TURN_MS)
-        # The full log directories, the time when the last of them became full, and the brokers heard from lately.
-        self._full_dirs: set[str] = set()
-        self._full_since_ms = 0
-        self._responsive: set[int] = set()
         self._is_running = False
         self._is_stopped = False
         self._has_turn = False
@@ -67,13 +59,10 @@ class FullDiskHandover:
         """Starts a report to the controller if one is needed. To be called after each check of the disks."""
         replicas = self._context.replicas
         self._can_create_logs |= has_space_again and bool(replicas.without_log)
-        full_dirs = {log_dir.path for log_dir in replicas.logs.dirs if log_dir.space.is_full}
-        if full_dirs - self._full_dirs:
-            self._full_since_ms = self._context.clock.monotonic_ms()
-        self._full_dirs = full_dirs
+        self._full_disks.update()
         if self._is_running or self._is_stopped or not self._broker.is_registered:
             return
-        if self._can_create_logs or self._turns.may_be_queued or self._leaving() or self._must_return():
+        if self._can_create_logs or self._turns.may_be_queued or self._full_disks.leaving() or self._must_return():
             self._is_running = True
             self._context.start_task(self._run())
 
@@ -88,7 +77,7 @@ class FullDiskHandover:
         partition = self._context.replicas.partitions.get(key)
         if partition is None or partition.leader_epoch != state.leader_epoch:
             return error_code
-        if self._has_turn and self._should_leave(partition, state.leader, state.isr):
+        if self._has_turn and self._full_disks.should_leave(partition, state.leader, state.isr):
             self._reported.add(key)
             self._offline.add(key)
             return KafkaStorageError.code
@@ -97,35 +86,6 @@ class FullDiskHandover:
         return NONE if key in self._reported and error_code == StaleControllerEpochError.code else error_code
 
     # --- what has to be reported ---
-
-    def _should_leave(self, partition: Partition, leader_id: int, isr: Collection[int]) -> bool:
-        has_successor = self._context.node_id in isr and not self._responsive.isdisjoint(isr)
-        return partition.log.log_dir.space.is_full and leader_id != NO_LEADER and has_successor
-
-    def _leaving(self) -> set[TopicPartition]:
-        """The replicas on a full disk that are in an ISR with a responsive broker."""
-        if not self._full_dirs:
-            self._responsive = set()
-            return set()
-        recent_ms = 2 * self._context.config.replica_fetch_wait_max_ms + SILENCE_MS
-        self._responsive = self._heard_from(max(self._full_since_ms, self._context.clock.monotonic_ms() - recent_ms))
-        leaving = set()
-        for partition in self._context.replicas:
-            state = self._state(partition.topic_partition)
-            if state is not None:
-                isr = state.isr if partition.leader is None else partition.leader.isr
-                if self._should_leave(partition, state.leader, isr):
-                    leaving.add(partition.topic_partition)
-        return leaving
-
-    def _heard_from(self, earliest_ms: int) -> set[int]:
-        """The leaders that have responded, and the followers that have fetched twice, since `earliest_ms`."""
-        brokers = {fetcher.leader_id for fetcher in self._fetchers if fetcher.last_response_ms >= earliest_ms}
-        for partition in self._context.replicas:
-            if partition.leader is not None:
-                followers = partition.leader.followers.items()
-                brokers.update(broker for broker, state in followers if state.previous_fetch_ms >= earliest_ms)
-        return brokers
 
     def _must_return(self) -> bool:
         """True if the controller takes a reported replica for offline, or has stopped it, as Kafka's does."""
@@ -144,7 +104,7 @@ class FullDiskHandover:
 
     async def _run(self) -> None:
         try:
-            if self._leaving():
+            if self._full_disks.leaving():
                 await self._leave()
             if self._turns.may_be_queued:
                 await self._turns.leave()
@@ -160,14 +120,14 @@ class FullDiskHandover:
     async def _leave(self) -> None:
         while not self._is_stopped and not await self._turns.try_turn(self._context.clock.monotonic_ms()):
             await sleep(POLL_S)
-        leaving = self._leaving()
+        leaving = self._full_disks.leaving()
         if self._is_stopped or not leaving:
             return
         log.warning("full disk: handing over leaders and leaving the ISRs, broker=%d", self._context.node_id)
         self._has_turn = True
         try:
             await self._notify_controller()
-            await self._wait_while(lambda: not leaving.isdisjoint(self._leaving()))
+            await self._wait_while(lambda: not leaving.isdisjoint(self._full_disks.leaving()))
         finally:
             self._has_turn = False
 
