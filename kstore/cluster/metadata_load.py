@@ -4,10 +4,13 @@ A crash may leave an incomplete batch at the end. It is removed, because it was 
 stops the start, because recovery would truncate committed records (KafkaMetadataLog.scala, LogLoader.scala).
 """
 
+import mmap
 import os
+from contextlib import closing
 
 from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, iter_batches
 from kstore._native.storage.file_records import FileRecords
+from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_replay import MetadataReplay
 from kstore.cluster.snapshot import find_snapshots, read_batches
 from kstore.errors import CorruptRecordError
@@ -51,6 +54,39 @@ def load(log: PartitionLog, replay: MetadataReplay, *, now_ms: int) -> int:
     return size
 
 
+def mentions(directory: str, text: bytes) -> bool:
+    """True if a segment or snapshot has these bytes. It is much faster than `read_image`. Raises OSError."""
+    for name in os.listdir(directory):
+        path = os.path.join(directory, name)
+        if name.endswith((".log", ".checkpoint")) and os.path.getsize(path):
+            with open(path, "rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as content:
+                if content.find(text) >= 0:
+                    return True
+    return False
+
+
+def read_image(directory: str) -> ClusterImage:
+    """The image that `load` would give, without a change to the files. Raises the errors of `load`, OSError."""
+    check_for_damage(directory)
+    replay = MetadataReplay(directory, node_id=None)
+    for newest in find_snapshots(directory)[-1:]:
+        for batch in read_batches(os.path.join(directory, newest.name)):
+            replay.batch(batch)
+        replay.offset = newest.offset - 1
+    for name in _segment_names(directory):
+        with closing(FileRecords(os.path.join(directory, name), writable=False)) as records:
+            position = 0
+            for header in records.check():
+                if header.last_offset > replay.offset:
+                    replay.batch(next(iter_batches(records.read(position, header.size_in_bytes))))
+                position += header.size_in_bytes
+    return replay.image()
+
+
+def _segment_names(directory: str) -> list[str]:
+    return sorted(name for name in os.listdir(directory) if name.endswith(".log") and name[:-4].isdecimal())
+
+
 def check_for_damage(directory: str) -> None:
     """Raises CorruptRecordError with file and position if the log is damaged, so that recovery truncates no committed
     record.
@@ -59,7 +95,7 @@ def check_for_damage(directory: str) -> None:
     damage. So is a gap between offsets, or an epoch below the previous one, because the CRC does not cover these
     fields.
     """
-    names = sorted(name for name in os.listdir(directory) if name.endswith(".log") and name[:-4].isdecimal())
+    names = _segment_names(directory)
     offset, epoch = int(names[0][:-4]) if names else 0, 0
     for name in names:
         path = os.path.join(directory, name)

@@ -5,7 +5,7 @@ leader epoch).
 """
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import NamedTuple
 
 from kstore.cluster.image import ClusterImage, PartitionImage
@@ -24,12 +24,18 @@ class LoadedLog(NamedTuple):
     is_unclean: bool
 
 
-def claim_leadership(image: ClusterImage, *, broker_id: int, logs: Mapping[TopicPartition, LoadedLog]) -> list[Message]:
+def claim_leadership(
+    image: ClusterImage,
+    *,
+    broker_id: int,
+    logs: Mapping[TopicPartition, LoadedLog],
+    missing: Container[TopicPartition] = (),
+) -> list[Message]:
     """Records that make `broker_id` the leader of every partition that it may lead. They are written at its start.
 
-    A partition whose log was not closed cleanly gets a new leader epoch even if the leader stays, because its last
-    records may be lost, and clients detect that only by the epoch (KIP-320). If the metadata log comes from a backup,
-    a log may have a later epoch than its partition. The new epoch is then above that one.
+    A partition whose log is `missing` or was not closed cleanly gets a new leader epoch even if the leader stays,
+    because its last records may be lost, and clients detect that only by the epoch (KIP-320). If the metadata log comes
+    from a backup, a log may have a later epoch than its partition. The new epoch is then above that one.
     """
     records: list[Message] = []
     for topic in image.topics.values():
@@ -37,7 +43,7 @@ def claim_leadership(image: ClusterImage, *, broker_id: int, logs: Mapping[Topic
             if not may_lead(partition, broker_id):
                 continue
             key = TopicPartition(topic.name, index)
-            loaded = logs.get(key, LoadedLog(-1, is_unclean=False))
+            loaded = logs.get(key, LoadedLog(-1, is_unclean=key in missing))
             is_behind = partition.leader_epoch < loaded.latest_epoch
             if is_behind:
                 message = "%s: the metadata log is older than the records, leader_epoch=%d epoch_in_log=%d"

@@ -10,7 +10,8 @@ from collections.abc import Callable, Iterable, Iterator
 from kstore.errors import KafkaError, KafkaStorageError, NotLeaderOrFollowerError, UnknownTopicOrPartitionError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
-from kstore.model import TopicPartition
+from kstore.log.partition.gaps import settle_gap
+from kstore.model import NO_LEADER, TopicPartition
 from kstore.replica.effects import NO_EFFECTS, Effect
 from kstore.replica.leader import LAG_TIME_MAX_MS
 from kstore.replica.partition import Partition
@@ -94,6 +95,7 @@ class ReplicaManager:
                 is_new=is_new,
                 now_ms=now_ms,
             )
+            settle_gap(log, is_leader=True, now_ms=now_ms)
             partition = self.partitions.get(topic_partition) or Partition(log)
             effects = partition.become_leader(
                 broker_id=self.broker_id,
@@ -125,6 +127,8 @@ class ReplicaManager:
             log = self.logs.get_or_create(
                 topic_partition, topic_id=topic_id, config=config, is_new=is_new, now_ms=now_ms
             )
+            if leader_id != NO_LEADER:
+                settle_gap(log, is_leader=False, now_ms=now_ms)
             partition = self.partitions.get(topic_partition) or Partition(log)
             effects = partition.become_follower(leader_id=leader_id, epoch=epoch)
         except (KafkaError, OSError) as error:
@@ -152,6 +156,14 @@ class ReplicaManager:
             partition = self.partitions.pop(topic_partition, None)
             if partition is not None:
                 effects += partition.resign()
+        return effects
+
+    def refuse(self, topic_partition: TopicPartition, reason: str) -> tuple[Effect, ...]:
+        """Takes a replica offline, and leaves its log alone from now on."""
+        if topic_partition not in self.offline:
+            logger.error("%s: offline: %s", topic_partition, reason)
+        effects = self.take_offline([topic_partition], reason)
+        self.logs.take_offline(topic_partition, reason)
         return effects
 
     def delete(self, topic_partition: TopicPartition, *, now_ms: int) -> tuple[Effect, ...]:

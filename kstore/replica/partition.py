@@ -210,6 +210,9 @@ class Partition(PartitionCore):
         leader, is_end_known, last_fetchable = self.leader, True, self.log.log_end_offset
         if replica_id >= 0 and leader is not None:
             leader.check_replica(replica_id, current_leader_epoch=current_leader_epoch)
+        if replica_id == DEBUGGING_CONSUMER and self.log.gap_offset >= 0 and self.log.config.min_insync_replicas > 1:
+            # Another replica has all committed records, so this log must lose a comparison (rule complete-data).
+            last_fetchable = self.log.gap_offset
         if replica_id == CONSUMER:
             last_fetchable = self.last_fetchable_offset(isolation_level)
             # Withhold the latest offset until the high watermark reaches the start of this epoch, because it could go

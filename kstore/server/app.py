@@ -1,7 +1,8 @@
 """Builds the layers of a broker from the lowest up, runs them, and stops them in reverse order.
 
-Always true: nothing is accepted before every partition is loaded and led; nothing is marked as cleanly closed
-before every connection is closed and every log is on disk.
+Always true: a start checks the metadata, key stores and ports before it changes a log; nothing is accepted before every
+partition is loaded and led; nothing is marked as cleanly closed before every connection is closed and every log is on
+disk.
 """
 
 import asyncio
@@ -14,6 +15,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Coroutine, Iterator, Mapping
+from functools import partial
 from typing import TYPE_CHECKING
 
 import uvloop
@@ -112,11 +114,7 @@ class App:
                 context, boot_id=self._boot_id, zookeeper=self._zookeeper, on_failure=self.fail
             )
             image = await context.backend.open(self.logs, undo)
-            with loading or contextlib.nullcontext():
-                await self._load(context, image, now_ms)
-            for check in space_checks(context):
-                check.run()
-                check.complete()
+            self._build(context, image)
             await self._load_stores()
             self.listeners = Listeners(
                 context.config,
@@ -130,26 +128,39 @@ class App:
                 self.listeners.secure(context.secured_listeners, context.users.credential)
             self.listeners.bind()
             context.advertised = self._advertised()
+            with loading or contextlib.nullcontext():
+                await self._load_logs(image, now_ms)
             await context.backend.join(self.listeners.accept_all)
             undo.pop_all()
         self.tasks = Tasks(context, self.listeners, self.fail)
         self.tasks.start()
 
-    async def _load(self, context: Context, image: ClusterImage, now_ms: int) -> None:
+    async def _load_logs(self, image: ClusterImage, now_ms: int) -> None:
+        config, backend = self.context.config, self.context.backend
+        load = partial(
+            self.logs.load,
+            now_ms,
+            lambda topic: log_config(config, image.topic_config(topic)),
+            backend.stray_check(),
+            has_other_replicas=backend.has_other_brokers,
+        )
+        await backend.load_logs(load)
+        for check in space_checks(self.context):
+            check.run()
+            check.complete()
+
+    def _build(self, context: Context, image: ClusterImage) -> None:
         loop = context.loop
         context.cluster_id, context.node_id = self.logs.cluster_id or "", self.logs.node_id
         self.config = self.config.with_node_id(context.node_id)
         context.config = self._effective(image)
+        self._configure_logs(context.config)
         context.secured_listeners = None
         if context.config.has_secured_listener:
             # Imported only with TLS or SASL.
             from kstore.server.authentication.secured_listeners import SecuredListeners
 
             context.secured_listeners = SecuredListeners(context.config, self.clock, os.environ)
-        config, is_stray = context.config, context.backend.stray_check()
-        await context.backend.load_logs(
-            lambda: self.logs.load_all(now_ms, lambda topic: log_config(config, image.topic_config(topic)), is_stray)
-        )
         context.replicas = ReplicaManager(self.logs, broker_id=context.node_id)
         context.replicas.lag_time_max_ms = self.config.replica_lag_time_max_ms
         context.replicas.quotas = ReplicationQuotas(
@@ -204,6 +215,9 @@ class App:
             log.warning("%.1000s", "; ".join(new_warnings))
         if self.context.secured_listeners is not None:
             self.context.secured_listeners.reload(config)
+        self._configure_logs(config)
+
+    def _configure_logs(self, config: ServerConfig) -> None:
         self.logs.reconfigure(log_config(config, {}), producer_id_expiration_ms=config.producer_id_expiration_ms)
         self.logs.cleaner.reconfigure(cleaner_config(config))
 

@@ -192,12 +192,7 @@ class ClusterStore:
         `watcher` is called with the name of a topic whose assignment changes. Damaged topics are logged and left out,
         so that the others still get leaders.
         """
-        found_znodes = await self._topic_znodes(names, watcher)
-        assignments = {}
-        for name, znode in zip(names, found_znodes, strict=True):
-            if znode is not None:
-                with _skip_if_damaged(name):
-                    assignments[name] = znodes.parse_topic(name, znode.data)
+        assignments = await self.assignments(names, watcher=watcher)
         keys = [TopicPartition(name, index) for name, found in assignments.items() for index in found.partitions]
         states = dict(zip(keys, await self.session.get_all([znodes.state(*key) for key in keys]), strict=True))
         topics = {}
@@ -209,6 +204,17 @@ class ClusterStore:
                 }
                 topics[name] = TopicImage(name, assignment.topic_id or ZERO_UUID, partitions)
         return topics
+
+    async def assignments(
+        self, names: Sequence[str], *, watcher: Callable[[str], None] | None = None
+    ) -> dict[str, TopicAssignment]:
+        """As `topics`, with one read for each topic and none for its partitions."""
+        assignments = {}
+        for name, znode in zip(names, await self._topic_znodes(names, watcher), strict=True):
+            if znode is not None:
+                with _skip_if_damaged(name):
+                    assignments[name] = znodes.parse_topic(name, znode.data)
+        return assignments
 
     async def watch_topics(self, names: Sequence[str], watcher: Callable[[str], None]) -> None:
         """Sets the watches of `topics` without reading the partition states, for a caller that has just written the

@@ -1,29 +1,38 @@
-"""Incarnation of a broker's data: an id that changes when unflushed records may have been lost.
+"""The proof that a broker's data is complete: it has every record that it had when its last process ended.
 
-The incarnation continues over clean shutdowns, and over crashes of the process, because its writes are in the page
-cache. A new one starts
+The *incarnation* is an id that continues over clean shutdowns, and over crashes of the process, because its writes are
+in the page cache. A new one starts
 
-- after a crash of the machine,
+- after a crash of the machine, and with a copy of a directory,
 - if `log.dirs` has other directories than before, or an emptied one,
 - after a disk has failed,
-- if recovery had to remove whole batches behind damage.
+- if a log is missing, or has lost records.
 
-The controller then knows that this broker may miss records with which it was in sync (rule last-replica-standing;
-KIP-966 has unclean shutdowns). Each log directory stores the incarnation in `.kstore_incarnation`, which Kafka ignores:
+ZooKeeper gets the incarnation (rule last-replica-standing), and KRaft controllers get the epoch of its last
+registration (KIP-966). A start only adds to the proof until it has registered, and a loss ends the proof before it
+leaves no trace. So a start may fail at any step (rule complete-data).
+
+Each log directory has `.kstore_incarnation`, which Kafka ignores:
 
     version=1
-    incarnation=...         a UUID, formatted as a topic id
-    boot.id=...             boot of the machine in which the directory was last used
-    directories=...         number of directories in log.dirs
+    incarnation=...      a UUID, formatted as a topic id
+    boot.id=...          boot of the machine in which the directory was last used
+    directories=...      number of directories in log.dirs
+    lock.id=...          the lock of that process; a copy of the directory has another one
+    broker.epoch=...     of the last registration
+    closed=true          no record was written since a clean shutdown; it replaces `.kafka_cleanshutdown` in a start
+    registration=...     the id that the process sent to KRaft controllers
+    pending=true         the response to that registration is not stored yet
 """
 
 import logging
 import os
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
 
 from kstore.log.dirs.load_dirs import CLEAN_SHUTDOWN_FILE
-from kstore.log.dirs.meta_properties import parse_properties
+from kstore.log.dirs.meta_properties import META_PROPERTIES, parse_properties
 from kstore.log.storage.checkpoint_file import read_file, replace_file
 from kstore.log.storage.log_dir import INCARNATION_FILE, TRANSIENT_ERRNOS, LogDir
 from kstore.model import random_uuid, uuid_from_text, uuid_to_text
@@ -32,6 +41,7 @@ log = logging.getLogger(__name__)
 
 VERSION = "1"
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
+NO_EPOCH = -1
 
 
 def read_boot_id() -> str:
@@ -40,45 +50,149 @@ def read_boot_id() -> str:
         return file.read().strip()
 
 
-def continue_incarnation(log_dirs: Sequence[LogDir], boot_id: str) -> str:
-    """The incarnation of all `log.dirs`, or a new one. It is written to all directories that are online.
+class Proof(NamedTuple):
+    """The content of one directory's file. The default proves nothing."""
 
-    To be called before the logs are loaded, because loading removes the clean shutdown files. A directory that fails
-    here goes offline.
+    incarnation: str = ""
+    directories: int = 0
+    broker_epoch: int = NO_EPOCH
+    is_closed: bool = False
+    registration: str = ""
+    is_pending: bool = False
+
+
+class Claim(NamedTuple):
+    """The values for a registration. `previous_epoch` is NO_EPOCH if records may be lost."""
+
+    incarnation: str
+    previous_epoch: int
+    registration: str
+
+
+class Incarnation:
+    """The judgement of one start: `keep`, load the logs, `judge`, register, `confirm`.
+
+    A directory that fails in one of these steps goes offline. `lock_ids` are those of the directories, by path.
     """
-    found = {_read_unbroken(log_dir, boot_id, len(log_dirs)) for log_dir in log_dirs}
-    # Keep the incarnation only if all directories agree. Otherwise they were not used together, or a crash interrupted
-    # this function.
-    incarnation = found.pop() if len(found) == 1 else None
-    if incarnation is None:
-        return start_incarnation(log_dirs, boot_id)
-    _write_all(log_dirs, boot_id, incarnation)
-    return incarnation
 
+    def __init__(self, log_dirs: Sequence[LogDir], boot_id: str, lock_ids: Mapping[str, str]) -> None:
+        self._log_dirs = log_dirs
+        self._boot_id = boot_id
+        self._lock_ids = lock_ids
+        self._proofs: dict[LogDir, Proof] = {}
+        # The ids after a loss. They are the same for each attempt to register.
+        self._fresh = Claim(uuid_to_text(random_uuid()), NO_EPOCH, uuid_to_text(random_uuid()))
+        self._registration = uuid_to_text(random_uuid())
 
-def start_incarnation(log_dirs: Sequence[LogDir], boot_id: str) -> str:
-    """A new incarnation, written to all directories that are online."""
-    incarnation = uuid_to_text(random_uuid())
-    log.info(
-        "new incarnation %s: unflushed records may be lost, because the machine crashed, a disk failed or log.dirs"
-        " changed",
-        incarnation,
-    )
-    _write_all(log_dirs, boot_id, incarnation)
-    return incarnation
+    def keep(self) -> None:
+        """Reads the proofs, and stores those of a clean shutdown, because loading removes Kafka's file."""
+        for log_dir in self._log_dirs:
+            try:
+                is_formatted = log_dir.failure is None and os.path.exists(f"{log_dir.path}/{META_PROPERTIES}")
+                # `rm -r *` leaves the files whose names begin with a dot.
+                self._proofs[log_dir] = self._keep(log_dir) if is_formatted else Proof()
+            except OSError as error:
+                self._proofs[log_dir] = Proof()
+                log_dir.fail("reading its incarnation", error)
 
+    def _keep(self, log_dir: LogDir) -> Proof:
+        marker = read_file(os.path.join(log_dir.path, CLEAN_SHUTDOWN_FILE))
+        proof = self._read(log_dir, has_marker=marker is not None)
+        if marker is not None:
+            # The epoch of the marker counts, because Kafka may have used the directory since.
+            epoch = re.search(rb'"brokerEpoch": ?(\d{1,18})', marker)
+            proof = Proof(proof.incarnation, proof.directories, int(epoch[1]) if epoch else NO_EPOCH, is_closed=True)
+            self._write(log_dir, proof)
+        return proof
 
-def _write_all(log_dirs: Sequence[LogDir], boot_id: str, incarnation: str) -> None:
-    lines = (
-        f"version={VERSION}",
-        f"incarnation={incarnation}",
-        f"boot.id={boot_id}",
-        f"directories={len(log_dirs)}",
-        "",
-    )
-    for log_dir in log_dirs:
+    @property
+    def was_closed(self) -> bool:
+        return all(each.is_closed for each in self._proofs.values())
+
+    def judge(self, *, has_loss: bool) -> Claim:
+        """To be called after loading. `has_loss` is true if the metadata shows that this broker has lost records."""
+        if has_loss or any(each.failure is not None or each.has_lost_batches for each in self._log_dirs):
+            return self._fresh
+        proofs = list(self._proofs.values())
+        # Directories that disagree were not used together.
+        incarnations = {each.incarnation if each.directories == len(proofs) else "" for each in proofs}
+        incarnation = (len(incarnations) == 1 and incarnations.pop()) or self._fresh.incarnation
+        pending = next((each for each in proofs if each.is_pending), None)
+        if pending is not None and all(each.registration == pending.registration for each in proofs):
+            # The controllers may have that registration. They respond with its epoch if they get its id again.
+            return Claim(incarnation, pending.broker_epoch, pending.registration)
+        epochs = {each.broker_epoch for each in proofs}
+        if len(epochs) > 1 or NO_EPOCH in epochs:
+            return self._fresh._replace(incarnation=incarnation)
+        return Claim(incarnation, epochs.pop(), self._registration)
+
+    def announce(self, claim: Claim) -> None:
+        """Stores the id of a registration with KRaft controllers before it is sent, if it claims complete data."""
+        if claim.previous_epoch != NO_EPOCH:
+            for log_dir, proof in self._proofs.items():
+                sent = proof._replace(broker_epoch=claim.previous_epoch, registration=claim.registration)
+                self._write(log_dir, sent._replace(is_pending=True))
+
+    def confirm(self, claim: Claim, broker_epoch: int) -> None:
+        """Stores a registration that has succeeded. To be called before the first record is written."""
+        if claim.incarnation == self._fresh.incarnation and claim.previous_epoch == NO_EPOCH:
+            log.info(
+                "new incarnation %s: records may be lost, because the machine crashed, a disk failed, or the"
+                " directories are new or have changed",
+                claim.incarnation,
+            )
+        proof = Proof(claim.incarnation, len(self._log_dirs), broker_epoch, registration=claim.registration)
+        for log_dir in self._log_dirs:
+            self._write(log_dir, proof)
+
+    def _read(self, log_dir: LogDir, *, has_marker: bool) -> Proof:
+        """Raises OSError."""
+        path = os.path.join(log_dir.path, INCARNATION_FILE)
+        content = read_file(path)
+        if content is None:
+            return Proof()
+        found = parse_properties(content.decode("latin-1"))
+        try:
+            proof = _parse(found)
+        except ValueError as error:
+            log.warning("%s: invalid incarnation: %s", path, error)
+            return Proof()
+        if found.get("boot.id") != self._boot_id:
+            return proof._replace(registration="", is_pending=False) if has_marker or proof.is_closed else Proof()
+        # Earlier versions wrote no lock id, and no epoch.
+        return proof if found.get("lock.id") in (None, self._lock_ids.get(log_dir.path)) else Proof()
+
+    def _write(self, log_dir: LogDir, proof: Proof) -> None:
+        values = {
+            "version": VERSION,
+            "incarnation": proof.incarnation,
+            "boot.id": self._boot_id,
+            "directories": proof.directories,
+            "lock.id": self._lock_ids.get(log_dir.path, ""),
+            "broker.epoch": proof.broker_epoch,
+            "closed": str(proof.is_closed).lower(),
+            "registration": proof.registration,
+            "pending": str(proof.is_pending).lower(),
+        }
         if log_dir.failure is None:
-            _write(log_dir, "\n".join(lines).encode())
+            _replace(log_dir, "".join(f"{key}={value}\n" for key, value in values.items()).encode())
+
+
+def _parse(found: Mapping[str, str]) -> Proof:
+    """Raises ValueError."""
+    if found.get("version") != VERSION:
+        raise ValueError(f"unknown version {found.get('version')}")
+    incarnation, registration = found.get("incarnation", ""), found.get("registration", "")
+    for text in filter(None, (incarnation, registration)):
+        uuid_from_text(text)
+    return Proof(
+        incarnation,
+        int(found.get("directories", 0)),
+        int(found.get("broker.epoch", NO_EPOCH)),
+        found.get("closed") == "true",
+        registration,
+        bool(registration) and found.get("pending") == "true",
+    )
 
 
 def end_incarnation(log_dirs: Iterable[LogDir]) -> None:
@@ -89,39 +203,12 @@ def end_incarnation(log_dirs: Iterable[LogDir]) -> None:
     """
     for log_dir in log_dirs:
         try:
-            _remove(log_dir)
+            log_dir.remove_incarnation()
         except OSError as error:
             log.warning("%s: failed to remove %s: %s", log_dir.path, INCARNATION_FILE, error)
 
 
-def _read_unbroken(log_dir: LogDir, boot_id: str, directories: int) -> str | None:
-    """The incarnation of a directory, or None if it has none or has ended."""
-    if log_dir.failure is not None:
-        return None
-    path = os.path.join(log_dir.path, INCARNATION_FILE)
-    try:
-        content = read_file(path)
-        was_closed = os.path.exists(os.path.join(log_dir.path, CLEAN_SHUTDOWN_FILE))
-    except OSError as error:
-        log_dir.fail("reading its incarnation", error)
-        return None
-    if content is None:
-        return None
-    found = parse_properties(content.decode("latin-1"))
-    incarnation = found.get("incarnation", "")
-    try:
-        uuid_from_text(incarnation)
-        if found.get("version") != VERSION:
-            raise ValueError(f"unknown version {found.get('version')}")
-    except ValueError as error:
-        log.warning("%s: invalid incarnation: %s", path, error)
-        return None
-    if found.get("directories") != str(directories) or not (was_closed or found.get("boot.id") == boot_id):
-        return None
-    return incarnation
-
-
-def _write(log_dir: LogDir, content: bytes) -> None:
+def _replace(log_dir: LogDir, content: bytes) -> None:
     path = os.path.join(log_dir.path, INCARNATION_FILE)
     try:
         if read_file(path) == content:
@@ -135,12 +222,6 @@ def _write(log_dir: LogDir, content: bytes) -> None:
             # Go on without the file, because a broker must start on a full disk, so that retention can free space. The
             # next start then has a new incarnation.
             log.warning("%s: failed to write the incarnation: %s", log_dir.path, error)
-            _remove(log_dir)
+            log_dir.remove_incarnation()
     except OSError as error:
         log_dir.fail("writing its incarnation", error)
-
-
-def _remove(log_dir: LogDir) -> None:
-    """Deletes the incarnation file of a directory, if it exists. Raises OSError."""
-    with suppress(FileNotFoundError):
-        os.unlink(os.path.join(log_dir.path, INCARNATION_FILE))

@@ -2,7 +2,8 @@
 
 - `.kafka_cleanshutdown` marks a directory that was closed cleanly. It is removed before any log is loaded, so that a
   crash from then on is an unclean shutdown (KAFKA-10471).
-- A partition without a topic is renamed to `-stray`, so that a new partition can take its name (isStrayKraftReplica).
+- Strays are only listed, because nothing is set aside before the broker has registered.
+- A log that has lost records ends the incarnation of its directory (rule complete-data).
 - A partition may lie in one directory only. A second copy stops the start unless it is known to be obsolete, because
   only the administrator can decide which one is right.
 """
@@ -19,6 +20,8 @@ from kstore.errors import ConfigError, KafkaError, KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.checkpoints import Checkpoints
 from kstore.log.dirs.parallel import run_all
+from kstore.log.dirs.strays import IsStray, Stray, read_topic_id
+from kstore.log.partition.gaps import NO_GAP, mark_gap, removed_segments
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import (
     CLEANER_OFFSET_CHECKPOINT,
@@ -30,12 +33,9 @@ from kstore.log.storage.checkpoint_file import (
 from kstore.log.storage.directory import (
     DELETE_DIR_SUFFIX,
     FUTURE_DIR_SUFFIX,
-    PARTITION_METADATA,
     STRAY_DIR_SUFFIX,
     DiskDirectory,
-    delete_dir_name,
     parse_partition_dir_name,
-    parse_partition_metadata,
 )
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
@@ -46,9 +46,6 @@ logger = logging.getLogger(__name__)
 
 CLEAN_SHUTDOWN_FILE = ".kafka_cleanshutdown"
 IGNORED_DIRECTORIES = ("remote-log-index-cache", "lost+found")
-
-# True if the partition, with this topic id or with none, belongs to no topic of the cluster.
-IsStray = Callable[[TopicPartition, bytes | None], bool]
 
 
 class PartitionDir(NamedTuple):
@@ -70,7 +67,8 @@ class LogDirLoader:
 
     Results: `logs` can be served, `offline` has the reason for every other partition, `futures` are unfinished copies
     of replicas that were being moved, `clean` says for each directory whether it was closed cleanly, and `deleted` are
-    directories of deleted partitions that still exist.
+    directories of deleted partitions that still exist. `strays` are to be set aside, and `refused` has the partition
+    and topic id of the ones that `is_stray` has chosen. With `has_other_replicas`, gaps are marked for their repair.
     """
 
     def __init__(
@@ -79,13 +77,19 @@ class LogDirLoader:
         *,
         config_for: Callable[[str], LogConfig],
         is_stray: IsStray | None,
+        has_other_replicas: bool,
         producer_id_expiration_ms: int,
         now_ms: int,
     ) -> None:
         self.logs: dict[TopicPartition, PartitionLog] = {}
         self.offline: dict[TopicPartition, str] = {}
-        # The offline partitions that a full disk has refused to load.
-        self.without_space: dict[TopicPartition, PartitionDir] = {}
+        # The offline partitions whose log directory works, and those of them that a full disk has refused to load.
+        self.not_loaded: dict[TopicPartition, PartitionDir] = {}
+        self.without_space: set[TopicPartition] = set()
+        self.strays: list[Stray] = []
+        self.refused: list[tuple[TopicPartition, bytes | None]] = []
+        self._checkpointed: set[TopicPartition] = set()
+        self._has_other_replicas = has_other_replicas
         self.futures: dict[TopicPartition, PartitionLog] = {}
         self.clean: dict[str, bool] = {}
         self.deleted: list[tuple[LogDir, DiskDirectory]] = []
@@ -114,8 +118,19 @@ class LogDirLoader:
         self.loaded = len(pending)
         clean = all(self.clean.values())
         run_all(pending, 1 if clean else recovery_threads, "loaded" if clean else "recovered")
-        for topic_partition, future in self.futures.items():
-            self._restart_copy_if_compacted(future, self.logs.get(topic_partition))
+        for topic_partition, future in list(self.futures.items()):
+            source = self.logs.get(topic_partition)
+            if source is not None and source.topic_id != future.topic_id:
+                self._add_stray(self.futures.pop(topic_partition), "it is the copy of another topic's partition")
+            else:
+                self._restart_copy_if_compacted(future, source)
+
+    @property
+    def vanished(self) -> set[TopicPartition]:
+        """The partitions that this broker had and has not found. The log of another topic explains a checkpoint."""
+        explained = {key for key, topic_id in self.refused if topic_id is not None}
+        without_id = {key for key, topic_id in self.refused if topic_id is None}
+        return ((self._checkpointed - explained) | without_id) - self.logs.keys() - self.offline.keys()
 
     def _restart_copy_if_compacted(self, future: PartitionLog, source: PartitionLog | None) -> None:
         """Empties an unfinished copy if its replica may have been compacted while the copy was offline.
@@ -141,6 +156,7 @@ class LogDirLoader:
         start_offsets = self._checkpoints.read(log_dir, LOG_START_OFFSET_CHECKPOINT)
         high_watermarks = self._checkpoints.read(log_dir, HIGH_WATERMARK_CHECKPOINT)
         dirty_offsets = self._checkpoints.read(log_dir, CLEANER_OFFSET_CHECKPOINT)
+        self._checkpointed.update(high_watermarks)
         loads: list[Callable[[], None]] = []
         for name in sorted(entry.name for entry in os.scandir(log_dir.path) if entry.is_dir()):
             key = parse_partition_dir_name(name)
@@ -188,10 +204,39 @@ class LogDirLoader:
             is_durable=found.clean_shutdown,
         )
 
+    def _open_and_check(self, found: PartitionDir) -> PartitionLog:
+        """Opens a log, and ends the incarnation if records of it are gone."""
+        key, gap_offset = found.topic_partition, NO_GAP
+        if self._has_other_replicas:
+            names = found.directory.names()
+            if removed := removed_segments(names, found.log_start_offset):
+                logger.error("%s: records are lost, segments were removed, base_offsets=%s", key, removed)
+                found.log_dir.record_lost_batches()
+            if (gap_offset := mark_gap(found.directory, names, removed)) != NO_GAP:
+                found.log_dir.record_lost_batches()
+        log = self._open(found)
+        log.gap_offset = gap_offset
+        if log.log_end_offset < max(found.high_watermark, found.recovery_point):
+            logger.error(
+                "%s: records are lost, log_end_offset=%d high_watermark=%d recovery_point=%d",
+                key,
+                log.log_end_offset,
+                found.high_watermark,
+                found.recovery_point,
+            )
+            found.log_dir.record_lost_batches()
+            log.recovered_from_crash = True
+        return log
+
     def _load(self, found: PartitionDir) -> None:
         log_dir, directory, key = found.log_dir, found.directory, found.topic_partition
         try:
-            log = self._open(found)
+            if self._is_stray is not None and self._is_stray(key, topic_id := read_topic_id(directory)):
+                reason = "it has no topic id" if topic_id is None else "it belongs to no topic of this broker"
+                self.strays.append(Stray(log_dir, directory, key, reason))
+                self.refused.append((key, topic_id))
+                return
+            log = self._open_and_check(found)
         except KafkaError as error:
             with self._lock:
                 self._mark_offline(found, error)
@@ -208,9 +253,6 @@ class LogDirLoader:
             log_dir.fail(f"loading {directory.path}", error)
             self.offline[key] = str(error)
             return
-        if self._is_stray is not None and self._is_stray(key, log.topic_id):
-            rename_to_stray(log_dir, directory, key)
-            return
         log.update_high_watermark(found.high_watermark)
         if found.first_dirty_offset <= log.log_end_offset:
             log.first_dirty_offset = found.first_dirty_offset
@@ -221,21 +263,28 @@ class LogDirLoader:
         """Loads an unfinished copy. A damaged one is set aside and copied again, because the replica still exists."""
         log_dir, directory, key = found.log_dir, found.directory, found.topic_partition
         try:
+            if self._is_stray is not None and self._is_stray(key, read_topic_id(directory)):
+                self.strays.append(Stray(log_dir, directory, key, "it is the copy of another topic's partition"))
+                return
             log = self._open(found)
         except KafkaError as error:
-            rename_to_stray(log_dir, directory, key, f"the unfinished copy is damaged: {error}")
+            self.strays.append(Stray(log_dir, directory, key, f"the unfinished copy is damaged: {error}"))
             return
         except OSError as error:
             if error.errno in NO_SPACE:
-                rename_to_stray(log_dir, directory, key, f"the unfinished copy cannot be loaded: {error}")
+                self.strays.append(Stray(log_dir, directory, key, f"the unfinished copy cannot be loaded: {error}"))
             else:
                 log_dir.fail(f"loading {directory.path}", error)
             return
         with self._lock:
             if self.futures.setdefault(key, log) is log:
                 return
-        log.close()
-        rename_to_stray(log_dir, directory, key, f"another copy lies in {self.futures[key].directory.path}")
+        self._add_stray(log, f"another copy lies in {self.futures[key].directory.path}")
+
+    def _add_stray(self, log: PartitionLog, reason: str) -> None:
+        for segment in log.segments:
+            segment.drop_handles()
+        self.strays.append(Stray(log.log_dir, log.directory, log.topic_partition, reason))
 
     def _add(self, log: PartitionLog) -> None:
         """Adds a log. If another directory has the same partition, the obsolete one of the two becomes stray.
@@ -264,20 +313,18 @@ class LogDirLoader:
         self._claim(log.topic_partition, log.directory)
 
     def _replace(self, obsolete: PartitionLog, kept: PartitionLog, reason: str) -> None:
-        rename_to_stray(obsolete.log_dir, obsolete.directory, obsolete.topic_partition, reason)
+        self._add_stray(obsolete, reason)
         self.logs[kept.topic_partition] = kept
         self._directories[kept.topic_partition] = kept.directory
 
     def _mark_offline(self, found: PartitionDir, error: KafkaError) -> None:
-        """Records why a partition cannot be served, unless it is stray."""
+        """Records why a partition cannot be served."""
         key = found.topic_partition
-        if self._is_stray is not None and self._is_stray(key, read_topic_id(found.directory)):
-            rename_to_stray(found.log_dir, found.directory, key)
-            return
         logger.error("%s: partition is offline: %s", key, error)
         self.offline[key] = str(error)
         if isinstance(error, KafkaStorageError) and found.log_dir.failure is None and found.log_dir.space.is_short:
-            self.without_space[key] = found
+            self.without_space.add(key)
+        self.not_loaded[key] = found
         self._checkpoints.not_loaded.setdefault(found.log_dir.path, set()).add(key)
         self._claim(key, found.directory)
 
@@ -302,27 +349,3 @@ def is_prefix_of(log: PartitionLog, other: PartitionLog) -> bool:
         return log.log_end_offset in (0, other.log_end_offset)
     end = other.epoch_end_offset(log.latest_epoch)
     return end.epoch == log.latest_epoch and log.log_end_offset <= end.end_offset
-
-
-def read_topic_id(directory: Directory) -> bytes | None:
-    """The topic id of a log that could not be loaded, or None if it cannot be read."""
-    try:
-        return parse_partition_metadata(directory.read_file(PARTITION_METADATA) or b"")
-    except OSError:
-        return None
-
-
-def rename_to_stray(
-    log_dir: LogDir, directory: Directory, topic_partition: TopicPartition, reason: str = "it belongs to no topic"
-) -> None:
-    """Gives the directory of an unused partition a `-stray` name, and keeps its files.
-
-    If that fails, the log directory goes offline.
-    """
-    old_path = directory.path
-    try:
-        directory.rename_self(delete_dir_name(topic_partition, STRAY_DIR_SUFFIX))
-    except OSError as error:
-        log_dir.fail(f"renaming stray partition {old_path} ({reason})", error)
-        return
-    logger.warning("%s: renamed stray partition to %s, because %s", old_path, directory.path, reason)

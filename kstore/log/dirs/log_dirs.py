@@ -36,7 +36,7 @@ class LogDirs:
         self.node_id = node_id
         self.dirs: list[LogDir] = []
         self.directory_ids: dict[str, bytes] = {}
-        self._locks: list[DirLock] = []
+        self._locks: dict[str, DirLock] = {}
         try:
             self._open_dirs(paths)
         except BaseException:
@@ -59,7 +59,7 @@ class LogDirs:
                 if real in seen:
                     raise ConfigError(f"log.dirs has the directory {real} twice: {', '.join(paths)}")
                 seen.add(real)
-                self._locks.append(DirLock(log_dir.path))
+                self._locks[log_dir.path] = DirLock(log_dir.path)
                 self._check_owner(log_dir)
             except OSError as error:
                 log_dir.fail("opening the log directory", error)
@@ -109,16 +109,16 @@ class LogDirs:
             except OSError as error:
                 log_dir.fail("writing meta.properties", error)
 
-    def lock_ids(self, boot_id: str) -> list[str]:
-        """The ids of the locks that this process holds (`DirLock.id_in`)."""
-        ids = []
-        for lock in self._locks:
+    def lock_ids(self, boot_id: str) -> dict[str, str]:
+        """The ids of the locks that this process holds (`DirLock.id_in`), by the path of the directory."""
+        ids = {}
+        for path, lock in self._locks.items():
             with suppress(OSError):  # a disk that has failed proves nothing
-                ids.append(lock.id_in(boot_id))
+                ids[path] = lock.id_in(boot_id)
         return ids
 
     def unlock(self) -> None:
         """Releases the locks, so that other processes may use the directories."""
-        for lock in self._locks:
+        for lock in self._locks.values():
             lock.release()
         self._locks.clear()

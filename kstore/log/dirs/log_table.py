@@ -15,13 +15,15 @@ from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import CheckpointWork
 from kstore.log.dirs.checkpoints import Checkpoints, logs_in
 from kstore.log.dirs.deleted_partitions import DeletedPartitions, rename_for_delete
-from kstore.log.dirs.load_dirs import IsStray, LogDirLoader, PartitionDir
+from kstore.log.dirs.load_dirs import LogDirLoader
 from kstore.log.dirs.log_dirs import LogDirs
 from kstore.log.dirs.log_moves import LogMoves
 from kstore.log.dirs.space_check import large_loans
+from kstore.log.dirs.strays import IsStray, Stray
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.page_cache_warmup import DetachedLogDir
 from kstore.log.storage.directory import DiskDirectory, partition_dir_name
+from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import TopicPartition
 
@@ -51,8 +53,14 @@ class LogTable:
         self.default_config = default_config
         self.logs: dict[TopicPartition, PartitionLog] = {}
         self.offline: dict[TopicPartition, str] = {}
-        # The offline partitions that a full disk has refused to load. Their files can be deleted.
-        self.without_space: dict[TopicPartition, PartitionDir] = {}
+        # The places of the offline partitions that are not offline because of their log directory.
+        self.not_loaded: dict[TopicPartition, tuple[LogDir, Directory]] = {}
+        # Those of them that a full disk has refused to load.
+        self.without_space: set[TopicPartition] = set()
+        # Results of `load` (see LogDirLoader).
+        self.vanished: set[TopicPartition] = set()
+        self.refused: list[tuple[TopicPartition, bytes | None]] = []
+        self._strays: list[Stray] = []
         self.producer_id_expiration_ms = producer_id_expiration_ms
         self.recovery_threads = recovery_threads or os.cpu_count() or 1
         self._deleted = DeletedPartitions(default_config.file_delete_delay_ms)
@@ -76,8 +84,12 @@ class LogTable:
     def node_id(self) -> int:
         return self._log_dirs.node_id
 
-    def lock_ids(self, boot_id: str) -> list[str]:
+    def lock_ids(self, boot_id: str) -> dict[str, str]:
         return self._log_dirs.lock_ids(boot_id)
+
+    def set_owner(self, cluster_id: str, node_id: int) -> None:
+        """Sets the ids without writing them."""
+        self._log_dirs.cluster_id, self._log_dirs.node_id = cluster_id, node_id
 
     def write_owner(self, cluster_id: str, node_id: int, *, version: int = 1) -> None:
         self._log_dirs.write_owner(cluster_id, node_id, version=version)
@@ -121,17 +133,36 @@ class LogTable:
         config_for: Callable[[str], LogConfig] | None = None,
         is_stray: IsStray | None = None,
     ) -> None:
+        """`load` and `set_aside_strays`, for an owner that registers nowhere."""
+        self.load(now_ms, config_for, is_stray)
+        self.set_aside_strays()
+
+    def set_aside_strays(self) -> None:
+        """Renames the directories that `load` has not used. To be called before a partition is created."""
+        with large_loans(self.live_dirs if self._strays else []):
+            while self._strays:
+                self._strays.pop().set_aside()
+
+    def load(
+        self,
+        now_ms: int,
+        config_for: Callable[[str], LogConfig] | None = None,
+        is_stray: IsStray | None = None,
+        *,
+        has_other_replicas: bool = False,
+    ) -> None:
         """Loads all partitions of all online directories; after an unclean shutdown in `recovery_threads` threads.
 
-        `config_for` returns the configuration of a topic, and `is_stray` selects partitions to rename instead of
-        loading them. A partition that cannot be served is added to `offline`. An I/O error takes its directory
-        offline. Raises ConfigError if two directories have the same partition.
+        `config_for` returns the configuration of a topic, and `is_stray` selects partitions that are not loaded.
+        A partition that cannot be served is added to `offline`. An I/O error takes its directory offline.
+        Raises ConfigError if two directories have the same partition.
         """
         started = time.monotonic()
         load = LogDirLoader(
             self._checkpoints,
             config_for=config_for or (lambda topic: self.default_config),
             is_stray=is_stray,
+            has_other_replicas=has_other_replicas,
             producer_id_expiration_ms=self.producer_id_expiration_ms,
             now_ms=now_ms,
         )
@@ -142,6 +173,8 @@ class LogTable:
                 self.logs.update(load.logs)
                 self.offline.update(load.offline)
                 self.without_space.update(load.without_space)
+                self.not_loaded.update((key, (each.log_dir, each.directory)) for key, each in load.not_loaded.items())
+                self._strays, self.refused, self.vanished = load.strays, load.refused, load.vanished
                 self.moves.futures.update(load.futures)
                 self._clean.update(load.clean)
             for log_dir in self.live_dirs:
@@ -200,6 +233,8 @@ class LogTable:
             raise KafkaStorageError(
                 f"{topic_partition} may lie in {gone}, which is offline, so it is not created in another directory"
             )
+        # A copy without its replica may belong to an earlier topic of this name.
+        self.moves.give_up(topic_partition, now_ms=now_ms)
         for log_dir in self._candidates(live, directory_id, self.moves.preferred.pop(topic_partition, "")):
             try:
                 log = self._create(log_dir, topic_partition, topic_id, config or self.default_config, now_ms)
@@ -286,6 +321,18 @@ class LogTable:
                     directory.delete_self()
             raise
 
+    def take_offline(self, topic_partition: TopicPartition, reason: str) -> None:
+        """Stops all work on a log until the next start, which recovers it. Its files stay as they are."""
+        log = self.logs.pop(topic_partition, None)
+        if log is None:
+            return
+        self.offline[topic_partition] = reason
+        self.not_loaded[topic_partition] = log.log_dir, log.directory
+        self._checkpoints.not_loaded.setdefault(log.log_dir.path, set()).add(topic_partition)
+        self._clean[log.log_dir.path] = False
+        for segment in log.segments:
+            segment.drop_handles()
+
     def delete(self, topic_partition: TopicPartition, *, now_ms: int) -> bool:
         """Deletes a partition, and its files after `file.delete.delay.ms`. False if it does not exist.
 
@@ -296,9 +343,10 @@ class LogTable:
             not_loaded.discard(topic_partition)
         self.moves.preferred.pop(topic_partition, None)
         self.moves.give_up(topic_partition, now_ms=now_ms)
-        if (found := self.without_space.pop(topic_partition, None)) is not None:
-            if rename_for_delete(found.log_dir, found.directory, topic_partition):
-                self._deleted.add_directory(found.log_dir, found.directory, now_ms)
+        self.without_space.discard(topic_partition)
+        if (place := self.not_loaded.pop(topic_partition, None)) is not None:
+            if rename_for_delete(*place, topic_partition):
+                self._deleted.add_directory(*place, now_ms)
             return True
         log = self.logs.get(topic_partition)
         if log is None:

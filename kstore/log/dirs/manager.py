@@ -7,7 +7,6 @@ calls `complete`. A directory has `.kafka_cleanshutdown` only after a clean shut
 
 import logging
 import os
-import re
 from collections import Counter, deque
 from collections.abc import Iterable, Sequence
 from functools import partial
@@ -27,10 +26,11 @@ from kstore.log.dirs.background_work import (
 )
 from kstore.log.dirs.idle_segments import IdleSegments
 from kstore.log.dirs.incarnation import end_incarnation
-from kstore.log.dirs.load_dirs import CLEAN_SHUTDOWN_FILE, IsStray
+from kstore.log.dirs.load_dirs import CLEAN_SHUTDOWN_FILE
 from kstore.log.dirs.log_table import LogTable
 from kstore.log.dirs.parallel import run_all
 from kstore.log.dirs.space_check import SpaceCheck, large_loans
+from kstore.log.dirs.strays import IsStray
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import (
     CLEANER_OFFSET_CHECKPOINT,
@@ -402,23 +402,13 @@ class LogManager(LogTable):
                 logger.error("closing %s: %s", log.topic_partition, error)
         return not_closed
 
-    def previous_broker_epoch(self) -> int:
-        """The broker epoch of the last shutdown if it was clean in all directories, else -1. Loading removes it."""
-        epochs = set()
-        for log_dir in self.dirs:
-            try:
-                with open(os.path.join(log_dir.path, CLEAN_SHUTDOWN_FILE), "rb") as file:
-                    found = re.search(rb'"brokerEpoch": ?(\d{1,18})', file.read())
-            except OSError:
-                return -1
-            epochs.add(int(found[1]) if found else -1)
-        return epochs.pop() if len(epochs) == 1 else -1
-
     def _close_dir(self, log_dir: LogDir, *, is_clean: bool) -> None:
         for name in CHECKPOINTS:
             self._checkpoints.write(log_dir, name)
         if self._checkpoints.not_loaded.get(log_dir.path) and not self._clean[log_dir.path]:
             is_clean = False  # these partitions still need the recovery of the last unclean shutdown
         if is_clean and all(log.recovery_point == log.log_end_offset for log in self.logs_in(log_dir)):
-            content = f'{{"version":0,"brokerEpoch":{self.broker_epoch}}}'.encode()
+            # The epoch claims that all data of the broker is complete.
+            epoch = self.broker_epoch if len(self.live_dirs) == len(self.dirs) else -1
+            content = f'{{"version":0,"brokerEpoch":{epoch}}}'.encode()
             replace_file(os.path.join(log_dir.path, CLEAN_SHUTDOWN_FILE), content)

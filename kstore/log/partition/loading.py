@@ -258,7 +258,7 @@ def _load_segments(
     damaged = []
     for name in names:
         if name.endswith(INDEX_SUFFIXES) and name[: name.rindex(".")] + LOG_SUFFIX not in present:
-            logger.warning("%s: deleting index %s, because its segment is missing", directory.path, name)
+            logger.warning("%s: deleting index %s, because its segment is lost or was deleted", directory.path, name)
             directory.delete(name)
         if not name.endswith(LOG_SUFFIX):
             continue

@@ -27,6 +27,7 @@ class LogState(LogCore):
         "durability",
         "first_dirty_offset",
         "future_segments",
+        "gap_offset",
         "last_flush_ms",
         "recovered_from_crash",
         "rewrite_lock",
@@ -81,7 +82,10 @@ class LogState(LogCore):
         self.first_dirty_offset = -1
         # Base offsets of the segments in which the last run of retention found a timestamp from the future.
         self.future_segments: tuple[int, ...] = ()
+        # True if the last records may be lost.
         self.recovered_from_crash = loaded.recovered_from_crash
+        # The base offset of a segment that was removed by hand, or -1 (`gaps`).
+        self.gap_offset = -1
 
         # Sets `config`, and `_rules`, which are derived from it.
         self.update_config(options.config)

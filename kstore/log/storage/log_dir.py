@@ -105,7 +105,7 @@ class LogDir:
     def __init__(self, path: str) -> None:
         self.path = path
         self.failure: str | None = None
-        # True if recovery removed whole batches.
+        # True if the start found whole batches missing, or removed some.
         self.has_lost_batches = False
         self.unsynced_partitions: dict[TopicPartition, None] = {}
         self.partition_dirs_created = 0
@@ -120,11 +120,15 @@ class LogDir:
         self.checkpoints = {name: OffsetCheckpoint(path, name) for name in CHECKPOINTS}
 
     def record_lost_batches(self) -> None:
-        """Ends the incarnation, because recovery is about to remove whole batches (rule last-replica-standing).
+        """Ends the incarnation, because whole batches are missing or about to be removed (rule complete-data).
 
         This comes first, so that the next start knows it even if this one is killed. Raises OSError.
         """
         self.has_lost_batches = True
+        self.remove_incarnation()
+
+    def remove_incarnation(self) -> None:
+        """Raises OSError."""
         try:
             os.unlink(os.path.join(self.path, INCARNATION_FILE))
         except FileNotFoundError:

@@ -17,7 +17,7 @@ def choose_backend(
     if context.config.controllers is not None:
         from kstore.server.backends.kraft.backend import KraftBackend
 
-        return KraftBackend(context, context.config.controllers, on_failure)
+        return KraftBackend(context, context.config.controllers, on_failure, boot_id=boot_id)
     if context.config.zookeeper_connect:
         from kstore.server.backends.zookeeper.backend import ZooKeeperBackend
 

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping
 
 from kstore.cluster.image import BrokerImage
 from kstore.isolation import isolated
+from kstore.log.dirs.incarnation import end_incarnation
 from kstore.model import TopicPartition
 from kstore.server.context import Context
 from kstore.server.metadata.backend import FollowerLag, MetadataBackend, Periodic, Status
@@ -32,6 +33,10 @@ class ClusterBackend(MetadataBackend, ABC):
 
     def _is_known(self, topic: str, index: int) -> bool:
         return self._member.image.has_partition(TopicPartition(topic, index))
+
+    def on_log_dir_failure(self) -> None:
+        # End the incarnation in a thread and do not wait for it, because a failed disk may hang.
+        self._context.loop.run_in_executor(None, end_incarnation, list(self._context.replicas.logs.dirs))
 
     @property
     def live_brokers(self) -> Mapping[int, BrokerImage]:

@@ -496,8 +496,6 @@ class ServerConfig:
         advertised = {endpoint.listener: endpoint for endpoint in self.advertised_listeners}
         if self.is_in_cluster and self.inter_broker_listener not in advertised:
             self._fault("listeners", f"{self.inter_broker_listener}, for the other brokers, is not among them")
-        if self.controllers is not None and not all(endpoint.port for endpoint in advertised.values()):
-            self._fault("listeners", "port 0 cannot be advertised, because a broker registers before it binds")
         if not self.zookeeper_connect:
             return
         self._check_broker_id()

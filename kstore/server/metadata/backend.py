@@ -92,17 +92,10 @@ class MetadataBackend(ABC):
 
     @abstractmethod
     async def open(self, logs: LogManager, undo: ExitStack) -> ClusterImage:
-        """Marks the directories as this broker's, and returns the metadata that loading the logs needs.
+        """Finds the ids of the cluster and this broker, and returns the metadata that loading the logs needs.
 
         `undo` is closed if the start fails. Raises KstoreError, OSError.
         """
-
-    def stray_check(self) -> IsStray | None:
-        """Finds the logs that belong to no partition of this broker."""
-        return None
-
-    async def load_logs(self, load: Callable[[], None]) -> None:
-        load()
 
     @abstractmethod
     def attach(self, reconfigure: Reconfigure) -> None:
@@ -116,9 +109,19 @@ class MetadataBackend(ABC):
         """A dispatcher that may hold requests back."""
         return dispatch
 
+    def stray_check(self) -> IsStray | None:
+        """Finds the logs that belong to no partition of this broker."""
+        return None
+
+    async def load_logs(self, load: Callable[[], None]) -> None:
+        load()
+
     @abstractmethod
     async def join(self, accept_connections: Callable[[], None]) -> None:
-        """Takes up the roles of this broker. The listeners are bound, and accept after `accept_connections`."""
+        """Registers, sets strays aside, and takes up the roles of this broker.
+
+        The listeners are bound, and accept after `accept_connections`.
+        """
 
     # --- end ---
 

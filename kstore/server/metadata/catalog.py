@@ -3,7 +3,7 @@
 import contextlib
 import logging
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
 
 from kstore._native.network.connection import Connection
@@ -24,6 +24,7 @@ from kstore.protocol.schema import Message
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.manager import ReplicaManager
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.metadata import tiered
 from kstore.server.requests.effect_dispatcher import EffectDispatcher
 
 log = logging.getLogger(__name__)
@@ -81,14 +82,29 @@ def apply_configs(
         reconfigure_broker(after)
     for name, topic in after.topics.items():
         if brokers_changed or after.topic_config(name) != before.topic_config(name):
-            wanted = log_config(config(), after.topic_config(name))
-            for key in (TopicPartition(name, index) for index in topic.partitions):
-                stored, partition = replicas.logs.logs.get(key), replicas.partitions.get(key)
-                if stored is not None and stored.config != wanted:
-                    stored.update_config(wanted)
-                    if partition is not None:
-                        # Advance the high watermark, which no longer waits for a flush if flush.messages was removed.
-                        deliver(partition.on_flush())
+            keys = [TopicPartition(name, index) for index in topic.partitions]
+            configure_logs(name, keys, after, config(), replicas, deliver)
+
+
+def configure_logs(
+    topic: str,
+    keys: Iterable[TopicPartition],
+    image: ClusterImage,
+    config: ServerConfig,
+    replicas: ReplicaManager,
+    deliver: EffectDispatcher,
+) -> None:
+    """Applies the configuration of a topic to its logs, also if a log has no role yet."""
+    wanted = log_config(config, image.topic_config(topic))
+    for key in keys:
+        stored, partition = replicas.logs.logs.get(key), replicas.partitions.get(key)
+        if stored is not None and wanted.remote_storage_enable:
+            deliver(replicas.refuse(key, tiered.REASON))
+        elif stored is not None and stored.config != wanted:
+            stored.update_config(wanted)
+            if partition is not None:
+                # Advance the high watermark, which no longer waits for a flush if flush.messages was removed.
+                deliver(partition.on_flush())
 
 
 class Catalog(ABC):

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 from kstore.cluster.image import ClusterImage, PartitionImage
 from kstore.model import TopicPartition
 from kstore.server.metadata.catalog import log_config
+from kstore.server.metadata.tiered import REASON, is_tiered
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -25,7 +26,9 @@ def take_role(
     """Begins the leader epoch of `state`. `image` has the configuration. An error takes the replica offline."""
     replicas, now_ms = context.replicas, context.clock.now_ms()
     config = log_config(context.config, image.topic_config(key.topic))
-    if state.leader == context.node_id:
+    if is_tiered(image, key.topic):
+        effects = replicas.refuse(key, REASON)
+    elif state.leader == context.node_id:
         effects = replicas.become_leader(
             key,
             topic_id=topic_id,

@@ -1,46 +1,131 @@
-"""An incarnation lasts as long as no written data can have been lost."""
+"""An incarnation and its epoch last as long as no written data can have been lost (rule complete-data)."""
 
 import errno
+import shutil
 from pathlib import Path
 
 import pytest
 
-from kstore.log.dirs.incarnation import (
-    INCARNATION_FILE,
-    continue_incarnation,
-    end_incarnation,
-    start_incarnation,
-)
+from kstore.log.dirs.incarnation import INCARNATION_FILE, Incarnation, end_incarnation
 from kstore.log.dirs.load_dirs import CLEAN_SHUTDOWN_FILE
 from kstore.log.storage.log_dir import LogDir
 
 
-def directories(tmp_path: Path, *names: str) -> list[LogDir]:
+class Start:
+    """A start up to the loading of the logs, which removes the marks of a clean shutdown."""
+
+    def __init__(self, root: Path, names="ab", *, boot="boot 1", lock="lock"):
+        self.dirs = [LogDir(str(root / name)) for name in names]
+        self.incarnation = Incarnation(self.dirs, boot, {each.path: f"{lock} {boot}" for each in self.dirs})
+        self.incarnation.keep()
+        for name in names:
+            (root / name / CLEAN_SHUTDOWN_FILE).unlink(missing_ok=True)
+
+    def claim(self, *, has_loss=False):
+        return self.incarnation.judge(has_loss=has_loss)
+
+    def register(self, epoch):
+        claim = self.claim()
+        self.incarnation.announce(claim)
+        self.incarnation.confirm(claim, epoch)
+        return claim
+
+
+@pytest.fixture
+def root(tmp_path):
+    for name in "abcd":
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "meta.properties").touch()
+    return tmp_path
+
+
+@pytest.fixture
+def first(root):
+    """The incarnation of a broker that was killed in epoch 7."""
+    claim = Start(root).register(7)
+    assert claim.previous_epoch == -1
+    return claim.incarnation
+
+
+def close(root, epoch, names="ab"):
     for name in names:
-        (tmp_path / name).mkdir(exist_ok=True)
-    return [LogDir(str(tmp_path / name)) for name in names]
+        (root / name / CLEAN_SHUTDOWN_FILE).write_text(f'{{"version":0,"brokerEpoch":{epoch}}}')
 
 
-def test_incarnation_survives_a_process_crash_but_not_a_machine_crash(tmp_path: Path) -> None:
-    dirs = directories(tmp_path, "a", "b")
-    first = continue_incarnation(dirs, "boot 1")
-    assert continue_incarnation(dirs, "boot 1") == first
-    second = continue_incarnation(dirs, "boot 2")
-    assert second != first
-    assert continue_incarnation(dirs, "boot 2") == second
+def assert_in_doubt(claim, first):
+    assert claim.incarnation != first
+    assert claim.previous_epoch == -1
 
 
-def test_incarnation_survives_a_clean_shutdown_and_a_reboot(tmp_path: Path) -> None:
-    dirs = directories(tmp_path, "a", "b")
-    first = continue_incarnation(dirs, "boot 1")
-    for name in ("a", "b"):
-        (tmp_path / name / CLEAN_SHUTDOWN_FILE).touch()
-    assert continue_incarnation(dirs, "boot 2") == first
-    # The directories were last used in boot 2, so only a new boot without a clean shutdown ends the incarnation.
-    for name in ("a", "b"):
-        (tmp_path / name / CLEAN_SHUTDOWN_FILE).unlink()
-    assert continue_incarnation(dirs, "boot 2") == first
-    assert continue_incarnation(dirs, "boot 3") != first
+def test_proof_survives_a_crash_of_the_process(root, first):
+    assert Start(root).register(8)[:2] == (first, 7)
+    assert Start(root).claim()[:2] == (first, 8)
+
+
+@pytest.mark.parametrize("other", [{"boot": "boot 2"}, {"lock": "of a copy"}])
+def test_proof_ends_with_a_crash_of_the_machine_and_in_a_copy(root, first, other):
+    assert_in_doubt(Start(root, **other).claim(), first)
+
+
+def test_proof_of_a_clean_shutdown_survives_failed_starts_and_reboots(root, first):
+    close(root, 7)
+    for boot in ("boot 2", "boot 3", "boot 3"):
+        assert Start(root, boot=boot).claim()[:2] == (first, 7)
+    Start(root, boot="boot 4").register(8)
+    assert_in_doubt(Start(root, boot="boot 5").claim(), first)
+
+
+def test_epoch_of_kafkas_shutdown_counts(root):
+    close(root, 12)
+    assert Start(root).claim().previous_epoch == 12
+    assert Start(root, boot="boot 2").claim().previous_epoch == 12
+
+
+def test_shutdown_without_an_epoch_replaces_the_stored_one(root, first):
+    close(root, -1)
+    assert Start(root).claim()[:2] == (first, -1)
+
+
+def test_start_with_an_unmounted_disk_leaves_the_proof_of_the_other(root, first):
+    close(root, 7)
+    (root / "b").rename(root / "away")
+    (root / "b").mkdir()
+    assert_in_doubt(Start(root).claim(), first)
+    shutil.rmtree(root / "b")
+    (root / "away").rename(root / "b")
+    assert Start(root, boot="boot 2").claim()[:2] == (first, 7)
+
+
+def test_emptied_directory_proves_nothing_with_its_hidden_files(root, first):
+    close(root, 7)
+    (root / "b" / "meta.properties").unlink()
+    assert_in_doubt(Start(root).claim(), first)
+
+
+def test_registration_whose_response_was_not_stored_is_sent_again(root, first):
+    start = Start(root)
+    start.incarnation.announce(sent := start.claim())
+    assert Start(root).claim() == sent
+    assert Start(root).claim(has_loss=True).registration != sent.registration
+    pending = (root / "b" / INCARNATION_FILE).read_bytes()
+    start.incarnation.confirm(sent, 8)
+    assert Start(root).claim().registration != sent.registration
+    (root / "b" / INCARNATION_FILE).write_bytes(pending)
+    assert Start(root).claim() == sent
+
+
+def test_lost_batches_are_not_forgotten_by_a_start_that_fails(root, first):
+    close(root, 7)
+    start = Start(root)
+    start.dirs[1].record_lost_batches()
+    assert_in_doubt(start.claim(), first)
+    assert_in_doubt(Start(root).claim(), first)
+
+
+def test_file_of_an_earlier_version_continues_its_incarnation(root):
+    name = "A" * 21 + "Q"
+    (root / "a" / INCARNATION_FILE).write_text(f"version=1\nincarnation={name}\nboot.id=boot 1\ndirectories=1\n")
+    assert Start(root, "a").claim()[:2] == (name, -1)
 
 
 @pytest.mark.parametrize(
@@ -50,76 +135,52 @@ def test_incarnation_survives_a_clean_shutdown_and_a_reboot(tmp_path: Path) -> N
         b"",
         b"version=1\n",
         b"version=2\nincarnation=AAAAAAAAAAAAAAAAAAAAAA\nboot.id=boot 1\ndirectories=2\n",
-        b"version=1\nincarnation=x\nboot.id=boot 1\ndirectories=2\n",
-        b"version=1\nboot.id=boot 1\ndirectories=2\n",
+        b"version=1\nincarnation=x\nboot.id=boot 1\ndirectories=2\nbroker.epoch=7\n",
+        b"version=1\nboot.id=boot 1\ndirectories=2\nbroker.epoch=seven\n",
         b"\xff\x00",
     ],
 )
-def test_new_or_damaged_directory_starts_a_new_incarnation(tmp_path: Path, content: bytes | None) -> None:
-    dirs = directories(tmp_path, "a", "b")
-    first = continue_incarnation(dirs, "boot 1")
-    file = tmp_path / "b" / INCARNATION_FILE
-    if content is None:
-        file.unlink()
-    else:
-        file.write_bytes(content)
-    assert continue_incarnation(dirs, "boot 1") != first
+def test_missing_or_damaged_file_proves_nothing(root, first, content):
+    file = root / "b" / INCARNATION_FILE
+    file.unlink() if content is None else file.write_bytes(content)
+    assert_in_doubt(Start(root).claim(), first)
 
 
-def test_directories_of_different_incarnations_begin_another_one(tmp_path: Path) -> None:
-    one = continue_incarnation(directories(tmp_path, "a", "b"), "boot 1")
-    other = continue_incarnation(directories(tmp_path, "c", "d"), "boot 1")
-    assert continue_incarnation(directories(tmp_path, "a", "c"), "boot 1") not in (one, other)
+def test_directories_of_different_incarnations_begin_another_one(root, first):
+    other = Start(root, "cd").register(9).incarnation
+    claim = Start(root, "ac").claim()
+    assert_in_doubt(claim, first)
+    assert claim.incarnation != other
 
 
-@pytest.mark.parametrize("names", [("a",), ("a", "b", "c")])
-def test_changed_set_of_directories_starts_a_new_incarnation(tmp_path: Path, names: tuple[str, ...]) -> None:
+@pytest.mark.parametrize("names", ["a", "abc"])
+def test_changed_set_of_directories_starts_a_new_incarnation(root, first, names):
     """A removed directory may have held the only copy of a partition."""
-    first = continue_incarnation(directories(tmp_path, "a", "b"), "boot 1")
-    assert continue_incarnation(directories(tmp_path, *names), "boot 1") != first
+    assert Start(root, names).claim().incarnation != first
 
 
-@pytest.mark.parametrize("failed_is_back", [True, False])
-def test_failed_disk_ends_the_incarnation_of_all_directories(tmp_path: Path, failed_is_back: bool) -> None:
-    dirs = directories(tmp_path, "a", "b")
-    first = continue_incarnation(dirs, "boot 1")
-    dirs[1].fail("flushing", OSError(5, "injected"))
-    end_incarnation(dirs)
-    assert not (tmp_path / "a" / INCARNATION_FILE).exists()
-    again = directories(tmp_path, "a", "b") if failed_is_back else directories(tmp_path, "a")
-    assert continue_incarnation(again, "boot 1") != first
+@pytest.mark.parametrize("names", ["a", "ab"])
+def test_failed_disk_ends_the_proof_of_all_directories(root, first, names):
+    end_incarnation(Start(root).dirs)
+    assert_in_doubt(Start(root, names).claim(), first)
 
 
-def test_unreadable_directory_goes_offline_and_a_new_incarnation_starts(tmp_path: Path) -> None:
-    dirs = directories(tmp_path, "a", "b")
-    first = continue_incarnation(dirs, "boot 1")
-    (tmp_path / "b" / INCARNATION_FILE).unlink()
-    (tmp_path / "b" / INCARNATION_FILE).mkdir()
-    assert continue_incarnation(dirs, "boot 1") != first
-    assert dirs[0].failure is None
-    assert dirs[1].failure is not None
+def test_unreadable_directory_goes_offline(root, first):
+    (root / "b" / INCARNATION_FILE).unlink()
+    (root / "b" / INCARNATION_FILE).mkdir()
+    start = Start(root)
+    assert_in_doubt(start.claim(), first)
+    assert [each.failure is None for each in start.dirs] == [True, False]
 
 
-def test_incarnation_that_a_full_disk_could_not_store_is_not_continued(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    dirs = directories(tmp_path, "a")
-    first = continue_incarnation(dirs, "boot 1")
-
-    def full(path: str, content: bytes) -> None:
+def test_proof_that_a_full_disk_could_not_store_is_not_continued(root, first, monkeypatch):
+    def full(path, content):
         raise OSError(errno.ENOSPC, "injected")
 
+    close(root, 7)
     with monkeypatch.context() as patched:
         patched.setattr("kstore.log.dirs.incarnation.replace_file", full)
-        assert continue_incarnation(dirs, "boot 1") == first  # nothing is to be written
-        second = continue_incarnation(dirs, "boot 2")
-    assert dirs[0].failure is None
-    assert continue_incarnation(dirs, "boot 2") not in (first, second)
-
-
-def test_lost_batches_start_a_new_incarnation(tmp_path: Path) -> None:
-    dirs = directories(tmp_path, "a", "b")
-    first = continue_incarnation(dirs, "boot 1")
-    second = start_incarnation(dirs, "boot 1")
-    assert second != first
-    assert continue_incarnation(dirs, "boot 1") == second
+        start = Start(root)
+        assert start.register(8)[:2] == (first, 7)
+    assert start.dirs[0].failure is None
+    assert_in_doubt(Start(root).claim(), first)

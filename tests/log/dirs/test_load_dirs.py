@@ -155,3 +155,39 @@ def test_empty_directory_of_a_failed_creation_is_no_duplicate(tmp_path: Path, be
     with loaded(tmp_path / "a", tmp_path / "b") as manager:
         assert offsets_of(batches_of(log_in(manager))) == [0, 1]
         assert strays(tmp_path / begun_in) == ["topic-0"]
+
+
+def test_loading_alone_sets_nothing_aside(tmp_path: Path) -> None:
+    directory = make(tmp_path, topic_id=OLD)
+    manager = LogManager([str(tmp_path)])
+    manager.load(NOW, is_stray=is_stray)
+    assert (directory.is_dir(), manager.refused, manager.vanished) == (True, [(TP, OLD)], set())
+    manager.set_aside_strays()
+    manager.close_handles()
+    assert strays(tmp_path) == ["topic-0"]
+
+
+@pytest.mark.parametrize("has_replica", [True, False])
+def test_unfinished_copy_of_an_earlier_topic_is_set_aside(tmp_path: Path, has_replica: bool) -> None:
+    make(tmp_path / "a", topic_id=OLD).rename(tmp_path / "a" / f"topic-0.{'0' * 32}-future")
+    if has_replica:
+        make(tmp_path / "b")
+    with loaded(tmp_path / "a", tmp_path / "b") as manager:
+        assert manager.moves.futures == {}
+    assert strays(tmp_path / "a") == ["topic-0"]
+
+
+def test_new_partition_does_not_inherit_the_files_of_an_offline_one(tmp_path: Path) -> None:
+    (make(tmp_path) / "x.log").touch()
+    with loaded(tmp_path) as manager:
+        assert TP in manager.offline
+        assert manager.delete(TP, now_ms=NOW)
+        assert manager.get_or_create(TP, topic_id=OLD, now_ms=NOW).log_end_offset == 0
+
+
+def test_log_that_ends_below_its_checkpoint_is_a_loss(tmp_path: Path) -> None:
+    (segment,) = make(tmp_path, records=3).glob("*.log")
+    segment.write_bytes(b"")
+    with loaded(tmp_path) as manager:
+        assert manager.dirs[0].has_lost_batches
+        assert log_in(manager).recovered_from_crash

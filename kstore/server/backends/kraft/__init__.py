@@ -1,6 +1,6 @@
 """This broker under Apache Kafka's KRaft controllers (KIP-500, KIP-631). It follows their metadata log as an observer,
 and has no vote.
 
-Files in dependency order: features, security, quorum, observer, lifecycle, directories, stores, replicas, envelope,
-topics, member, backend, forwarding, forward_configs.
+Files in dependency order: features, security, quorum, observer, lifecycle, directories, stores, replicas, losses,
+envelope, topics, member, backend, forwarding, forward_configs.
 """

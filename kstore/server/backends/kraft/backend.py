@@ -1,7 +1,7 @@
 """The back end under KRaft controllers: each image of their metadata log takes effect in this broker.
 
-The order of the start is Kafka's (BrokerServer.scala): register, catch up, load the logs, take up the roles, be
-unfenced, accept clients. Stray logs are looked for only after catching up, or good logs would count as stray.
+The order of the start is: catch up, load the logs, register, take up the roles, be unfenced, accept clients. Kafka
+registers first (BrokerServer.scala), and so claims complete data before it has seen the logs.
 """
 
 import asyncio
@@ -19,7 +19,8 @@ from kstore.cluster.image import (
     PartitionImage,
 )
 from kstore.error_names import error_name
-from kstore.errors import BrokerUnreachableError, CoordinatorLoadInProgressError, NotControllerError
+from kstore.errors import BrokerUnreachableError, ConfigError, CoordinatorLoadInProgressError, NotControllerError
+from kstore.log.dirs.incarnation import Incarnation, read_boot_id
 from kstore.log.dirs.manager import IsStray, LogManager
 from kstore.model import TopicPartition
 from kstore.protocol import api_keys
@@ -29,7 +30,7 @@ from kstore.server.backends.in_cluster import ClusterBackend
 from kstore.server.backends.kraft.directories import Directories
 from kstore.server.backends.kraft.features import SUPPORTED
 from kstore.server.backends.kraft.member import KraftMember
-from kstore.server.backends.kraft.replicas import all_partitions, apply_partitions, stray_check
+from kstore.server.backends.kraft.replicas import all_partitions, apply_partitions, stray_check_at_start
 from kstore.server.backends.kraft.stores import ONLY_CONTROLLERS, FollowedAcls, FollowedQuotas, FollowedUsers
 from kstore.server.backends.kraft.topics import KraftTopics
 from kstore.server.config.cluster.controllers import Controllers
@@ -43,6 +44,7 @@ from kstore.server.metadata.dialect import KRAFT
 from kstore.server.metadata.producer_ids import ProducerIds
 from kstore.server.quotas.client_quotas import ClientQuotas
 from kstore.server.replication.alter_partition_manager import AlterPartitionManager
+from kstore.server.replication.full_disks import FullDisks
 from kstore.server.replication.replica_fetchers import ReplicaFetchers
 
 log = logging.getLogger(__name__)
@@ -76,11 +78,16 @@ FORWARDED = dict.fromkeys(
 class KraftBackend(ClusterBackend):
     dialect = KRAFT
 
-    def __init__(self, context: Context, controllers: Controllers, on_failure: Callable[[str], None]) -> None:
+    _incarnation: Incarnation
+
+    def __init__(
+        self, context: Context, controllers: Controllers, on_failure: Callable[[str], None], *, boot_id: str | None
+    ) -> None:
         member = self.member = KraftMember(context, controllers, on_failure)
         super().__init__(context, member, ReplicaFetchers(context, member))
         self._alter_partitions = AlterPartitionManager(context, member)
-        self._directories = Directories(context, member)
+        self._directories = Directories(context, member, FullDisks(context, member, self._fetchers))
+        self._boot_id = boot_id or read_boot_id()
         # The image that has taken effect, and the stores that follow it.
         self._applied = ClusterImage()
         self._stores: list[FollowedAcls | FollowedQuotas] = []
@@ -90,16 +97,18 @@ class KraftBackend(ClusterBackend):
 
     async def open(self, logs: LogManager, undo: ExitStack) -> ClusterImage:
         undo.callback(self.member.stop)
-        await self.member.register(logs)
+        await self.member.connect(logs)
+        self._incarnation = Incarnation(logs.dirs, self._boot_id, logs.lock_ids(self._boot_id))
         self._applied = self.member.image
         self._log_unusable_values(self._applied)
         return self._applied
 
     def stray_check(self) -> IsStray:
-        return stray_check(self._applied, self._context.node_id)
+        return stray_check_at_start(self._applied, self._context.node_id)
 
     async def load_logs(self, load: Callable[[], None]) -> None:
-        """In a thread, because heartbeats must go on during a long recovery."""
+        """In a thread, because the metadata is followed during a long recovery."""
+        self._incarnation.keep()
         await asyncio.to_thread(load)
 
     def attach(self, reconfigure: Reconfigure) -> None:
@@ -116,10 +125,18 @@ class KraftBackend(ClusterBackend):
         return Stores(acls, FollowedUsers(lambda: self.member.image), quota_store)
 
     async def join(self, accept_connections: Callable[[], None]) -> None:
-        member = self.member
+        member, logs = self.member, self._context.replicas.logs
+        await member.register(logs, self._incarnation)
         async with member.applying:
+            is_stray = stray_check_at_start(member.image, logs.node_id)
+            for key, topic_id in logs.refused:
+                if not is_stray(key, topic_id):
+                    raise ConfigError(f"{key} became a replica of this broker during the start; start it again")
+            logs.set_aside_strays()
             await self._apply(None)
             member.apply = self._apply
+        # The controller elects this broker when it is unfenced, but only for replicas in a directory that it knows.
+        await member.wait_until(lambda: self._directories.is_reported)
         member.lifecycle.unfence()
         await member.wait_until(lambda: self._context.node_id in self._applied.brokers)
         accept_connections()
@@ -143,6 +160,7 @@ class KraftBackend(ClusterBackend):
         if image.configs is not before.configs:
             self._log_unusable_values(image)
             apply_configs(before, image, context.replicas, context.deliver, lambda: context.config, self._reconfigure)
+            self._report_offline()
         keys = set(all_partitions(context, image)) if changed is None else changed
         await apply_partitions(context, before, image, keys, self._directories.check)
         if image.topic_names is not before.topic_names and (
@@ -197,13 +215,18 @@ class KraftBackend(ClusterBackend):
     # --- events ---
 
     async def on_space_checked(self, *, has_space_again: bool) -> None:
+        self._directories.check_full_disks()
         if has_space_again and (missing := self._context.replicas.without_log):
             async with self.member.applying:
                 if not self.member.is_stopping:
                     await self._apply([TopicPartition(*key) for key in missing])
 
     def on_log_dir_failure(self) -> None:
+        super().on_log_dir_failure()
         self.member.lifecycle.beat_now()
+        self._report_offline()
+
+    def _report_offline(self) -> None:
         for key in self._context.replicas.offline:
             self._directories.check(TopicPartition(*key))
 

@@ -2,17 +2,24 @@
 
 The controller needs that to elect other leaders when a directory fails. A replica that is offline in a working
 directory is reported as lost, which has the same effect.
+
+A replica on a full disk is reported as lost until it has left the ISR (rule full-disk). It then stays out, because it
+fetches no records. A report of its real directory elects no leader, but a repetition of that report does. So a
+partition whose other replicas have failed meanwhile gets this one back (PartitionChangeBuilder.build).
 """
 
 import logging
 from asyncio.tasks import sleep
 
+from kstore.cluster.image import PartitionImage
 from kstore.cluster.registrations import LOST
 from kstore.error_names import error_name
 from kstore.errors import BrokerUnreachableError
-from kstore.model import TopicPartition
+from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.messages.assign_replicas_to_dirs import AssignReplicasToDirsRequest
 from kstore.server.context import Context
+from kstore.server.metadata.lost_logs import may_be_elected
+from kstore.server.replication.full_disks import FullDisks
 from kstore.server.replication.member import Member
 
 log = logging.getLogger(__name__)
@@ -25,11 +32,27 @@ MAX_ASSIGNMENTS = 2250
 
 
 class Directories:
-    def __init__(self, context: Context, member: Member) -> None:
+    def __init__(self, context: Context, member: Member, full_disks: FullDisks) -> None:
         self._context = context
         self._member = member
+        self._full_disks = full_disks
+        self._leaving: set[TopicPartition] = set()
         self._waiting: dict[TopicPartition, None] = {}
         self._is_sending = False
+
+    @property
+    def is_reported(self) -> bool:
+        return not self._is_sending
+
+    def check_full_disks(self) -> None:
+        """To be called after each check of the disks."""
+        self._full_disks.update()
+        leaving = self._full_disks.leaving()
+        if leaving and not self._leaving:
+            log.warning("full disk: handing over leaders and leaving the ISRs, broker=%d", self._context.node_id)
+        changed, self._leaving = leaving | self._leaving, leaving
+        for key in changed:
+            self.check(key)
 
     def check(self, key: TopicPartition) -> None:
         """Starts a report if the controller has another directory for this replica."""
@@ -46,12 +69,20 @@ class Directories:
             return None
         if (held := replicas.partitions.get(key)) is not None:
             actual = replicas.logs.directory_ids[held.log.log_dir.path]
+            if key in self._leaving and self._full_disks.should_leave(held, state.leader, state.isr):
+                return LOST
+            if state.leader == NO_LEADER and self._may_lead(state):
+                return actual
         elif key in replicas.logs.offline:
             actual = assigned if key in replicas.logs.without_space else LOST
         else:
             # A log that could not be created is tried again. It is given up only if another replica can lead.
             actual = LOST if key in replicas.offline and len(state.isr) > 1 else assigned
         return None if actual == assigned else actual
+
+    def _may_lead(self, state: PartitionImage) -> bool:
+        node_id = self._context.node_id
+        return node_id in (self._context.replicas.alive or ()) and may_be_elected(state, node_id)
 
     async def _send_all(self) -> None:
         try:

@@ -7,19 +7,21 @@ broker.session.timeout.ms. The controller gives a fenced broker no leadership an
 import asyncio
 import logging
 from asyncio.tasks import sleep
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from contextlib import suppress
 
 from kstore.cluster.image import PROTOCOL_IDS
 from kstore.error_names import error_codes, error_name
 from kstore.errors import NONE, BrokerUnreachableError, ConfigError
-from kstore.model import random_uuid
+from kstore.log.dirs.incarnation import Claim
+from kstore.model import uuid_from_text
 from kstore.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
 from kstore.protocol.messages.broker_registration import BrokerRegistrationRequest
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.backends.kraft.features import SUPPORTED
 from kstore.server.backends.kraft.quorum import QUICK_TIMEOUT_MS, RETRY_S, Quorum
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.context import Context
 
 log = logging.getLogger(__name__)
 rarely = RateLimitedLogger(log)
@@ -38,26 +40,24 @@ REPLACED = error_codes("STALE_BROKER_EPOCH", "BROKER_ID_NOT_REGISTERED")
 REPLACED_TEXT = "broker {} was unregistered, or another process has registered with its node.id"
 
 
-def registration_request(
-    config: ServerConfig, cluster_id: str, log_dirs: Collection[bytes], previous_epoch: int
-) -> BrokerRegistrationRequest:
-    """`previous_epoch` proves a clean shutdown, after which the broker stays an eligible leader (KIP-966)."""
-    kind = BrokerRegistrationRequest
+def registration_request(context: Context, claim: Claim) -> BrokerRegistrationRequest:
+    """The previous epoch proves complete data, with which the broker stays an eligible leader (KIP-966)."""
+    kind, config, logs = BrokerRegistrationRequest, context.config, context.replicas.logs
     return kind(
         broker_id=config.node_id,
-        cluster_id=cluster_id,
-        incarnation_id=random_uuid(),
+        cluster_id=context.cluster_id,
+        incarnation_id=uuid_from_text(claim.registration),
         listeners=[
             kind.Listener(name=name, host=host, port=port, security_protocol=PROTOCOL_IDS[config.protocols[name]])
-            for name, host, port in config.advertised_listeners
+            for name, host, port in context.advertised.values()
         ],
         features=[
             kind.Feature(name=name, min_supported_version=levels.lowest, max_supported_version=levels.highest)
             for name, levels in SUPPORTED.items()
         ],
         rack=config.broker_rack,
-        log_dirs=list(log_dirs),
-        previous_broker_epoch=previous_epoch,
+        log_dirs=[logs.directory_ids[each.path] for each in logs.live_dirs],
+        previous_broker_epoch=claim.previous_epoch,
     )
 
 
@@ -90,7 +90,8 @@ class Lifecycle:
         response = await self._quorum.ask(PURPOSE, request, REGISTRATION_VERSION, 5 * QUICK_TIMEOUT_MS)
         if response.error_code == NONE:
             self.broker_epoch = response.broker_epoch
-            log.info("registered, broker=%d broker_epoch=%d", self._node_id, self.broker_epoch)
+            message = "registered, broker=%d previous_epoch=%d broker_epoch=%d"
+            log.info(message, self._node_id, request.previous_broker_epoch, self.broker_epoch)
         return response.error_code
 
     @property

@@ -20,20 +20,22 @@ from kstore.errors import (
     KstoreError,
     NotControllerError,
 )
+from kstore.log.dirs.incarnation import Claim, Incarnation
 from kstore.log.dirs.manager import LogManager
 from kstore.model import TopicPartition, random_uuid
 from kstore.protocol.api_keys import api_name
-from kstore.protocol.messages.broker_registration import BrokerRegistrationRequest
 from kstore.protocol.messages.describe_cluster import DescribeClusterRequest
 from kstore.protocol.schema import RequestMessage, ResponseType
 from kstore.server.backends.kraft.features import check_features
 from kstore.server.backends.kraft.lifecycle import REPLACED_TEXT, Lifecycle, registration_request
+from kstore.server.backends.kraft.losses import may_have_lost_disk, refuse_empty_directory
 from kstore.server.backends.kraft.observer import Observer
 from kstore.server.backends.kraft.quorum import QUICK_TIMEOUT_MS, RETRY_S, Quorum
-from kstore.server.backends.kraft.replicas import lost_with_directory
 from kstore.server.config.cluster.controllers import ControllerAddress, Controllers
 from kstore.server.config.control_plane import inter_broker_endpoint
 from kstore.server.context import Context
+from kstore.server.metadata.lost_logs import log_lost, lost_logs
+from kstore.server.metadata.tiered import refuse_tiered
 
 log = logging.getLogger(__name__)
 
@@ -85,13 +87,9 @@ class KraftMember:
 
     # --- joining ---
 
-    async def register(self, logs: LogManager) -> None:
-        """Registers, and reads the metadata up to that record. The directories change only after the registration.
-
-        Raises ConfigError.
-        """
-        config = self._context.config
-        deadline_s = self._context.loop.time() + config.value(REGISTRATION_TIMEOUT) / 1000
+    async def connect(self, logs: LogManager) -> None:
+        """Reads the metadata up to the high watermark of the controllers. Raises ConfigError."""
+        config, deadline_s = self._context.config, self._deadline_s()
         address = await self._first_contact(deadline_s)
         while (cluster_id := await self._cluster_id(address, logs, deadline_s)) is None:
             await sleep(REGISTRATION_RETRY_S)
@@ -108,22 +106,60 @@ class KraftMember:
             self.quorum, config, metadata_offset=lambda: self._applied_offset, offline_dirs=partial(_offline_dirs, logs)
         )
         self._keep_running(self.observer.run())
-        unformatted = [each.path for each in logs.live_dirs if each.path not in logs.directory_ids]
-        formatted = set(logs.directory_ids.values())
-        log_dirs = [logs.directory_ids.setdefault(each.path, random_uuid()) for each in logs.live_dirs]
-        await self._register(
-            registration_request(config, cluster_id, log_dirs, logs.previous_broker_epoch()), deadline_s
-        )
+        logs.set_owner(cluster_id, config.node_id)
+        while not 0 < self.observer.follower.high_watermark <= self.image.offset + 1:
+            reason = error_name(self.observer.error_code) if self.observer.error_code else "no metadata"
+            self._check_attempt(reason, deadline_s)
+            await sleep(RETRY_S / 5)
+        refuse_tiered(self.image, config.node_id)
+        if unformatted := [each.path for each in logs.live_dirs if each.path not in logs.directory_ids]:
+            # Other replicas lead only after the previous process is fenced.
+            while config.node_id in self.image.brokers:
+                self._check_attempt(DUPLICATE, deadline_s)
+                await sleep(RETRY_S)
+            refuse_empty_directory(unformatted[0], logs, self.image)
+            logs.directory_ids.update((path, random_uuid()) for path in unformatted)
+
+    async def register(self, logs: LogManager, incarnation: Incarnation) -> None:
+        """Registers with the loaded logs, and reads the metadata up to that record. Raises ConfigError.
+
+        A duplicate is retried, because the session of the previous process lasts for broker.session.timeout.ms.
+        """
+        deadline_s, logged = self._deadline_s(), ""
+        while True:
+            claim, lost = self._judge(logs, incarnation)
+            incarnation.announce(claim)
+            try:
+                code = self.observer.error_code or await self.lifecycle.register(
+                    registration_request(self._context, claim)
+                )
+                reason = error_name(code)
+            except BrokerUnreachableError as error:
+                code, reason = NotControllerError.code, str(error)
+            if code == NONE:
+                break
+            self._check_attempt(reason, deadline_s)
+            if reason != logged:
+                logged = reason
+                log.warning("registration failed, retrying: %s", reason)
+            await sleep(REGISTRATION_RETRY_S)
+        log_lost(lost)
+        incarnation.confirm(claim, self.broker_epoch)
+        logs.write_owner(self._context.cluster_id, logs.node_id)
+        logs.broker_epoch = self.broker_epoch
         self._keep_running(self.lifecycle.run())
         await self.wait_until(lambda: self.own_registration is not None)
-        if unformatted and (lost := lost_with_directory(self.image, config.node_id, formatted)):
-            # The controller could elect the empty log, and the other replicas would truncate theirs.
-            raise ConfigError(
-                f"{unformatted[0]} is empty, but this broker had {len(lost)} partitions that no other one leads, such"
-                f" as {lost[0]}; mount the disk, or give their records up with kafka-storage.sh format"
-            )
-        logs.write_owner(cluster_id, config.node_id)
-        logs.broker_epoch = self.broker_epoch
+
+    def _judge(self, logs: LogManager, incarnation: Incarnation) -> tuple[Claim, list[TopicPartition]]:
+        """The claim by the latest metadata, and the logs that are lost."""
+        previous = self.registrations.get(logs.node_id)
+        lost = lost_logs(logs, self.image.topics.values(), may_join_isr=logs.node_id in self.image.brokers)
+        has_lost_disk = previous is not None and may_have_lost_disk(previous, logs, was_closed=incarnation.was_closed)
+        return incarnation.judge(has_loss=bool(lost) or has_lost_disk), lost
+
+    def _deadline_s(self) -> float:
+        timeout_ms: int = self._context.config.value(REGISTRATION_TIMEOUT)
+        return self._context.loop.time() + timeout_ms / 1000
 
     async def _first_contact(self, deadline_s: float) -> ControllerAddress:
         errors: dict[ControllerAddress, str] = {}
@@ -177,31 +213,19 @@ class KraftMember:
             )
         return logs.cluster_id or theirs
 
-    async def _register(self, request: BrokerRegistrationRequest, deadline_s: float) -> None:
-        """A duplicate is retried, because the session of the previous process lasts for broker.session.timeout.ms."""
-        logged = ""
-        while True:
-            try:
-                code = self.observer.error_code or await self.lifecycle.register(request)
-                reason = error_name(code)
-            except BrokerUnreachableError as error:
-                code, reason = NotControllerError.code, str(error)
-            if code == NONE:
-                return
-            self._raise_failure()
-            if reason in REFUSALS:
-                self._check_features(self.quorum.leader or self._controllers.addresses[0])
-                raise ConfigError(f"the registration is refused with {reason}: {REFUSALS[reason]}")
-            if self._context.loop.time() > deadline_s:
-                if reason == DUPLICATE:
-                    raise ConfigError(f"node.id {request.broker_id} is in use: stop that broker, or choose another id")
-                raise ConfigError(
-                    f"not registered within {REGISTRATION_TIMEOUT} ({reason}); start a majority of the controllers"
-                )
-            if reason != logged:
-                logged = reason
-                log.warning("registration failed, retrying: %s", reason)
-            await sleep(REGISTRATION_RETRY_S)
+    def _check_attempt(self, reason: str, deadline_s: float) -> None:
+        """Raises ConfigError if a step of the start that has failed for this reason is not to be repeated."""
+        self._raise_failure()
+        if reason in REFUSALS:
+            self._check_features(self.quorum.leader or self._controllers.addresses[0])
+            raise ConfigError(f"the registration is refused with {reason}: {REFUSALS[reason]}")
+        if self._context.loop.time() > deadline_s:
+            if reason == DUPLICATE:
+                node_id = self._context.config.node_id
+                raise ConfigError(f"node.id {node_id} is in use: stop that broker, or choose another id")
+            raise ConfigError(
+                f"not registered within {REGISTRATION_TIMEOUT} ({reason}); start a majority of the controllers"
+            )
 
     @property
     def own_registration(self) -> Registration | None:

@@ -11,7 +11,7 @@ from kstore.cluster.image import ClusterImage, PartitionImage
 from kstore.cluster.registrations import UNASSIGNED
 from kstore.isolation import isolated
 from kstore.log.dirs.manager import IsStray
-from kstore.model import NO_LEADER, TopicPartition
+from kstore.model import TopicPartition
 from kstore.server.context import Context
 from kstore.server.replication.roles import later_epoch_in_log, take_role
 from kstore.server.time_slices import TimeSlices
@@ -29,21 +29,23 @@ def stray_check(image: ClusterImage, node_id: int) -> IsStray:
     return is_stray
 
 
-def lost_with_directory(image: ClusterImage, node_id: int, present: Collection[bytes]) -> list[TopicPartition]:
-    """The partitions without another leader whose replica lies in none of the `present` directories."""
-    return [
-        TopicPartition(name, index)
-        for name, topic in image.topics.items()
-        for index, state in topic.partitions.items()
-        if node_id in state.replicas and state.leader in (NO_LEADER, node_id)
-        if state.directory_of(node_id) not in present
-    ]
+def stray_check_at_start(image: ClusterImage, node_id: int) -> IsStray:
+    """Also finds a log without a topic id, which may be that of an earlier topic, unless it is the only replica."""
+    is_removed = stray_check(image, node_id)
+
+    def is_stray(key: TopicPartition, topic_id: bytes | None) -> bool:
+        if is_removed(key, topic_id):
+            return True
+        return topic_id is None and len(image.topics[key.topic].partitions[key.partition].replicas) > 1
+
+    return is_stray
 
 
 def all_partitions(context: Context, image: ClusterImage) -> Iterator[TopicPartition]:
     """The partitions of the image, and all partitions on this broker."""
     yield from (TopicPartition(name, index) for name, topic in image.topics.items() for index in topic.partitions)
     yield from context.replicas.logs.logs
+    yield from context.replicas.logs.offline
     yield from (TopicPartition(*key) for key in context.replicas.offline)
 
 
@@ -61,7 +63,8 @@ async def apply_partitions(
         stored, state = replicas.logs.logs.get(key), image.partition(key)
         # An offline replica has no open log, and belongs to the topic of the previous image.
         topic_id = stored.topic_id if stored is not None else (old := before.topics.get(key.topic)) and old.id
-        if (stored is not None or key in replicas.offline) and is_stray(key, topic_id or None):
+        is_here = stored is not None or key in replicas.offline or key in replicas.logs.offline
+        if is_here and is_stray(key, topic_id or None):
             log.info("%s: replica deleted", key)
             context.deliver(replicas.delete(key, now_ms=context.clock.now_ms()))
             await slices.give_way()

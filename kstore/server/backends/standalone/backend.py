@@ -32,6 +32,7 @@ from kstore.server.metadata.backend import (
     Targets,
 )
 from kstore.server.metadata.dialect import KRAFT
+from kstore.server.metadata.lost_logs import log_lost, lost_logs
 from kstore.server.metadata.producer_ids import ProducerIds
 from kstore.server.quotas.client_quotas import ClientQuotas
 
@@ -83,6 +84,9 @@ class StandaloneBackend(MetadataBackend):
 
     async def join(self, accept_connections: Callable[[], None]) -> None:
         """Becomes the leader of all partitions. A partition that may have lost its tail gets a new leader epoch."""
+        logs = self._context.replicas.logs
+        log_lost(lost_logs(logs, self.metadata.image.topics.values()))
+        logs.set_aside_strays()
         await self._topics.start(self._topics.first_records)
         accept_connections()
 

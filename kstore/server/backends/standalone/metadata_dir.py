@@ -10,6 +10,7 @@ import os
 
 from kstore.cluster.bootstrap import QuorumVoter
 from kstore.cluster.image import ClusterImage
+from kstore.cluster.metadata_load import mentions, read_image
 from kstore.cluster.metadata_log import METADATA_PARTITION, MetadataLog
 from kstore.errors import ConfigError
 from kstore.log.dirs.dir_lock import DirLock
@@ -21,6 +22,7 @@ from kstore.log.storage.log_dir import LogDir
 from kstore.model import TopicPartition, random_uuid, uuid_to_text
 from kstore.server.config.endpoints import parse_endpoints
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.metadata import tiered
 
 logger = logging.getLogger(__name__)
 
@@ -51,6 +53,9 @@ def open_metadata(config: ServerConfig, logs: LogManager, *, now_ms: int) -> Met
         refuse_lost_metadata(path, logs)
         cluster_id = logs.cluster_id or (found and found.cluster_id) or uuid_to_text(random_uuid())
         node_id = logs.node_id if logs.node_id >= 0 else found.node_id if found else FIRST_NODE_ID
+        directory = os.path.join(path, str(METADATA_PARTITION))
+        if os.path.isdir(directory) and mentions(directory, tiered.KEY.encode()):
+            tiered.refuse_tiered(read_image(directory), node_id)
         if lock is not None:
             directory_id = own_metadata_dir(path, found, cluster_id, node_id)
         logs.write_owner(cluster_id, node_id)

@@ -29,6 +29,7 @@ from kstore.replica.partition import Partition
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.descriptors import room_for_partitions
 from kstore.server.metadata.catalog import Catalog, Decision, apply_configs, log_config
+from kstore.server.metadata.lost_logs import lost_logs
 from kstore.server.requests.effect_dispatcher import EffectDispatcher
 from kstore.server.time_slices import TimeSlices
 
@@ -85,7 +86,9 @@ class Topics(Catalog):
             key: LoadedLog(each.leader_epoch_cache.latest_epoch, each.recovered_from_crash)
             for key, each in self._replicas.logs.logs.items()
         }
-        return [*rewritten_configs(image), *claim_leadership(image, broker_id=self._broker_id, logs=loaded)]
+        missing = set(lost_logs(self._replicas.logs, image.topics.values()))
+        claims = claim_leadership(image, broker_id=self._broker_id, logs=loaded, missing=missing)
+        return [*rewritten_configs(image), *claims]
 
     async def start(self, decide: Decision) -> None:
         """Writes the records that `decide` returns, and applies the image to the replicas for the first time.

@@ -10,7 +10,6 @@ from kstore.cluster.image import ClusterImage, PartitionImage
 from kstore.cluster.zk.open_znodes import find_open_znode
 from kstore.cluster.zk.session import Session
 from kstore.errors import SessionLostError
-from kstore.log.dirs.incarnation import end_incarnation
 from kstore.log.dirs.manager import LogManager
 from kstore.model import TopicPartition
 from kstore.protocol.api_keys import UPDATE_FEATURES
@@ -77,6 +76,10 @@ class ZooKeeperBackend(ClusterBackend):
     def guard(self, dispatch: Dispatch) -> Dispatch:
         return self.member.first_metadata.before(dispatch)
 
+    async def load_logs(self, load: Callable[[], None]) -> None:
+        self.member.incarnation.keep()
+        load()
+
     async def join(self, accept_connections: Callable[[], None]) -> None:
         """Registers before it accepts connections. Requests of the controller for an earlier registration, which may
         still exist, must not reach this broker, because its logs may have lost records since."""
@@ -99,8 +102,7 @@ class ZooKeeperBackend(ClusterBackend):
 
     def on_log_dir_failure(self) -> None:
         self.member.on_log_dir_failure()
-        # End the incarnation in a thread and do not wait for it, because a failed disk may hang.
-        self._context.loop.run_in_executor(None, end_incarnation, list(self._context.replicas.logs.dirs))
+        super().on_log_dir_failure()
 
     # --- requests ---
 

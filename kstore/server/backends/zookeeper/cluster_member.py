@@ -25,7 +25,7 @@ from kstore.errors import (
     InvalidRequestError,
     SessionLostError,
 )
-from kstore.log.dirs.incarnation import continue_incarnation, end_incarnation, read_boot_id, start_incarnation
+from kstore.log.dirs.incarnation import NO_EPOCH, Incarnation, read_boot_id
 from kstore.log.dirs.manager import LogManager
 from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.model import TopicPartition
@@ -41,6 +41,8 @@ from kstore.server.backends.zookeeper.peer_check import check_peers
 from kstore.server.config.control_plane import control_plane_endpoint, inter_broker_endpoint
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.config.stored_passwords import with_new_secret
+from kstore.server.metadata.lost_logs import is_missing, log_lost, lost_logs
+from kstore.server.metadata.tiered import refuse_tiered, tiered_topics
 from kstore.server.replication.alter_partition_manager import AlterPartitionManager
 from kstore.server.replication.replica_fetchers import ReplicaFetchers
 
@@ -63,6 +65,8 @@ class ControllerAddress(NamedTuple):
 
 
 class ClusterMember:
+    incarnation: Incarnation
+
     def __init__(
         self,
         context: "CoreContext",
@@ -74,7 +78,7 @@ class ClusterMember:
         assert config.zookeeper_connect is not None
         self._boot_id = boot_id or read_boot_id()
         # Id of the data on the disks: it changes when unflushed records may have been lost.
-        self._incarnation = ""
+        self._incarnation_id = ""
         # Ids of the locks of the log directories, which no other process has while this one lives.
         self._lock_ids: list[str] = []
         self._context = context
@@ -126,14 +130,16 @@ class ClusterMember:
                 f"{logs.live_dirs[0].path} belongs to cluster {logs.cluster_id}, and zookeeper.connect leads to"
                 f" {cluster_id}"
             )
-        if any(read_meta_properties(live.path) is None for live in logs.live_dirs):
-            end_incarnation(logs.dirs)  # `rm -r *` leaves the files whose names begin with a dot
-        logs.write_owner(cluster_id, await self.session.with_retries(lambda: self._find_broker_id(logs)), version=0)
-        self._lock_ids = logs.lock_ids(self._boot_id)
-        self._incarnation = continue_incarnation(logs.dirs, self._boot_id)
+        logs.set_owner(cluster_id, await self.session.with_retries(lambda: self._find_broker_id(logs)))
+        lock_ids = logs.lock_ids(self._boot_id)
+        self._lock_ids = list(lock_ids.values())
+        self.incarnation = Incarnation(logs.dirs, self._boot_id, lock_ids)
         if self._config.value("password.encoder.old.secret"):
             await self.session.with_retries(lambda: self._encrypt_with_new_secret(logs.node_id))
         await self.session.with_retries(lambda: self.config_listener.read_all(logs.node_id))
+        if tiered := tiered_topics(self.image):
+            topics = await self.session.with_retries(lambda: self.store.topics(tiered))
+            refuse_tiered(self.image._replace(topics=topics), logs.node_id)
 
     async def _encrypt_with_new_secret(self, broker_id: int) -> None:
         resource = (BROKER_RESOURCE, str(broker_id))
@@ -156,13 +162,31 @@ class ClusterMember:
 
     async def register(self) -> None:
         """Registers the broker. The controller may send requests from then on. Raises ConfigError."""
-        dirs = self._context.replicas.logs.dirs
-        if any(log_dir.has_lost_batches for log_dir in dirs):
-            self._incarnation = start_incarnation(dirs, self._boot_id)
+        logs = self._context.replicas.logs
         brokers = await self.store.brokers()
         await check_peers(brokers.values(), self._context.config, self._context.client_security)
-        self.first_metadata.has_topics = bool(await self.store.topic_names())
+        names = await self.store.topic_names()
+        self.first_metadata.has_topics = bool(names)
+        log_lost(lost := await self._lost_logs(logs, names))
+        claim = self.incarnation.judge(has_loss=bool(lost))
+        self._incarnation_id = claim.incarnation
         await self._register()
+        self.incarnation.confirm(claim, NO_EPOCH)
+        logs.write_owner(self._context.cluster_id, logs.node_id, version=0)
+        logs.set_aside_strays()
+
+    async def _lost_logs(self, logs: LogManager, names: list[str]) -> list[TopicPartition]:
+        """Reads the states only of topics with a missing log, because a cluster may have many partitions."""
+        incomplete = {
+            name
+            for name, assignment in (await self.store.assignments(names)).items()
+            for index, replicas in assignment.partitions.items()
+            if logs.node_id in replicas and is_missing(logs, TopicPartition(name, index))
+        }
+        if not incomplete:
+            return []
+        incomplete -= set(await self.store.topics_to_delete())
+        return lost_logs(logs, (await self.store.topics(sorted(incomplete))).values())
 
     async def join(self) -> None:
         """Watches the cluster, and becomes the controller if there is none. The broker has to be registered."""
@@ -185,7 +209,7 @@ class ClusterMember:
                     self._context.node_id,
                     endpoints,
                     rack=self._config.broker_rack,
-                    incarnation=self._incarnation,
+                    incarnation=self._incarnation_id,
                     lock_ids=self._lock_ids,
                     now_ms=self._context.clock.now_ms(),
                 )

@@ -14,9 +14,10 @@ from typing import TYPE_CHECKING
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.zk.configs import Resource
 from kstore.errors import CorruptMetadataError, SessionLostError
+from kstore.model import TopicPartition
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
 from kstore.server.config.config_keys import without_secrets
-from kstore.server.metadata.catalog import log_config
+from kstore.server.metadata.catalog import configure_logs
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -130,14 +131,18 @@ class ConfigListener:
         kind, name = resource
         if kind == BROKER_RESOURCE:
             self.reconfigure_broker(image)
-        for partition in list(self._context.replicas):
-            topic = partition.topic_partition.topic
-            if kind == BROKER_RESOURCE or topic == name:
-                wanted = log_config(self._context.config, image.topic_config(topic))
-                if partition.log.config != wanted:
-                    partition.log.update_config(wanted)
-                    # Advance the high watermark, which no longer waits for a flush if flush.messages was removed.
-                    self._context.deliver(partition.on_flush())
+        self._configure_logs(None if kind == BROKER_RESOURCE else name)
         shown = without_secrets(config) if kind == BROKER_RESOURCE else dict(config)
         log.info("configuration changed, resource=%s config=%s", name or "all brokers", shown)
         self._on_change()
+
+    def _configure_logs(self, only_topic: str | None) -> None:
+        context, topics = self._context, dict[str, list[TopicPartition]]()
+        for key in context.replicas.logs.logs:
+            if only_topic in (None, key.topic):
+                topics.setdefault(key.topic, []).append(key)
+        offline = len(context.replicas.offline)
+        for topic, keys in topics.items():
+            configure_logs(topic, keys, self._broker.image, context.config, context.replicas, context.deliver)
+        if len(context.replicas.offline) > offline:
+            self._broker.on_log_dir_failure()

@@ -24,6 +24,9 @@ class ClusterBroker(Member, Protocol):
     def on_controller_changed(self, controller_id: int) -> None:
         """Fails the pending requests to earlier controllers at once."""
 
+    def on_log_dir_failure(self) -> None:
+        """Makes the controller ask for the offline replicas."""
+
 
 class TopicChanges(Protocol):
     """Changes topics, if this broker is the controller."""

@@ -28,7 +28,7 @@ def member() -> ClusterMember:
     found.is_stopping = False
     found.is_registered = found.is_confirmed = True
     found.broker_epoch = 10
-    found._incarnation = ""
+    found._incarnation_id = ""
     found._lock_ids = []
     found.first_metadata = SimpleNamespace()  # type: ignore[assignment]
     found.on_connected = []
@@ -222,35 +222,3 @@ def test_registration_that_expired_with_its_session_is_repeated(returning: Clust
     returning.store = SimpleNamespace(register=register)  # type: ignore[assignment]
     asyncio.run(returning._reconnected())
     assert (returning.is_registered, returning.broker_epoch) == (True, 30)
-
-
-@pytest.mark.parametrize("has_lost", [True, False])
-def test_recovery_that_truncated_batches_begins_a_new_incarnation(
-    returning: ClusterMember, monkeypatch: pytest.MonkeyPatch, has_lost: bool
-) -> None:
-    """The broker may have been the only ISR member (rule last-replica-standing)."""
-    returning._incarnation, returning._boot_id = "before", "boot 1"
-    dirs = [SimpleNamespace(has_lost_batches=False), SimpleNamespace(has_lost_batches=has_lost)]
-    returning._context.replicas = SimpleNamespace(logs=SimpleNamespace(dirs=dirs))
-    returning._context.config = returning._context.client_security = None
-    monkeypatch.setattr("kstore.server.backends.zookeeper.cluster_member.start_incarnation", lambda *_: "after")
-
-    async def accept_peers(*_: object, **__: object) -> None: ...
-
-    monkeypatch.setattr("kstore.server.backends.zookeeper.cluster_member.check_peers", accept_peers)
-    said = []
-
-    async def brokers() -> dict[int, BrokerImage]:
-        return {}
-
-    async def topic_names() -> list[str]:
-        return []
-
-    async def register(*_: object, incarnation: str, **__: object) -> int:
-        said.append(incarnation)
-        return 20
-
-    store = SimpleNamespace(register=register, brokers=brokers, topic_names=topic_names)
-    returning.store = store  # type: ignore[assignment]
-    asyncio.run(returning.register())
-    assert said == ["after" if has_lost else "before"]

@@ -48,8 +48,9 @@ class Scene:
     def __init__(self) -> None:
         self.store = FakeStore()
         self.reconfigured: list[ClusterImage] = []
+        replicas = SimpleNamespace(logs=SimpleNamespace(logs={}), offline={})
         context = SimpleNamespace(
-            node_id=1, clock=SystemClock(), replicas=[], start_task=lambda work: asyncio.ensure_future(work)
+            node_id=1, clock=SystemClock(), replicas=replicas, start_task=lambda work: asyncio.ensure_future(work)
         )
         self.changes = 0
         self.member = SimpleNamespace(

@@ -137,7 +137,8 @@ async def find_log_ends(
         for key in answered:
             search = searches[key]
             if search.is_complete and search.end is not None:
-                on_end(key, search.end)
+                # A log with a gap reports the gap as the latest offset. It counts as empty.
+                on_end(key, search.end if search.end.offset <= latest[key] else LogEnd(NO_RECORDS, 0))
     without_epochs = [key for key, search in searches.items() if search.end is None]
     if without_epochs:
         earliest = await _list_offsets(client, without_epochs, EARLIEST_TIMESTAMP, timeout_ms=timeout_ms)

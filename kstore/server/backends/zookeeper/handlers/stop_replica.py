@@ -54,10 +54,9 @@ async def answer(context: Context, asked: StopReplicaRequest) -> StopReplicaResp
 def stop(context: Context, key: TopicPartition, state: StopReplicaRequest.StopReplicaPartitionState) -> int:
     """Stops one replica. Returns NONE also if this broker does not have it (rule stale-requests)."""
     replicas = context.replicas
-    # An offline replica may have files that cannot be deleted, unless only a full disk keeps it offline.
+    # An offline replica may have files that cannot be deleted, if a log directory has failed.
     logs = replicas.logs
-    may_have_files = (key in logs.offline and key not in logs.without_space) or len(logs.live_dirs) < len(logs.dirs)
-    if key in replicas.offline and state.delete_partition and may_have_files:
+    if key in replicas.offline and state.delete_partition and len(logs.live_dirs) < len(logs.dirs):
         return KafkaStorageError.code
     held = replicas.partitions.get(key)
     if held is not None and state.leader_epoch not in ANY_EPOCH and state.leader_epoch < held.leader_epoch:

@@ -1,0 +1,70 @@
+"""A replica from which a sealed segment was removed by hand: its indexes are there, and its `.log` file is not.
+
+The end of such a log is right, so replication would never fetch the missing records. The start writes the base offset
+of the segment into `.kstore_gap`. A follower truncates its log there, and fetches the rest again. A leader keeps its
+log, because no better one was elected (rule complete-data).
+"""
+
+import logging
+
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.storage.directory import DELETED_SUFFIX, INDEX_SUFFIXES, LOG_SUFFIX, SWAP_SUFFIX, file_name, offset_of
+from kstore.log.storage.files import Directory
+
+logger = logging.getLogger(__name__)
+
+GAP_FILE = ".kstore_gap"
+NO_GAP = -1
+
+
+def removed_segments(names: list[str], log_start_offset: int) -> list[int]:
+    """The base offsets of the segments that have indexes only, in order.
+
+    A deletion or a compaction that a crash has interrupted leaves such indexes too, but beside a renamed `.log` file.
+    """
+    present = set(names)
+    lone = {
+        offset_of(name)
+        for name in names
+        if name.endswith(INDEX_SUFFIXES) and name[: name.rindex(".")] + LOG_SUFFIX not in present
+    }
+    if not lone or any(name.endswith(SWAP_SUFFIX) for name in names):
+        return []
+    bases = [offset_of(name) for name in names if name.endswith(LOG_SUFFIX)]
+    first_needed = max((base for base in bases if base <= log_start_offset), default=0)
+    return sorted(
+        base for base in lone if base >= first_needed and file_name(base, LOG_SUFFIX + DELETED_SUFFIX) not in present
+    )
+
+
+def mark_gap(directory: Directory, names: list[str], removed: list[int]) -> int:
+    """Returns the offset of the first gap, or NO_GAP. It is stored before loading deletes the indexes.
+
+    Segments at the end leave no gap. Raises OSError.
+    """
+    marked = []
+    if GAP_FILE in names:
+        content = (directory.read_file(GAP_FILE) or b"").strip()
+        marked.append(int(content) if content.isdigit() else 0)
+    if removed and any(name.endswith(LOG_SUFFIX) and offset_of(name) > removed[0] for name in names):
+        marked.append(removed[0])
+        directory.replace_file(GAP_FILE, b"%d\n" % min(marked))
+    return min(marked, default=NO_GAP)
+
+
+def settle_gap(log: PartitionLog, *, is_leader: bool, now_ms: int) -> None:
+    """To be called when the partition has a leader, and before this replica takes its role.
+
+    Raises KafkaError, OSError.
+    """
+    if log.gap_offset == NO_GAP:
+        return
+    if is_leader:
+        logger.error(
+            "%s: leading with a removed segment, its records are lost, offset=%d", log.topic_partition, log.gap_offset
+        )
+    else:
+        log.truncate_to(log.gap_offset, now_ms=now_ms)
+    log.directory.delete(GAP_FILE)
+    log.directory.sync()
+    log.gap_offset = NO_GAP
