@@ -20,6 +20,9 @@ from typing import Protocol
 from tests.chaos.cluster import CLIENTS, VOTERS, Cluster, UnknownError, Voter, eventually
 from tests.chaos.kraft_cluster import KraftCluster
 from tests.chaos.zookeeper_cluster import ZooKeeperCluster
+from tests.judge.java import JudgeError
+from tests.judge.kstore import KstoreServer
+from tests.slips.slips import SLIPS, segments
 
 Target = Callable[[Cluster], int]
 
@@ -355,11 +358,60 @@ class DiskFails(OnBroker):
         cluster.bring_up(self.struck)
 
 
+# --- the operator ---
+
+
+class OperatorSlips(OnBroker):
+    """Stops or kills a broker, and slips with the files of one of its partitions. `end` restarts it.
+
+    The files are left alone while a replica is out of sync, because only one broker at a time may lose data.
+    """
+
+    def __init__(self, target: Target, name: str, *, place: float, is_killed: bool) -> None:
+        """`place` is between 0 and 1, and chooses the partition."""
+        super().__init__(target)
+        self.name = name
+        self.place = place
+        self.is_killed = is_killed
+
+    def begin(self, cluster: Cluster) -> str:
+        struck = cluster.brokers[self.choose(cluster)]
+        try:
+            is_safe = not cluster.down and not cluster.out_of_sync() and isinstance(struck.server, KstoreServer)
+        except UnknownError:
+            is_safe = False
+        stop = (Kill if self.is_killed else Stop)(broker(struck.id)).begin(cluster)
+        found = [each for disk in struck.disks for each in sorted(disk.directory.glob("*-[0-9]")) if segments(each)]
+        if not is_safe or not found:
+            return stop
+        partition = found[int(self.place * len(found))]
+        with contextlib.suppress(FileNotFoundError):  # A log may have no file with its epochs yet.
+            SLIPS[self.name](partition)
+        return f"{stop}, then {self.name} at {partition.name}"
+
+    def end(self, cluster: Cluster) -> None:
+        """An empty directory is refused while its partitions have no other leader, so the start is repeated."""
+
+        def has_started() -> bool:
+            try:
+                cluster.bring_up(self.struck)
+            except JudgeError as error:
+                if "mount the disk" not in str(error):
+                    raise
+            return self.struck not in cluster.down
+
+        if self.struck:
+            eventually(has_started, wanted=bool, timeout=60, what=f"broker {self.struck} starts")
+
+
 # --- combined faults ---
 
 
 class Together:
-    """Overlapping faults. `end` repairs the network and the voters first, because brokers need them to start."""
+    """Overlapping faults. `end` repairs the network and the voters first, because brokers need them to start.
+
+    A broker after a slip starts last, because it may need the others as leaders.
+    """
 
     def __init__(self, faults: Sequence[Fault], between_s: float = 0) -> None:
         self.faults = faults
@@ -373,7 +425,10 @@ class Together:
         return ", and ".join(words)
 
     def end(self, cluster: Cluster) -> None:
-        for fault in sorted(self.faults, key=lambda fault: not isinstance(fault, Cut | Isolate | Slow | VotersAway)):
+        def order(fault: Fault) -> tuple[bool, bool]:
+            return not isinstance(fault, Cut | Isolate | Slow | VotersAway), isinstance(fault, OperatorSlips)
+
+        for fault in sorted(self.faults, key=order):
             fault.end(cluster)
 
 

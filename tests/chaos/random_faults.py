@@ -19,6 +19,7 @@ from tests.chaos.faults import (
     Fault,
     Isolate,
     Kill,
+    OperatorSlips,
     Pause,
     Slow,
     Stop,
@@ -33,6 +34,7 @@ from tests.chaos.faults import (
     transaction_coordinator,
 )
 from tests.judge.java import JudgeError
+from tests.slips.slips import SLIPS
 
 LASTS_S = (0.5, 8.0)
 QUIET_S = (0.5, 4.0)
@@ -45,11 +47,16 @@ class Choice(NamedTuple):
     make: Callable[[random.Random, Target], Fault]
 
 
+def slip(rng: random.Random, target: Target) -> Fault:
+    return OperatorSlips(target, rng.choice(sorted(SLIPS)), place=rng.random(), is_killed=rng.random() < 0.5)
+
+
 def choices(*, disks_fail: bool, kraft: bool = False) -> dict[str, Choice]:
     hows = (BOTH, BOTH, ONE_WAY, RESET)
     found = {
         "kill": Choice(5, lambda rng, target: Kill(target)),
         "stop": Choice(2, lambda rng, target: Stop(target)),
+        "slip": Choice(5, slip),
         "pause": Choice(4, lambda rng, target: Pause(target)),
         "cut": Choice(3, lambda rng, target: Cut(target, any_broker(rng), rng.choice(hows))),
         "cut from voters": Choice(2, lambda rng, target: Cut(target, VOTERS, rng.choice(hows))),
