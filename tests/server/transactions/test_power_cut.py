@@ -8,9 +8,10 @@ import pytest
 from kstore.clock import ManualClock
 from tests.fix_broker import batch
 from tests.judge.java import wait_until
+from tests.server.handlers.members import Member
 from tests.server.handlers.test_update_features import TRANSACTION_VERSION, update
-from tests.server.transactions.test_transactions import NONE, TransactionalProducer, committed_values
-from tests.server.transactions.test_version_2 import can_initialize
+from tests.server.transactions.test_transactions import NONE, TransactionalProducer, commit_offset, committed_values
+from tests.server.transactions.test_version_2 import Producer, can_initialize
 
 STATE = "__transaction_state-0"
 OVERRIDES = {"transaction.state.log.num.partitions": "1"}
@@ -52,6 +53,38 @@ def test_transaction_that_the_coordinator_has_lost_is_aborted(start_broker, tmp_
     wait_until(lambda: committed_values(client) == [b"later"], timeout=20, what="readers pass the lost transaction")
 
 
+class Restarts:
+    """A broker that is stopped to copy some of its directories, and stopped again to put them back."""
+
+    def __init__(self, start_broker, tmp_path, version):
+        self._start_broker, self._data, self._kept = start_broker, tmp_path / "data", tmp_path / "kept"
+        self.clock = ManualClock(int(time.time() * 1000))
+        self._start()
+        self.client.create_topic("orders", 1)
+        if version:
+            assert update(self.client, (TRANSACTION_VERSION, version)).error_code == NONE
+
+    def _start(self):
+        overrides = OVERRIDES | {"offsets.topic.num.partitions": "1"}
+        self.broker = self._start_broker(overrides=overrides, clock=self.clock)
+        self.client = self.broker.connect()
+
+    def keep(self, producer, *names):
+        self.broker.stop()
+        for name in names:
+            shutil.copytree(self._data / name, self._kept / name)
+        self._start()
+        producer.client = self.client
+        self.broker.wait_for(lambda app: any(app.context.transactions.loaded_runners()))
+
+    def put_back(self):
+        self.broker.stop()
+        for kept in self._kept.iterdir():
+            shutil.rmtree(self._data / kept.name)
+            shutil.copytree(kept, self._data / kept.name)
+        self._start()
+
+
 def commit(producer):
     assert producer.end(commit=True) == NONE
     # The repeated request succeeds when the transaction is complete.
@@ -63,29 +96,41 @@ def commit(producer):
 )
 def test_open_records_are_committed_only_if_their_marker_is_missing(start_broker, tmp_path, lost, expected):
     """Both cases have a complete commit in the coordinator's log, and open records with the same producer epoch."""
-    clock = ManualClock(int(time.time() * 1000))
-    broker = start_broker(overrides=OVERRIDES, clock=clock)
-    client = broker.connect()
-    client.create_topic("orders", 1)
-    producer = TransactionalProducer(client)
-    directory, kept = tmp_path / "data" / lost, tmp_path / "kept"
+    scene = Restarts(start_broker, tmp_path, version=0)
+    producer = TransactionalProducer(scene.client)
     producer.add(0)
     assert producer.produce(0, b"first") == NONE
     commit(producer)
-    clock.advance(10)
+    scene.clock.advance(10)
     if lost == STATE:
-        shutil.copytree(directory, kept)
+        scene.keep(producer, lost)
     producer.add(0)
     assert producer.produce(0, b"second") == NONE
     if lost != STATE:
-        shutil.copytree(directory, kept)
+        scene.keep(producer, lost)
         commit(producer)
-    broker.stop()
-    shutil.rmtree(directory)
-    shutil.copytree(kept, directory)
+    scene.put_back()
 
-    client = start_broker(overrides=OVERRIDES, clock=clock).connect()
+    client = scene.client
     initialized(client)
-    assert client.produce("orders", batch(b"later", timestamp=clock.now_ms())).error_code == NONE
+    assert client.produce("orders", batch(b"later", timestamp=scene.clock.now_ms())).error_code == NONE
     wait_until(lambda: committed_values(client)[-1:] == [b"later"], timeout=20, what="the transaction has ended")
     assert committed_values(client) == expected
+
+
+def test_records_and_offsets_get_their_missing_markers_without_a_producer(start_broker, tmp_path):
+    scene = Restarts(start_broker, tmp_path, version=2)
+    Member(scene.client, "g").find()
+    producer = Producer(scene.client)
+    assert producer.produce_to(0, value=b"first") == [NONE]
+    assert commit_offset(producer, "g", 5, 5) == NONE
+    scene.keep(producer, "orders-0", "__consumer_offsets-0")
+    assert producer.finish(commit=True) == NONE
+    wait_until(lambda: can_initialize(scene.client, "t"), timeout=20, what="the transaction is complete")
+    scene.put_back()
+
+    def offset():
+        return Member(scene.client, "g").fetch(("orders", 0))[1].get(("orders", 0), [-1])[0]
+
+    wait_until(lambda: committed_values(scene.client) == [b"first"], timeout=20, what="the records are committed")
+    wait_until(lambda: offset() == 5, timeout=20, what="the offset is committed")
