@@ -132,12 +132,7 @@ franz-go-test: $(VENV)/.test ## franz-go's own tests with Kafka 4's defaults
 	$(if $(ONLY),KSTORE_GO_TESTS='$(ONLY)') $(BIN)/pytest -q -s tests/kraft/test_franz_go.py
 
 # TLS, logins and ACLs with all clients, beside Kafka and in clusters. Needs Node.js with npm.
-security-test: $(VENV)/.test ## Three brokers under a controller of Kafka 4.3, with its defaults. Needs Go. ONLY=TestTxnEtl selects tests.
-franz-go-test: $(VENV)/.test ## franz-go's own tests with Kafka 4's defaults
-	@$(PYTHON) tests/setup/prepare.py packages jars
-	$(if $(ONLY),KSTORE_GO_TESTS='$(ONLY)') $(BIN)/pytest -q -s tests/kraft/test_franz_go.py
-
-# TLS, logins and ACLs with all clients
+security-test: $(VENV)/.test ## TLS, logins and ACLs with all clients
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/pytest -q tests/security
 
