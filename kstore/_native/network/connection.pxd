@@ -16,6 +16,10 @@ cdef class Request:
     cdef Py_ssize_t size
     # Called if the connection closes before the response is sent.
     cdef public object on_gone
+    # Called if the client leaves before the response is sent, by requests that need not wait any longer.
+    cdef public object on_leaving
+    # The last result of `with_body`, which waits in place of this request.
+    cdef Request copy
     # Gets the response instead of the connection (see `with_body`).
     cdef object on_response
     cdef object answer
@@ -25,6 +29,7 @@ cdef class Request:
     cdef long long started_ns
 
     cpdef void complete(self, object answer)
+    cdef const unsigned char *data(self) except NULL
 
 
 cdef class Turns:
@@ -75,6 +80,12 @@ cdef class Connection(BufferOwner):
     # The last receive filled the buffer, so there are probably more bytes.
     cdef bint filled
     cdef bint reading
+    # The client sends no more bytes.
+    cdef bint has_ended
+    # The client can get no more bytes, so responses are dropped.
+    cdef bint is_unreachable
+    # The reason for `close`, if an error has ended the stream.
+    cdef object end_reason
     # The turn has taken LONGEST_TURN_NS. The next one is scheduled.
     cdef bint turn_is_over
 
@@ -107,6 +118,11 @@ cdef class Connection(BufferOwner):
 
     cpdef int pause(self, int delay_ms) except -1
     cdef int receive(self) except -2
+    cdef int end_input(self) except -1
+    cdef int end_output(self) except -1
+    cdef int end_waits(self) except -1
+    cdef bint is_leaving(self) noexcept
+    cdef bint is_finished(self) except -1
     cdef Py_ssize_t next_capacity(self)
     cdef Py_ssize_t frame_length(self)
     cdef Py_ssize_t whole_frame(self)
@@ -131,7 +147,7 @@ cdef class Connection(BufferOwner):
     cdef int flush(self) except -1
     cdef int drain(self) except -1
     cdef object join_run(self)
-    cdef void warm(self, object part)
+    cdef int warm(self, object part) except -1
     cdef void wait_writable(self)
     cdef int stop_writing(self) except -1
     cdef void update_reading(self)

@@ -41,6 +41,9 @@ class Request:
     on_gone: Callable[[], object] | None
     """Called if the connection closes before the response is sent."""
 
+    on_leaving: Callable[[], object] | None
+    """Called if `has_client_left` of the connection becomes true before the response. It may complete the request."""
+
     def complete(self, answer: object) -> None:
         """Sends the response if the handler returned PENDING: bytes of a frame, a list of parts, or None."""
 
@@ -117,6 +120,10 @@ class Connection(BufferOwner):
     @property
     def is_waited_for(self) -> bool:
         """True if the client waits for the broker: for a response, or for memory to read its request."""
+
+    @property
+    def has_client_left(self) -> bool:
+        """True if the client has ended its stream or gets no more responses. Its requests are still handled."""
 
     def open(self) -> None: ...
     def hand_over(self, *, dispatch: Callable[[Request], object], budget: MemoryBudget, max_frame: int) -> None:

@@ -14,6 +14,10 @@ Always true:
   consumer of old records does not delay producers (as it does in Kafka, KAFKA-7504).
 - `Request.buffer` is only valid during the turn. A handler that responds later has copied what it needs, or has muted
   the connection.
+- The socket is read only when the buffer has no complete frame. So a full buffer always has to grow, and the end of the
+  stream is seen after the last request before it.
+- Each complete request is handled, also if its client has left. The two directions end separately: responses are sent
+  after the end of the stream, and requests are read after a send has failed (`is_finished`).
 """
 
 cimport cython
@@ -30,6 +34,7 @@ from kstore._native.network.memory_budget cimport FIRST_CAPACITY, BufferOwner, M
 from kstore._native.status cimport raise_status
 from kstore._native.system_clock cimport now_ns
 
+import errno as errnos
 from collections import deque
 
 from kstore.errors import CorruptRecordError, InvalidRequestError
@@ -78,6 +83,12 @@ class _Marker:
 
 PENDING = _Marker("PENDING")
 
+# The errors of `sendfile` that come from the socket and not from the file.
+cdef frozenset SOCKET_ERRORS = frozenset((
+    errnos.EPIPE, errnos.ECONNRESET, errnos.ECONNABORTED, errnos.ECONNREFUSED, errnos.ENOTCONN, errnos.ETIMEDOUT,
+    errnos.EHOSTUNREACH, errnos.EHOSTDOWN, errnos.ENETUNREACH, errnos.ENETDOWN, errnos.ENETRESET,
+))
+
 
 @cython.final
 @cython.freelist(64)
@@ -88,7 +99,7 @@ cdef class Request:
         """Sends the response if the handler returned PENDING. `answer` is None, bytes, or a list of parts."""
         if self.answered:
             return
-        self.on_gone = None
+        self.on_gone = self.on_leaving = self.copy = None
         if self.on_response is not None:
             self.answered = True
             self.on_response(answer)
@@ -96,6 +107,12 @@ cdef class Request:
         self.connection.keep(self, answer)
         self.connection.observe_duration(self.api_key, now_ns() - self.started_ns)
         self.connection.answer_in_order()
+
+    cdef const unsigned char *data(self) except NULL:
+        """The address of `buffer`, which has `limit` bytes or more."""
+        if type(self.buffer) is not bytearray or len(<bytearray>self.buffer) < self.limit:
+            raise ValueError("the buffer of a request is only valid while it is dispatched")
+        return <const unsigned char *>PyByteArray_AS_STRING(self.buffer)
 
     def with_body(self, bytes body not None, on_response not None):
         cdef Request copy = Request.__new__(Request)
@@ -109,6 +126,7 @@ cdef class Request:
         copy.limit = len(body)
         copy.size = self.size
         copy.on_response = on_response
+        self.copy = copy
         return copy
 
 
@@ -184,7 +202,7 @@ cdef class Turns:
 @cython.final
 cdef class Connection(BufferOwner):
     def __cinit__(
-        self, *, sock, peer, listener_name, loop, dispatch, end_turn, on_close, MemoryBudget budget,
+        self, *, sock, peer, listener_name, loop, dispatch, end_turn, on_close, MemoryBudget budget not None,
         Py_ssize_t max_frame, readers=None, list durations=None, tls=None,
     ):
         self.fd = sock.fileno()
@@ -258,7 +276,7 @@ cdef class Connection(BufferOwner):
         for request in pending:
             forget(request)
         self.out.clear()
-        self.pending_size = 0
+        self.out_index = self.out_sent = self.out_size = self.pending_size = 0
         self.start = self.end = 0
         self.set_capacity(0)
         self.budget.leave(self)
@@ -304,20 +322,69 @@ cdef class Connection(BufferOwner):
     @property
     def is_waited_for(self):
         """True if the client has to wait for the broker: for a response, or for memory."""
+        if self.has_ended:
+            return False  # It may have closed its socket, so the limit for idle connections applies.
         return self.warming or self.waits_for_memory or (bool(self.pending) and not self.writing)
+
+    @property
+    def has_client_left(self):
+        return self.is_leaving()
+
+    cdef bint is_leaving(self) noexcept:
+        return self.has_ended or self.is_unreachable
 
     # Reading
 
     def on_readable(self):
-        cdef int received = self.receive()
+        cdef int received
+        if self.closed:
+            return
+        if self.has_ended or self.has_frame() or self.is_full():
+            self.settle()
+            return
+        received = self.receive()
+        if received == 0:
+            return
+        self.progressed = True
         if received < 0:
-            self.close()
-        elif received > 0:
-            self.progressed = True
-            if self.turns.is_collecting:
-                self.collect()
-            else:
-                self.turn()
+            self.end_input()
+        if self.turns.is_collecting:
+            self.collect()
+        else:
+            self.turn()
+
+    cdef int end_input(self) except -1:
+        """Notes the end of the stream. The bytes of an incomplete frame are dropped."""
+        self.has_ended = True
+        self.start = self.end
+        return self.end_waits()
+
+    cdef int end_output(self) except -1:
+        """Drops the responses, because the client cannot get them. Returns 1, like a `drain` that has sent them."""
+        self.out.clear()
+        self.out_index = self.out_sent = self.out_size = 0
+        self.stop_writing()
+        if not self.is_unreachable:
+            self.is_unreachable = True
+            self.end_waits()
+        return 1
+
+    cdef int end_waits(self) except -1:
+        """Tells the waiting requests that their client is leaving."""
+        cdef Request request
+        for request in list(self.pending):
+            while request.copy is not None:
+                request = request.copy
+            on_leaving, request.on_leaving = request.on_leaving, None
+            if on_leaving is not None:
+                on_leaving()
+        return 0
+
+    cdef bint is_finished(self) except -1:
+        """True if the last request is handled, and no response is left that the client may get."""
+        if not self.has_ended or self.muted:
+            return False
+        return self.is_unreachable or not (self.pending or self.out or self.writing)
 
     cdef int receive(self) except -2:
         """Receives once. Returns 1 if there were bytes, 0 if there were none, -1 at the end of the stream."""
@@ -334,14 +401,18 @@ cdef class Connection(BufferOwner):
             remainder = 4 + self.frame_length() - (self.end - self.start)
             if LONG_REMAINDER <= remainder < room:
                 room = remainder
+        if room <= 0:
+            raise AssertionError(f"no room in a receive buffer of {self.capacity} bytes")
         if self.tls is not None:
             return self.receive_encrypted(room)
         to = PyByteArray_AS_STRING(self.inbuf) + self.end
         with nogil:
             received = recv(self.fd, to, room, MSG_DONTWAIT)
         if received < 0:
-            return 0 if errno == EAGAIN or errno == EINTR else -1
-        if received == 0:
+            if errno == EAGAIN or errno == EINTR:
+                return 0
+            self.end_output()
+        if received <= 0:
             return -1
         self.end += received
         return 1
@@ -364,7 +435,7 @@ cdef class Connection(BufferOwner):
             return self.capacity
         self.filled = False
         if self.capacity >= READ_AHEAD:
-            return max(min(self.capacity * 2, needed), READ_AHEAD)
+            return max(min(self.capacity * 2, needed), self.capacity)
         return min(self.capacity * 2, READ_AHEAD)
 
     cdef Py_ssize_t frame_length(self):
@@ -382,6 +453,8 @@ cdef class Connection(BufferOwner):
     cdef int set_capacity(self, Py_ssize_t capacity) except -1:
         """Moves the received bytes to a buffer of `capacity` bytes. Returns 0 if the shared budget is exhausted."""
         cdef Py_ssize_t held = self.end - self.start
+        if capacity < held:
+            raise AssertionError(f"{held} received bytes do not fit into a buffer of {capacity} bytes")
         if not self.budget.change(self, self.capacity, capacity):
             return 0
         inbuf = bytearray(capacity) if capacity else None
@@ -454,6 +527,9 @@ cdef class Connection(BufferOwner):
     cdef int settle(self) except -1:
         """Decides how the connection goes on after its responses were sent."""
         if self.closed:
+            return 0
+        if self.is_finished():
+            self.close(self.end_reason)
             return 0
         if self.has_frame() and not self.is_full():
             self.resume_soon()
@@ -594,7 +670,7 @@ cdef class Connection(BufferOwner):
             self.pending_size -= request.answer_size
             self.queue(request.answer)
             request.answer = None
-        if self.out or not self.reading:
+        if self.out or self.has_ended or not self.reading:
             self.flush_soon()
 
     cdef int flush_soon(self) except -1:
@@ -622,6 +698,8 @@ cdef class Connection(BufferOwner):
         cdef Py_ssize_t sent, size, window, sent_now = 0
         cdef int flags
         cdef const char *data
+        if self.is_unreachable:
+            return self.end_output()
         if self.warming:
             return 0
         if self.tls is not None:
@@ -641,8 +719,7 @@ cdef class Connection(BufferOwner):
                     if errno == EAGAIN or errno == EINTR:
                         self.wait_writable()
                         return 0
-                    self.close()
-                    return 0
+                    return self.end_output()
             else:
                 size = part.size
                 window = min(size - self.out_sent, WARM_WINDOW)
@@ -652,10 +729,13 @@ cdef class Connection(BufferOwner):
                         return 0
                     sent = part.send_to(self.fd, self.out_sent, window) if window else 0
                 except (OSError, CorruptRecordError) as error:
+                    if isinstance(error, OSError) and error.errno in SOCKET_ERRORS:
+                        return self.end_output()
                     self.close(f"cannot send from {part!r}: {error}")
                     return 0
                 self.warmed = False
                 if sent < window:
+                    self.progressed |= sent > 0
                     self.out_sent += sent
                     self.wait_writable()
                     return 0
@@ -691,10 +771,12 @@ cdef class Connection(BufferOwner):
         self.out[first:last] = [joined]
         return joined
 
-    cdef void warm(self, object part):
+    cdef int warm(self, object part) except -1:
         """Lets a thread read the next window of `part` into the page cache. Nothing is sent meanwhile."""
         self.warming = True
+        self.stop_writing()  # The loop would report the writable socket again and again.
         self.loop.run_in_executor(self.readers, part.warm, self.out_sent, WARM_WINDOW).add_done_callback(self.on_warm)
+        return 0
 
     def on_warm(self, future):
         self.warming = False
@@ -720,7 +802,9 @@ cdef class Connection(BufferOwner):
 
     cdef void update_reading(self):
         """Reads from the socket unless responses are unsent, too many requests wait, or there is no memory."""
-        cdef bint wanted = not (self.writing or self.warming or self.waits_for_memory or self.is_full())
+        cdef bint wanted = not (
+            self.writing or self.warming or self.waits_for_memory or self.has_ended or self.is_full()
+        )
         if self.tls is not None and wanted and not self.decrypting and self.tls.has_input():
             self.decrypting = True
             self.loop.call_soon(self.on_tls_input)
@@ -745,7 +829,9 @@ cdef class Connection(BufferOwner):
         try:
             received = self.tls.receive(self.inbuf, self.end, room)
         except OSError as error:
-            self.close(f"TLS: {error}")
+            if error.errno not in SOCKET_ERRORS:
+                self.end_reason = f"TLS: {error}"
+            self.end_output()
             return -1
         if received <= 0:
             return received
@@ -770,14 +856,13 @@ cdef class Connection(BufferOwner):
                     break
                 size = self.gather(self.tls.scratch)
                 if size == 0 and self.out_index < len(self.out):
-                    self.stop_writing()
                     self.warm(self.out[self.out_index])
                     return 0
                 self.tls.encrypt(size)
                 self.progressed = True
-        except ConnectionError:
-            self.close()
         except (OSError, CorruptRecordError) as error:
+            if isinstance(error, OSError) and error.errno in SOCKET_ERRORS:
+                return self.end_output()
             self.close(f"cannot send: {error}")
         else:
             self.wait_writable()
@@ -790,6 +875,8 @@ cdef class Connection(BufferOwner):
         while self.out_index < len(self.out) and filled < len(scratch):
             part = self.out[self.out_index]
             size = len(part)
+            if not 0 <= self.out_sent <= size:
+                raise AssertionError(f"{self.out_sent} bytes of {size} were sent")
             taken = min(size - self.out_sent, len(scratch) - filled)
             if type(part) is bytes:
                 memcpy(to + filled, PyBytes_AS_STRING(part) + self.out_sent, taken)
@@ -822,6 +909,7 @@ cdef class Connection(BufferOwner):
 cdef int forget(Request request) except -1:
     """Tells the handler of a waiting request that the connection is closed."""
     on_gone, request.on_gone = request.on_gone, None
+    request.on_leaving = request.copy = None
     if on_gone is not None and not request.answered:
         on_gone()
     return 0

@@ -24,7 +24,7 @@ class TlsStream:
     def receive(self, buffer: bytearray, position: int, room: int) -> int:
         """Decrypts up to `room` bytes into `buffer`. Returns their number, or -1 at the end of the stream.
 
-        Raises OSError for an invalid record.
+        Raises OSError if the socket fails, and for an invalid record when all bytes before it were returned.
         """
 
     def encrypt(self, size: int) -> None:

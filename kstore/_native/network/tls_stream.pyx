@@ -14,6 +14,7 @@ from libc.errno cimport EAGAIN, EINTR, errno
 from libc.stdint cimport uint8_t
 from libc.string cimport memcpy
 
+from os import strerror
 from ssl import SSLWantReadError
 
 cdef extern from "<sys/socket.h>" nogil:
@@ -44,8 +45,10 @@ cdef class TlsStream:
     cdef bytes unread
     # OpenSSL has the decrypted rest of a record.
     cdef bint has_rest
-    # The client has sent close_notify.
+    # The client has sent close_notify, or an invalid record.
     cdef bint has_ended
+    # The text of an error, which is raised after the bytes before that record were returned.
+    cdef object failure
     cdef list unsent
 
     def __cinit__(self, sock, session, incoming, outgoing, bytearray scratch not None):
@@ -68,16 +71,27 @@ cdef class TlsStream:
         cdef Py_ssize_t size = len(self.unread), wanted, received
         if position < 0 or not 0 <= room <= len(buffer) - position:
             raise ValueError(f"{room} bytes at {position} are not in a buffer of {len(buffer)} bytes")
+        if len(self.scratch) < max(size, 2 * MAX_RECORD):
+            raise ValueError(f"a scratch buffer of {len(self.scratch)} bytes is too small")
         memcpy(records, PyBytes_AS_STRING(self.unread), size)
         if not self.has_input():
             wanted = min(room + MAX_RECORD, len(self.scratch)) - size
             with nogil:
                 received = recv(self.fd, records + size, wanted, MSG_DONTWAIT)
-            if received <= 0:
-                return 0 if received < 0 and (errno == EAGAIN or errno == EINTR) else -1
+            if received == 0:
+                return -1
+            if received < 0:
+                code = errno
+                if code == EAGAIN or code == EINTR:
+                    return 0
+                raise OSError(code, strerror(code))
             size += received
         received = self.decrypt(records, size, PyByteArray_AS_STRING(buffer) + position, room)
-        return -1 if self.has_ended and not received else received
+        if received or not self.has_ended:
+            return received
+        if self.failure is not None:
+            raise OSError(self.failure)
+        return -1
 
     cdef Py_ssize_t decrypt(self, char *records, Py_ssize_t size, char *to, Py_ssize_t room) except -1:
         """Decrypts complete records until `room` is filled, and keeps the others."""
@@ -88,7 +102,8 @@ cdef class TlsStream:
                 if length == 0:
                     break
                 if length > MAX_RECORD:
-                    raise OSError(f"a record of {length} bytes is too long")
+                    self.fail(f"a record of {length} bytes is too long")
+                    break
                 self.incoming.write(PyMemoryView_FromMemory(records, length, PyBUF_READ))
                 records += length
                 size -= length
@@ -104,10 +119,17 @@ cdef class TlsStream:
         except SSLWantReadError:
             # The record was for OpenSSL itself, such as a key update.
             if self.outgoing.pending > MAX_ALERTS:
-                raise OSError("too many attempts to renegotiate") from None
+                self.fail("too many attempts to renegotiate")
+            return 0
+        except OSError as error:
+            self.fail(str(error))
             return 0
         self.has_ended = size == 0
         return size
+
+    cdef void fail(self, str reason) noexcept:
+        self.has_ended = True
+        self.failure = reason
 
     def encrypt(self, Py_ssize_t size):
         cdef char *data = PyByteArray_AS_STRING(self.scratch)

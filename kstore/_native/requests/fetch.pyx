@@ -6,11 +6,9 @@ again. `Fetch` has the common steps. `ConsumerFetch` and `FollowerFetch` have th
 """
 
 cimport cython
-from cpython.bytearray cimport PyByteArray_AS_STRING
 from cpython.bytes cimport PyBytes_AS_STRING
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
-from kstore._native.buffer cimport bytes_ptr
 from kstore._native.codec.produce_fetch cimport (
     COPIED_RESPONSE,
     FetchPayload,
@@ -62,9 +60,7 @@ cdef class FetchHandlerCore:
     def __call__(self, _context, Request request not None):
         """Returns the response, or PENDING."""
         cdef Fetch fetch
-        cdef FetchPayload payload = read_fetch(
-            <bytes_ptr>PyByteArray_AS_STRING(request.buffer), request.position, request.limit, request.api_version
-        )
+        cdef FetchPayload payload = read_fetch(request.data(), request.position, request.limit, request.api_version)
         if payload.replica_id < 0:
             fetch = ConsumerFetch.__new__(ConsumerFetch)
         else:
@@ -131,6 +127,8 @@ cdef class Fetch:
 
     cpdef object respond_or_wait(self, int64_t max_wait_ms):
         if self.must_respond or self.size >= self.min_bytes or max_wait_ms <= 0 or self.fetch_context.is_empty:
+            return self.respond()
+        if self.request.connection.is_leaving():
             return self.respond()
         self.wait_for_data(max_wait_ms)
         return PENDING
@@ -245,6 +243,7 @@ cdef class Fetch:
         self.results = None
         self.handler.changes.fetches.add_fetch(self, self.session, max_wait_ms)
         self.request.on_gone = self
+        self.request.on_leaving = self.stop_waiting
         if self.session is not None and self.session.is_closed:
             self.on_session_closed()
         return 0
@@ -259,6 +258,11 @@ cdef class Fetch:
     def __call__(self):
         """Called when the connection closes while the fetch waits."""
         self.handler.changes.fetches.forget(self)
+
+    def stop_waiting(self):
+        """Responds now, because a client that has closed its socket must not hold the connection for `max_wait_ms`."""
+        if self.timer is not None:
+            self.handler.changes.fetches.complete(self, True)
 
     def on_new_data(self, topic_partition):
         self.on_change(self.partitions[topic_partition])

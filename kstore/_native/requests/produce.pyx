@@ -8,7 +8,6 @@ cimport cython
 from cpython.bytearray cimport PyByteArray_AS_STRING
 from libc.stdint cimport int64_t, uint8_t
 
-from kstore._native.buffer cimport bytes_ptr
 from kstore._native.codec.produce_fetch cimport ProduceResult, encode_produce_response, read_produce
 from kstore._native.libkstore cimport (
     KS_BATCH_ATTRIBUTES,
@@ -47,7 +46,7 @@ ADMIN_CLIENT = "__admin_client"
 
 
 cdef const uint8_t *batch_at(bytearray buffer, Py_ssize_t position, Py_ssize_t size) except NULL:
-    if position < 0 or position + size > len(buffer):
+    if position < 0 or not 0 <= size <= len(buffer) - position:
         raise ValueError(f"{size} bytes at {position} are not within a buffer of {len(buffer)} bytes")
     return <const uint8_t *>PyByteArray_AS_STRING(buffer) + position
 
@@ -83,9 +82,7 @@ cdef class ProduceHandler:
     def __call__(self, _context, Request request not None):
         """Returns the response, PENDING, or None for acks=0."""
         cdef ProduceCore operation = self.operation_type()
-        operation.payload = read_produce(
-            <bytes_ptr>PyByteArray_AS_STRING(request.buffer), request.position, request.limit, request.api_version
-        )
+        operation.payload = read_produce(request.data(), request.position, request.limit, request.api_version)
         operation.handler = self
         operation.request = request
         operation.buffer = request.buffer

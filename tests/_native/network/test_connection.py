@@ -296,9 +296,11 @@ def test_an_answer_after_the_client_has_gone_is_dropped(connect):
     client.turn(2)
     client.sock.close()
     client.turn(3)
-    assert client.closed == [None]
+    assert client.connection.has_client_left
+    assert not client.connection.is_waited_for
     parked.waiting[0].complete(answer(1))
     client.turn(2)
+    assert client.closed == [None]
 
 
 def test_a_client_that_does_not_read_is_not_read_from(connect):

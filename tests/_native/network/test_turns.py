@@ -124,6 +124,7 @@ def test_client_that_has_left_does_not_keep_others_from_their_responses(broker):
     producer.send(frame(COMPLETES_OTHERS))
     broker.connections[-1].on_readable()
     assert [client.recv(100) for client in waiting] == [answer(WAITS)] * 2
+    broker.run_once()
     assert [connection.closed for connection in broker.connections] == [True, False, False, False]
 
 

@@ -541,6 +541,7 @@ def test_a_produce_whose_client_has_gone_waits_no_longer(broker, client):
     with broker.connect() as other:
         other.send(produce_request({("gone", 0): GOOD}, acks=-1, timeout_ms=600_000), 9)
         broker.wait_for(lambda app: len(app.context.deliver.produces) == 1)
+        other.reset()
     broker.wait_for(lambda app: len(app.context.deliver.produces) == 0)
 
 

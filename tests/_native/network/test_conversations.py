@@ -1,0 +1,43 @@
+"""Random conversations with a connection: frames of all sizes, pauses, waiting responses, full buffers, close and
+half-close. Each complete request is handled once, in order, and a client that still reads gets all responses."""
+
+import ssl
+from collections.abc import Iterator
+from contextlib import closing
+
+import pytest
+
+from kstore._native.storage.file_records import FileRecords
+from tests._native.network.conversation import NOISE, Conversation
+from tests.judge.secured_listeners import Pki
+from tests.marks import amount
+
+
+@pytest.fixture(scope="module")
+def file(tmp_path_factory: pytest.TempPathFactory) -> Iterator[FileRecords]:
+    with closing(FileRecords(tmp_path_factory.mktemp("conversations") / "noise", writable=True, create=True)) as file:
+        file.append(NOISE)
+        yield file
+
+
+def contexts(pki: Pki, version: ssl.TLSVersion) -> tuple[ssl.SSLContext, ssl.SSLContext]:
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server.load_cert_chain(pki.broker)
+    server.maximum_version = version
+    return pki.context(), server
+
+
+@pytest.mark.parametrize(
+    ("version", "seeds"), [(None, 80), (ssl.TLSVersion.TLSv1_3, 30), (ssl.TLSVersion.TLSv1_2, 10)], ids=str
+)
+def test_each_complete_request_is_handled_once_and_in_order(
+    file: FileRecords, pki: Pki, version: ssl.TLSVersion | None, seeds: int
+) -> None:
+    tls = None if version is None else contexts(pki, version)
+    for seed in range(amount(seeds, long=30 * seeds)):
+        with closing(Conversation(seed, file, tls)) as conversation:
+            try:
+                conversation.run(steps=10 + seed % 70)
+            except Exception as error:
+                error.add_note(f"seed {seed}")
+                raise
