@@ -22,7 +22,7 @@ from kstore.cli.offsets import (
     start_offsets,
 )
 from kstore.cli.output import timestamp_text, warn
-from kstore.cli.printers import printer
+from kstore.cli.printers import headers_of, printer
 from kstore.cli.reader import BATCH, READER_CONFIG, Reader
 from kstore.cli.records import SECONDS
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, LONG_MAX
@@ -139,7 +139,7 @@ def parse_pattern(text: str) -> re.Pattern[str]:
 
 
 def is_match(pattern: re.Pattern[str], message: "Message") -> bool:
-    headers = (b"%s=%s" % (name.encode(), value or b"") for name, value in message.headers() or ())
+    headers = (b"%s=%s" % (name.encode(), value or b"") for name, value in headers_of(message))
     fields = chain((message.value(), message.key()), headers)
     return any(each is not None and pattern.search(each.decode("utf-8", "replace")) for each in fields)
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from kstore.cli.errors import UsageError
-from kstore.cli.output import one_line, print_json, timestamp_text
+from kstore.cli.output import one_line, print_json, timestamp_text, warn
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ FIELDS: "dict[str, Callable[[Message], bytes]]" = {
     "%K": lambda message: b"-1" if message.key() is None else b"%d" % len(message.key()),
     "%S": lambda message: b"-1" if message.value() is None else b"%d" % len(message.value()),
     "%h": lambda message: b",".join(
-        b"%s=%s" % (name.encode(), b"NULL" if value is None else value) for name, value in message.headers() or ()
+        b"%s=%s" % (name.encode(), b"NULL" if value is None else value) for name, value in headers_of(message)
     ),
 }
 
@@ -91,6 +91,17 @@ class TextPrinter:
         sys.stdout.write(f"{plain_text(message.key())}\t{text}\n" if self._with_keys else f"{text}\n")
 
 
+def headers_of(message: "Message") -> list[tuple[str, bytes | None]]:
+    """The headers of a record. None of them if a name is not UTF-8, because confluent-kafka cannot return them then."""
+    try:
+        return list(message.headers() or ())
+    except (SystemError, UnicodeDecodeError):
+        message.set_headers([])  # The failed call has left an incomplete list.
+        place = f"{message.topic()}-{message.partition()}, offset {message.offset()}"
+        warn(f"{place}: the headers are left out, because a name is not UTF-8")
+        return []
+
+
 def plain_text(data: bytes | None) -> str:
     return one_line((data or b"").decode("utf-8", "backslashreplace"))
 
@@ -108,7 +119,7 @@ def print_message_json(message: "Message") -> None:
     }
     put_bytes(row, "key", message.key())
     put_bytes(row, "value", message.value())
-    row["headers"] = [put_bytes({"key": key}, "value", value) for key, value in message.headers() or ()]
+    row["headers"] = [put_bytes({"key": key}, "value", value) for key, value in headers_of(message)]
     print_json(row)
 
 
@@ -119,5 +130,5 @@ def print_message_verbose(message: "Message") -> None:
         f"{message.topic()}-{message.partition()} {message.offset()}  {timestamp_text(message.timestamp()[1])}"
         f"  key={bytes_text(message.key(), True)}  value={bytes_text(message.value(), True)}"
     )
-    headers = ", ".join(f"{text_text(key, True)}={bytes_text(value, True)}" for key, value in message.headers() or ())
+    headers = ", ".join(f"{text_text(key, True)}={bytes_text(value, True)}" for key, value in headers_of(message))
     print(line + (f"  headers: {headers}" if headers else ""))

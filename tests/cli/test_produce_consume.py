@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 from confluent_kafka import Producer
 
+from kstore import Broker, Record
 from kstore.cli.connection import Connection
 from kstore.cli.errors import UsageError
 from kstore.cli.records import parse_record
@@ -40,6 +41,14 @@ def test_lines_round_trip(kstore: Kstore, bootstrap: str, topic: str, type_in: T
     assert ran.err.endswith(f"\nwrote 4 records to {topic}\n")
     ran = kstore("consume", topic, "-e", "-b", bootstrap)
     assert (ran.status, ran.out) == (0, "one\n\nthree €\nno newline at the end\n")
+
+
+def test_header_name_that_is_no_text_stops_no_consumer(kstore: Kstore) -> None:
+    with Broker() as broker:
+        broker.log("odd").extend(["before", Record(0, 0, None, b"odd", [("größe".encode("latin-1"), b"1")]), "after"])
+        ran = kstore("consume", "odd", "-e", "--json", "--grep", ".", "-b", broker.bootstrap_servers)
+    assert [json.loads(line)["value"] for line in ran.out.splitlines()] == ["before", "odd", "after"]
+    assert "odd-0, offset 1: the headers are left out" in ran.err
 
 
 def test_keys_round_trip(kstore: Kstore, bootstrap: str, topic: str, type_in: TypeIn) -> None:

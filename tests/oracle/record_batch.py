@@ -252,11 +252,8 @@ def timestamp_of(batch: OracleBatch, record: RawRecord) -> int:
 
 
 def records(batch: OracleBatch, payload: bytes) -> Iterator[OracleRecord]:
-    for index, raw in enumerate(raw_records(batch, payload)):
-        try:
-            headers = tuple((key.decode(), value) for key, value in raw.headers)
-        except UnicodeDecodeError:
-            raise Refused("record", index) from None
+    for raw in raw_records(batch, payload):
+        headers = tuple((key.decode(errors="replace"), value) for key, value in raw.headers)
         offset = wrap(batch.base_offset + raw.offset_delta, 64)
         yield OracleRecord(offset, timestamp_of(batch, raw), raw.key, raw.value, headers)
 

@@ -7,6 +7,7 @@ from libc.stdint cimport int32_t, int64_t, uint8_t
 
 from kstore.errors import CorruptRecordError, InvalidRecordError
 
+from kstore._native.batches.dates cimport is_date
 from kstore._native.libkstore cimport (
     KS_SMALLEST_RECORD,
     KS_VARINT32_MAX,
@@ -39,7 +40,7 @@ cdef class Record:
     def datetime(self):
         from kstore.times import EPOCH, MILLISECOND
 
-        return None if self.timestamp == -1 else EPOCH + self.timestamp * MILLISECOND
+        return EPOCH + self.timestamp * MILLISECOND if is_date(self.timestamp) else None
 
     def json(self, **options):
         import json
@@ -188,11 +189,8 @@ cdef class RecordIterator:
             if p == NULL:  # the buffer changed under us
                 self._index -= 1
                 raise self.fail("malformed")
-            try:
-                key = PyUnicode_DecodeUTF8(<char *> header.key, header.key_size, NULL)
-            except UnicodeDecodeError as error:
-                self._index -= 1
-                raise self.fail("a header key that is no text") from error
+            # Brokers store any bytes as a key. Java's client reads them with replacement characters too.
+            key = PyUnicode_DecodeUTF8(<char *> header.key, header.key_size, b"replace")
             headers.append((key, bytes_or_none(header.value, header.value_size)))
         return tuple(headers)
 

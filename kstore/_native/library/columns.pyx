@@ -7,17 +7,18 @@
 
 cimport cython
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
+from cpython.unicode cimport PyUnicode_DecodeUTF8
 from libc.stdint cimport INT32_MAX, int32_t, int64_t, uint8_t
 from libc.string cimport memcpy
 
+from kstore._native.batches.dates cimport is_date
 from kstore._native.library.piece cimport Piece
 from kstore._native.libkstore cimport ks_header, ks_record, ks_record_read_header
 
-from kstore.errors import MessageTooLargeError
+from kstore.errors import InvalidRecordError, MessageTooLargeError
 
 cdef enum:
     FIRST_CAPACITY = 1024
-    NO_TIMESTAMP = -1
     # Bytes of a row and of a header without their keys and values.
     ROW_BYTES = 32
     HEADER_BYTES = 8
@@ -79,6 +80,16 @@ cdef class BinaryColumn:
         self.rows += 1
         return 0
 
+    cdef inline int add_text(self, const uint8_t *value, int32_t size) except -1:
+        """Replaces bytes that are not UTF-8, as a Record does."""
+        cdef int32_t i = 0
+        while i < size and value[i] < 0x80:
+            i += 1
+        if i >= size:
+            return self.add(value, size)
+        cdef bytes text = PyUnicode_DecodeUTF8(<const char *>value, size, b"replace").encode()
+        return self.add(text, <int32_t>min(len(text), <Py_ssize_t>INT32_MAX))
+
     cdef list finish(self):
         return [self.validity.finish(), self.offsets.finish(), self.data.finish()]
 
@@ -110,8 +121,9 @@ cdef class Columns:
             timestamp = piece.records.timestamp_of(&raw)
             self.partitions.add_int32(partition)
             self.offsets.add_int64(piece.records.offset_of(&raw))
-            self.timestamps.add_int64(timestamp)
-            self.has_timestamp.add_bit(self.rows, timestamp != NO_TIMESTAMP)
+            # A timestamp that is no date is null, because its conversion would fail for the whole column.
+            self.timestamps.add_int64(timestamp if is_date(timestamp) else -1)
+            self.has_timestamp.add_bit(self.rows, is_date(timestamp))
             self.keys.add(raw.key, raw.key_size)
             self.values.add(raw.value, raw.value_size)
             self.add_headers(&raw)
@@ -124,8 +136,10 @@ cdef class Columns:
         cdef ks_header header
         cdef int32_t _
         for _ in range(raw.header_count):
-            p = ks_record_read_header(p, raw.end, &header)  # The lengths were checked with the record.
-            self.header_names.add(header.key, header.key_size)
+            p = ks_record_read_header(p, raw.end, &header)
+            if p == NULL:
+                raise InvalidRecordError("the headers of a record have changed since their check")
+            self.header_names.add_text(header.key, header.key_size)
             self.header_values.add(header.value, header.value_size)
             self.room -= HEADER_BYTES + <Py_ssize_t>header.key_size + max(header.value_size, 0)
         return self.header_offsets.add_int32(<int32_t>self.header_names.rows)

@@ -1,7 +1,7 @@
 """Turns the arguments of an append into records.
 
-A wrong type raises TypeError, which names the argument and what it accepts. A timestamp that looks like seconds gives
-one warning for all encoders that share `warnings_given`.
+A wrong type raises TypeError, which names the argument and what it accepts. A timestamp that looks like seconds,
+microseconds or nanoseconds gives one warning for all encoders that share `warnings_given`.
 """
 
 from typing import final

@@ -19,6 +19,8 @@ from kstore.times import timestamp_ms_of
 # As milliseconds these are the first months of 1970. As seconds they are the years 1973 to 2286.
 cdef int64_t FIRST_SECOND = 100_000_000
 cdef int64_t LAST_SECOND = 10_000_000_000
+# As milliseconds this is the year 5138. As microseconds it is 1973.
+cdef int64_t FIRST_MICROSECOND = 100_000_000_000_000
 
 
 cpdef bytes bytes_of(str name, object data):
@@ -81,18 +83,26 @@ cdef object messages_error(object messages):
     )
 
 
-cdef int warn_of_seconds(int64_t timestamp) except -1:
+cdef int refuse_frame(object messages) except -1:
+    if type(messages) is not list and hasattr(type(messages), "columns"):
+        raise TypeError(
+            f"messages is a {type(messages).__name__}, which iterates over its columns and not over its rows: pass one"
+            " value for each row, such as its JSON"
+        )
+    return 0
+
+
+cdef int warn_once(set given, str subject, str text) except -1:
     """The warning names the line of the first caller outside of kstore."""
     cdef int level = 1
+    if subject in given:
+        return 0
+    given.add(subject)
     frame = sys._getframe()
     while frame.f_back is not None and frame.f_globals.get("__name__", "").startswith("kstore."):
         frame = frame.f_back
         level += 1
-    warnings.warn(
-        f"timestamp_ms={timestamp} is a time in 1970, so retention by time deletes the record at once: pass"
-        " milliseconds instead of seconds, or a datetime",
-        stacklevel=level,
-    )
+    warnings.warn(text, stacklevel=level)
     return 0
 
 
@@ -120,9 +130,19 @@ cdef class Encoder:
         except OverflowError:
             timestamp = timestamp_ms_of("timestamp_ms", time)  # It raises an error that names the argument.
         if FIRST_SECOND <= timestamp < LAST_SECOND <= now_ms // 10 and hasattr(time, "__index__"):
-            if "seconds" not in self.warnings_given:
-                self.warnings_given.add("seconds")
-                warn_of_seconds(timestamp)
+            warn_once(
+                self.warnings_given,
+                "seconds",
+                f"timestamp_ms={timestamp} is a time in 1970, so retention by time deletes the record at once: pass"
+                " milliseconds instead of seconds, or a datetime",
+            )
+        elif timestamp >= FIRST_MICROSECOND > now_ms and hasattr(time, "__index__"):
+            warn_once(
+                self.warnings_given,
+                "microseconds",
+                f"timestamp_ms={timestamp} is thousands of years ahead, so retention by time never deletes the record:"
+                " pass milliseconds instead of microseconds or nanoseconds, or a datetime",
+            )
         return timestamp
 
     cdef int add(self, BatchBuilder builder, value, key, headers, time, int64_t now_ms) except -1:
@@ -141,6 +161,7 @@ cdef class Encoder:
         cdef bint is_mapping = isinstance(messages, Mapping)
         if isinstance(messages, (str, bytes, bytearray, self.message_type)) and messages:
             raise messages_error(messages)
+        refuse_frame(messages)
         try:
             iterator = iter(messages)
         except TypeError:

@@ -4,7 +4,6 @@ from collections.abc import Iterator
 
 from kstore._native.library.columns import Columns
 from kstore._native.library.piece import Piece
-from kstore.errors import InvalidRecordError
 
 try:
     import pyarrow as pa
@@ -51,13 +50,6 @@ def _batch_of(columns: Columns) -> "pa.RecordBatch":
 
     arrays = [array(field.name, field.type, columns.rows) for field in SCHEMA if field.name != "headers"]
     names = array("header_name", pa.string(), columns.header_count)
-    try:
-        names.validate(full=True)
-    except pa.ArrowInvalid as error:
-        partitions, offsets = arrays[:2]
-        raise InvalidRecordError(
-            f"a record from partition {partitions[0]}, offset {offsets[0]} on has a header key that is no text"
-        ) from error
     values = array("header_value", pa.binary(), columns.header_count)
     headers = pa.StructArray.from_arrays([names, values], fields=list(HEADER))
     arrays.append(array("headers", pa.list_(HEADER), columns.rows, [headers]))

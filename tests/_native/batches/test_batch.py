@@ -256,12 +256,10 @@ def test_the_bad_record_is_named() -> None:
     assert refusal.value.record_index == 1
 
 
-def test_a_header_key_that_is_no_text_is_refused_where_it_is_read() -> None:
+def test_a_header_key_that_is_no_text_is_read_with_replacement_characters() -> None:
     batch = RecordBatch(OracleBatch(count=1, payload=write_record(0, 0, None, None, [(b"\xff", b"")])).to_bytes())
     assert batch.check_records(NO_LIMIT).count == 1
-    with pytest.raises(InvalidRecordError) as refusal:
-        list(batch.records())
-    assert refusal.value.record_index == 0
+    assert [record.headers for record in batch.records()] == [(("\ufffd", b""),)]
 
 
 def test_an_iterator_that_has_failed_is_over() -> None:

@@ -8,7 +8,7 @@ import pyarrow as pa
 import pytest
 
 import kstore
-from tests.embedded.logs import fill, offsets
+from tests.embedded.logs import fill, first_segment, flip, offsets
 
 
 async def listed(records):
@@ -150,9 +150,9 @@ def test_iterator_does_not_go_on_after_an_invalid_record(writer):
     async def main():
         records = kstore.AsyncLog(writer).read()
         for _ in range(2):
-            with pytest.raises(kstore.KafkaError, match="a header key that is no text"):
+            with pytest.raises(kstore.CorruptRecordError):
                 await anext(records)
 
-    writer.extend([kstore.Record(0, 0, None, b"", [(b"\xff", b"")]), "hidden"])
-    fill(writer, 1)
+    fill(writer, 2)
+    flip(first_segment(writer), 65)
     asyncio.run(main())
