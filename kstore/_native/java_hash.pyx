@@ -28,4 +28,6 @@ def java_hash(str text not None):
 
 def partition_for(str key not None, int32_t partition_count):
     cdef int32_t code = hash_code(key)
+    if partition_count < 1:
+        raise ValueError(f"a key has no place among {partition_count} partitions")
     return 0 if code == LOWEST_INT else abs(code) % partition_count

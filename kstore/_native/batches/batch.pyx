@@ -226,7 +226,7 @@ cdef class RecordBatch:
         return ks_load32(self.data + KS_BATCH_COUNT)
 
     cdef uint32_t compute_crc(self) except? 0:
-        return crc32c_of(self.data + KS_BATCH_ATTRIBUTES, self.size_in_bytes - KS_BATCH_ATTRIBUTES)
+        return crc32c_of(self.data + KS_BATCH_ATTRIBUTES, max(self.size_in_bytes - KS_BATCH_ATTRIBUTES, 0))
 
     cpdef bint is_crc_valid(self) except -1:
         return self.compute_crc() == <uint32_t> ks_load32(self.data + KS_BATCH_CRC)

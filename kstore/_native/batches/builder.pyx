@@ -130,9 +130,11 @@ cdef class BatchBuilder:
                 record = <Record> item
                 self.add(delta, record.timestamp, record.key, record.value, record.headers)
             elif len(item) == 3:
-                self.add(delta, item[0], item[1], item[2], ())
+                timestamp, key, value = item
+                self.add(delta, timestamp, key, value, ())
             else:
-                self.add(delta, item[0], item[1], item[2], item[3])
+                timestamp, key, value, headers = item
+                self.add(delta, timestamp, key, value, headers)
 
     cdef int add(
         self, int64_t offset_delta, int64_t timestamp, object key, object value, object headers
@@ -230,6 +232,9 @@ cdef class BatchBuilder:
             PyByteArray_Resize(batch, self._size)
         else:
             batch = self.compressed()
+        # The resize may have moved the bytes, and the CRC may release the GIL.
+        self._bytes = None
+        self._data = NULL
         header.base_offset = self._base_offset
         header.base_timestamp = self._base_timestamp
         header.max_timestamp = self._max_timestamp
@@ -244,8 +249,6 @@ cdef class BatchBuilder:
         header.attributes = self._attributes
         header.producer_epoch = self._producer_epoch
         finish(batch, &header)
-        self._bytes = None
-        self._data = NULL
         return batch
 
     cdef bytearray compressed(self):
@@ -288,7 +291,7 @@ cdef list normalized(object headers):
     """Headers as [(key bytes, value bytes or None)]."""
     result = []
     for key, value in headers:
-        key = key.encode() if isinstance(key, str) else bytes_of(key)
+        key = str.encode(key) if isinstance(key, str) else bytes_of(key)
         if value is not None and not PyBytes_CheckExact(value):
             value = bytes_of(value)
         result.append((key, value))

@@ -34,6 +34,7 @@ cdef enum:
     LENGTH_SIZE = 4
     # The correlation id follows API key and version.
     CORRELATION_ID = 4
+    ID_SIZE = 4
 
 
 @cython.final
@@ -48,6 +49,8 @@ cdef class RequestKind:
     cdef Py_ssize_t response_header_size
 
     def __cinit__(self, int api_key, int version, bytes header not None, Py_ssize_t response_header_size):
+        if len(header) < CORRELATION_ID + ID_SIZE or response_header_size < ID_SIZE:
+            raise ValueError("each header has a correlation id")
         self.api_key = api_key
         self.version = version
         self.header = header
@@ -145,6 +148,7 @@ cdef class ClientConnectionCore:
         if 4 * position >= old.size:
             wanted = max(wanted, old.size)
         self.filled -= position
+        wanted = max(wanted, self.filled + 1)
         if old.size != wanted or (holds_views and self.filled):
             self.buffer = ReceiveBuffer(wanted)
         else:

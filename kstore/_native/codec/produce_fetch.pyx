@@ -658,6 +658,8 @@ cdef class Pieces:
         cdef Py_buffer view
         if size == 0:
             return 0
+        if size < 0 or (type(records) is bytes and len(<bytes>records) < size):
+            raise ValueError(f"the records do not have {size} bytes")
         if type(records) is bytes and w.size + size <= COPIED_RESPONSE:
             return write_raw(w, <const char*><bytes>records, size)
         if size <= COPIED_RECORDS and w.size + size <= COPIED_RESPONSE:
@@ -667,6 +669,7 @@ cdef class Pieces:
             if isinstance(records, (bytes, bytearray, memoryview)):
                 PyObject_GetBuffer(records, &view, PyBUF_SIMPLE)
                 try:
+                    check_range(&view, 0, size)
                     write_raw(w, view.buf, size)
                 finally:
                     PyBuffer_Release(&view)

@@ -108,6 +108,8 @@ cdef class Struct:
 
 cdef class Layout:
     def __cinit__(self, cls, tuple names, tuple defaults):
+        if len(defaults) != len(names):
+            raise ValueError(f"{len(names)} fields have {len(defaults)} defaults")
         self.cls = cls
         self.names = names
         self.defaults = defaults
@@ -161,9 +163,11 @@ cdef Py_ssize_t smallest(Kind kind, bint flexible, bint nullable, Program progra
 
 
 cdef class Program:
-    def __cinit__(self, Layout layout, str message, int version, bint flexible, str path, list fields):
+    def __cinit__(self, Layout layout not None, str message, int version, bint flexible, str path, list fields):
         cdef Py_ssize_t i
         cdef Op* op
+        if len(fields) > layout.count:
+            raise ValueError(f"{len(fields)} fields do not fit into {layout.count} slots")
         self.layout = layout
         self.message = message.encode()
         self.tags_path = f"{path} tagged fields".lstrip().encode()

@@ -36,7 +36,7 @@ cdef object record_in(FileHandle handle, str path, int64_t position, int64_t end
     cdef int64_t start = found.position - walk.window_start
     cdef Piece piece
     try:
-        if start + found.size <= walk.window_size:
+        if start >= 0 and start + found.size <= walk.window_size:
             piece = new_piece(PyBytes_FromStringAndSize(<char *>walk.window + start, found.size), offset, offset + 1)
         else:
             piece = new_piece(read_bytes(handle, path, found.position, found.size), offset, offset + 1)

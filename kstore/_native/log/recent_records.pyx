@@ -91,7 +91,11 @@ cdef class LogTail:
         while end < self.count and self.position_of(end) < end_position:
             if not self.recent.has(self.appends[end % TAIL_APPENDS].copy):
                 return None
+            if not 0 <= self.position_of(end + 1) - self.position_of(end) <= LARGEST_COPY:
+                return None  # The segment has changed without this tail.
             end += 1
+        if self.position_of(end) < end_position:
+            return None
         cdef bytes data = PyBytes_FromStringAndSize(NULL, end_position - start)
         for number in range(first, end):
             self.recent.read(

@@ -339,6 +339,7 @@ cdef class Compactor:
 
     def set_last_batches(self, list last_batches):
         cdef Py_ssize_t i
+        self._c.last_count = 0
         free(self._last)
         self._last = <ks_last_batch *> calloc(len(last_batches) + 1, sizeof(ks_last_batch))
         if self._last == NULL:
@@ -354,6 +355,7 @@ cdef class Compactor:
         """Reserves `more` bytes in the output, and the array of decisions for as many records."""
         cdef size_t wanted = self._c.out_size + more
         cdef void *keep
+        check_output(self)
         if more > INT32_MAX:
             raise MessageTooLargeError(f"a batch of {more} bytes")
         if wanted > self._c.out_room:
@@ -397,6 +399,7 @@ cdef class Compactor:
         cdef int64_t status
         if not 0 <= position <= chunk.view.len:
             raise ValueError(f"position {position} is not within {chunk.view.len} bytes")
+        check_output(self)
         with nogil:
             status = ks_compact_batches(&self._c, p + position, limit, &stopped)
         if status < 0:
@@ -478,6 +481,7 @@ cdef class Compactor:
         """Writes the CRC of each new batch, which completes the output."""
         cdef size_t i
         cdef uint8_t *p
+        check_output(self)
         for i in range(self._c.kept_count):
             if self._kept[i].is_new:
                 p = self._c.out + self._kept[i].position
@@ -506,3 +510,13 @@ cdef class Compactor:
     def clear(self):
         self._c.out_size = 0
         self._c.kept_count = 0
+
+
+cdef int check_output(Compactor compactor) except -1:
+    """Raises if a caller has resized the result of `finish`, because C keeps its address and size."""
+    cdef bytearray out = compactor._out
+    if <size_t> len(out) != compactor._c.out_room or (
+        len(out) and <uint8_t *> PyByteArray_AS_STRING(out) != compactor._c.out
+    ):
+        raise BufferError("the output of a compaction was resized")
+    return 0

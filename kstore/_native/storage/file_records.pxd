@@ -10,6 +10,9 @@ cdef class FileRecords:
     cdef int64_t _preallocated
     cdef FileHandle _handle
     cdef bint _closed
+    # The file was changed through `_handle`.
+    cdef bint _is_written
+    cdef object __weakref__
 
     cdef FileHandle handle(self, bint wait=*)
     cdef int check_range(self, int64_t position, int64_t size) except -1

@@ -32,6 +32,7 @@ from kstore._native.libkstore cimport (
     ks_walk_to_offset,
     ks_walk_to_timestamp,
 )
+from kstore._native.storage.open_files cimport note_open
 from kstore._native.storage.scan cimport CheckedHeaders, HeaderIterator, SegmentScan, read_batch, walk_error
 from kstore._native.status cimport raise_status
 
@@ -82,6 +83,7 @@ cdef class FileRecords:
             if not writable:
                 raise ValueError("a file is created to be written to")
             self._handle = open_handle(self.path, WRITE_FLAGS | os.O_CREAT)
+            self._is_written = True
             self.size_in_bytes = os.fstat(self._handle.fd).st_size
             if preallocate > self.size_in_bytes:
                 raise_status(ks_file_preallocate(self._handle.fd, preallocate), self.path)
@@ -93,11 +95,14 @@ cdef class FileRecords:
             self.size_in_bytes = status.st_size
 
     cdef FileHandle handle(self, bint wait=True):
-        if self._handle is None:
+        cdef FileHandle handle = self._handle
+        if handle is None:
             if self._closed:
                 raise ValueError(f"{self.path} is closed")
-            self._handle = open_handle(self.path, WRITE_FLAGS if self.writable else READ_FLAGS, wait)
-        return self._handle
+            handle = open_handle(self.path, WRITE_FLAGS if self.writable else READ_FLAGS, wait)
+            note_open(self)
+            self._handle = handle
+        return handle
 
     cdef int64_t append_bytes(self, const uint8_t *data, Py_ssize_t size) except -1:
         cdef FileHandle handle = self.handle()
@@ -107,6 +112,7 @@ cdef class FileRecords:
             raise ValueError(f"{self.path} is read-only")
         if position + size > INT32_MAX:
             raise ValueError(f"{size} bytes do not fit {self.path} at position {position}")
+        self._is_written = True
         with nogil:
             written = ks_file_append(handle.fd, data, size, position)
         if written < 0:
@@ -249,6 +255,7 @@ cdef class FileRecords:
             raise ValueError(f"{self.path} of {self.size_in_bytes} bytes cannot be cut to {size}")
         removed = self.size_in_bytes - size
         if removed or self._preallocated:
+            self._is_written = True
             with nogil:
                 status = ks_file_truncate(handle.fd, size)
             raise_status(status, self.path)
@@ -271,6 +278,12 @@ cdef class FileRecords:
     def release(self):
         """Closes the descriptor until the next use."""
         self._handle = None
+        self._is_written = False
+
+    def release_unwritten(self):
+        """As `release`, unless the file was written: the kernel may forget a failed write with the last descriptor."""
+        if not self._is_written:
+            self._handle = None
 
     def close(self):
         if not self._closed:

@@ -12,6 +12,7 @@ cdef class Index:
     cdef FileHandle _handle
     cdef bint _loaded
     cdef bint _closed
+    cdef object __weakref__
     cdef int64_t _file_size
     cdef size_t _written  # entries that are in the file
     cdef uint8_t *_tail  # the last entries

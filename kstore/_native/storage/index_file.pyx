@@ -33,6 +33,7 @@ from kstore._native.libkstore cimport (
     ks_index_value,
 )
 from kstore._native.storage.file cimport FileHandle, open_handle
+from kstore._native.storage.open_files cimport note_open
 from kstore._native.status cimport raise_status
 
 cdef enum:
@@ -103,6 +104,8 @@ cdef class Index:
         return 0
 
     cdef int read_entries(self, size_t first, size_t count, uint8_t *into, bint wait) except -1:
+        if self._loaded and self._handle is None:
+            note_open(self)
         cdef FileHandle handle = self.opened(wait)
         cdef size_t size = count * self._entry_size
         cdef int64_t n
@@ -215,6 +218,7 @@ cdef class Index:
                 self.write_pending()
             except OSError:
                 pass
+        self.reserve(self._tail_count + 1)  # The steps above may have released the GIL.
         return self._tail + self._tail_count * self._entry_size
 
     cdef int make_room(self) except -1:
@@ -228,6 +232,8 @@ cdef class Index:
                 except (NotCachedError, OSError, CorruptIndexError):
                     # Only searches need fences, so an append must not wait or fail for them. The tail grows instead.
                     return self.reserve(self._tail_count + 1)
+                if self._tail_count <= cut:
+                    return self.reserve(self._tail_count + 1)  # another thread has cut the tail meanwhile
                 while self._fence_count * BLOCK < self._tail_first + cut:
                     first = self._fence_count * BLOCK - self._tail_first
                     self.add_fence(ks_index_value(self._tail, first, self.key_field()))
@@ -248,6 +254,10 @@ cdef class Index:
             return 0
         handle = self.opened()
         if size > 0:
+            if not self._tail_first <= self._written <= entries == self._tail_first + self._tail_count:
+                raise AssertionError(f"the unwritten entries of {self.path} are not in memory")
+            size = (entries - self._written) * self._entry_size
+            position = <int64_t> (self._written * self._entry_size)
             status = ks_file_append(
                 handle.fd, self._tail + (self._written - self._tail_first) * self._entry_size, size, position
             )
@@ -279,6 +289,7 @@ cdef class Index:
         low, high = 0, self._tail_first // BLOCK
         if field.at == self.key_field().at:
             self.build_fences(wait)
+            high = min(high, self._fence_count)  # another thread may have cut the index while the GIL was released
             while low < high:
                 middle = low + (high - low) // 2
                 if self._fences[middle] <= target:
@@ -323,6 +334,8 @@ cdef class Index:
         return cached
 
     cdef int copy_entry(self, size_t n, uint8_t *into, bint wait) except -1:
+        if n >= self._tail_first + self._tail_count:
+            raise CorruptIndexError(f"{self.path} has no entry {n}")
         if n >= self._tail_first:
             memcpy(into, self._tail + (n - self._tail_first) * self._entry_size, self._entry_size)
             return 0
@@ -372,9 +385,8 @@ cdef class Index:
         """Removes all entries without reading the file."""
         if not self.writable:
             raise ValueError(f"{self.path} is read-only")
-        if self._handle is None:
-            self._handle = open_handle(self.path, WRITE_FLAGS)
-        raise_status(ks_file_truncate(self._handle.fd, 0), self.path)
+        cdef FileHandle handle = open_handle(self.path, WRITE_FLAGS) if self._handle is None else self._handle
+        raise_status(ks_file_truncate(handle.fd, 0), self.path)
         self._file_size = self._version = 0
         self._written = self._tail_first = self._tail_count = self._fence_count = 0
         self._loaded = True
@@ -427,6 +439,9 @@ cdef class Index:
 
     def release_descriptor(self):
         self._handle = None
+
+    def release_unwritten(self):
+        self._handle = None  # It is never kept after a write.
 
     def release(self):
         """Writes pending entries, then closes the descriptor and frees the memory until the next use."""

@@ -176,7 +176,7 @@ cdef class CheckedHeaders:
         cdef int64_t wanted = min(self._chunk_size, self._end - position)
         cdef int64_t n
         cdef uint8_t *p
-        if self._chunk is None:
+        if self._chunk is None or len(self._chunk) < wanted:
             self._chunk = bytearray(wanted)
         p = <uint8_t *> PyByteArray_AS_STRING(self._chunk)
         with nogil:

@@ -1,0 +1,1 @@
+cdef int note_open(object file) except -1
