@@ -108,7 +108,10 @@ class Partition(PartitionCore):
         )
         self.leader_id, self.leader_epoch = broker_id, epoch
         self.awaits_epoch = False
-        return (*began, *self.leader.start())
+        if self.log.must_flush:
+            # No request would flush these records, and the high watermark waits for that.
+            self.log.log_dir.unflushed_partitions.append(self.topic_partition)
+        return (*began, *self.leader.advance_high_watermark())
 
     def wait_for_epoch(self) -> None:
         """Refuses records until the next epoch, because the last ones of this epoch may be lost (KIP-320)."""

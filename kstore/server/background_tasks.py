@@ -50,6 +50,8 @@ class Tasks:
         # Logs whose retention has to read from the disk. Flushes do not wait for them.
         self._retentions: dict[PartitionLog, RetentionWork] = {}
         self._retaining: asyncio.Task[None] | None = None
+        # Runs the flushes that one tick does not begin. The next tick does not wait for it.
+        self._flushing: asyncio.Task[None] | None = None
         self._stopped = asyncio.Event()
         self._stopping = False
 
@@ -74,8 +76,7 @@ class Tasks:
             task.cancel()
         await asyncio.gather(*self._running, return_exceptions=True)
         await asyncio.gather(*self._cleanings, return_exceptions=True)
-        if self._retaining is not None:
-            await asyncio.gather(self._retaining, return_exceptions=True)
+        await self._finish_rest()
         self._cleaners.shutdown()
 
     async def sweep_connections(self) -> None:
@@ -91,6 +92,8 @@ class Tasks:
         syncs: list[Work] = [work for work in due if isinstance(work, FlushWork | SyncWork)]
         others = [work for work in due if not isinstance(work, FlushWork | SyncWork | RetentionWork)]
         running = self._start_work([*([others] if others else []), *([work] for work in syncs)])
+        if replicas.logs.has_pending_flushes and self._flushing is None:
+            self._flushing = self._context.loop.create_task(self._flush_rest())
         while replicas.logs.has_pending_retention and not self._stopping:
             await slices.give_way()
             due += replicas.logs.continue_retention(clock.now_ms())
@@ -165,8 +168,23 @@ class Tasks:
         finally:
             self._retaining = None
 
+    async def _flush_rest(self) -> None:
+        """Runs the flushes that are due, as fast as the disk takes them."""
+        logs = self._context.replicas.logs
+        try:
+            while logs.has_pending_flushes and not self._stopping:
+                await self._start_work([[work] for work in logs.continue_flushes()])
+                self._context.deliver.end_turn()
+        finally:
+            self._flushing = None
+
+    async def _finish_rest(self) -> None:
+        """Waits for the retention and the flushes that run beside the ticks."""
+        while tasks := [task for task in (self._retaining, self._flushing) if task is not None and not task.done()]:
+            await asyncio.gather(*tasks, return_exceptions=True)
+
     def _tell_of_flush(self, work: FlushWork) -> None:
-        """Advances the high watermark after a background flush, in case a flush for `flush.messages` had failed."""
+        """Advances the high watermark after a background flush, because `flush.messages` may have held it back."""
         partition = self._context.replicas.partitions.get(work.log.topic_partition)
         if partition is not None:
             self._context.deliver(partition.on_flush())
@@ -174,8 +192,7 @@ class Tasks:
     async def do_all_that_is_due(self) -> None:
         """Runs all due work on logs and waits for its end. For callers that have moved the clock."""
         await self.tend_logs()
-        while self._retaining is not None:
-            await asyncio.gather(self._retaining, return_exceptions=True)
+        await self._finish_rest()
         await self.clean_logs()
         while self._cleanings:
             await asyncio.gather(*self._cleanings, return_exceptions=True)

@@ -393,3 +393,15 @@ def test_under_replicated_and_min_isr_metrics(partition: Partition) -> None:
     ):
         partition.become_leader(broker_id=ME, epoch=0, replicas=(ME, 2, 3), isr=frozenset(isr), alive={ME, 2, 3})
         assert told() == expected
+
+
+def test_new_leader_hides_unflushed_records_and_asks_for_their_flush(partition: Partition) -> None:
+    log = partition.log
+    log.config = LogConfig(flush_messages=1)
+    builder = BatchBuilder()
+    builder.append(NOW, None, b"in the page cache")
+    log.append_as_follower(builder.build())
+    partition.become_leader(broker_id=ME, epoch=9, replicas=(ME,), isr=frozenset((ME,)))
+    assert (log.high_watermark, log.log_dir.unflushed_partitions) == (0, [KEY])
+    log.flush(now_ms=NOW)
+    assert partition.on_flush() == (HighWatermarkAdvanced(KEY, 1),)

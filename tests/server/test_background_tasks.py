@@ -181,3 +181,17 @@ def test_work_other_than_flushes_keeps_its_order_in_one_thread(broker, monkeypat
 
     broker.run(tend)
     assert events == ["run a", "run b", "run c", "complete a", "complete b", "complete c"]
+
+
+def test_one_tick_leads_to_all_flushes_that_are_due(start_broker, monkeypatch):
+    monkeypatch.setattr("kstore.server.background_tasks.LOG_TICK_MS", 3_600_000)
+    monkeypatch.setattr("kstore.log.dirs.manager.LogManager.FLUSHES_PER_TICK", 2)
+    clock = ManualClock()
+    broker = start_broker(clock=clock)
+    client = broker.connect()
+    client.create_topic("t", 7, flush_ms="1000")
+    for partition in range(7):
+        client.produce("t", batch(b"x"), partition=partition)
+    clock.advance(1000)
+    broker.run(lambda app: app.tasks.tend_logs())
+    broker.wait_for(lambda app: all(app.context.replicas.get("t", each).log.recovery_point for each in range(7)))

@@ -130,10 +130,6 @@ cdef class LeaderCore:
         """Raises the high watermark to the smallest log end of the in-sync replicas. Returns the effects."""
         return high_watermark_advanced(self.log) if self.raise_high_watermark(self.own_end()) else ()
 
-    def start(self):
-        """Raises the high watermark at the start of the epoch, flushed or not."""
-        return high_watermark_advanced(self.log) if self.raise_high_watermark(self.log.log_end_offset) else ()
-
     cdef int64_t own_end(self) noexcept:
         """If `flush.messages` is set, records that are not flushed do not count (UnifiedLog.append flushes first)."""
         return self.log.recovery_point if self.log.needs_flush() else self.log.log_end_offset

@@ -4,7 +4,8 @@ The thread that owns the logs creates a piece of work, any thread calls `run`, a
 """
 
 import logging
-from collections.abc import Callable
+from collections import OrderedDict
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Protocol
 
@@ -45,6 +46,64 @@ class FlushWork:
         self.flushing.discard(self.log)
         with suppress(KafkaStorageError):  # logged by the log directory
             self.log.complete_flush(self.job, now_ms=now_ms)
+
+
+class FlushQueue:
+    """The logs that wait for a background flush, and the rounds after which the recovery points are checkpointed.
+
+    A log is in the queue at most once. `flushing` has the logs whose flush is running.
+    """
+
+    def __init__(self, flushing: set[PartitionLog]) -> None:
+        self._flushing = flushing
+        self._waiting: OrderedDict[PartitionLog, None] = OrderedDict()
+        # The end offsets at the beginning of the round, of the logs that have not reached them. None between rounds.
+        self._round: dict[PartitionLog, int] | None = None
+        # The recovery points of the logs for which `flush.messages` wanted a flush at the last look.
+        self._wanting: dict[PartitionLog, int] = {}
+
+    def __len__(self) -> int:
+        return len(self._waiting)
+
+    def add(self, logs: Iterable[PartitionLog]) -> None:
+        self._waiting.update(dict.fromkeys(logs))
+
+    def add_first(self, logs: Iterable[PartitionLog]) -> None:
+        for log in logs:
+            self._waiting[log] = None
+            self._waiting.move_to_end(log, last=False)
+
+    def add_forgotten(self, logs: Iterable[PartitionLog]) -> None:
+        """Adds the logs for which `flush.messages` has wanted a flush since the last call, without one.
+
+        No request flushes them after a failed flush or a change of the key, and their records would stay hidden.
+        """
+        before, self._wanting = self._wanting, {log: log.recovery_point for log in logs if log.must_flush}
+        self.add(log for log, point in self._wanting.items() if before.get(log) == point)
+
+    def take(self, count: int) -> list[PartitionLog]:
+        return [self._waiting.popitem(last=False)[0] for _ in range(min(count, len(self._waiting)))]
+
+    def begin_round(self, logs: Iterable[PartitionLog]) -> bool:
+        """Adds all logs with unflushed records. True if the previous round has not ended."""
+        was_open = self._round is not None
+        self._round = {log: log.log_end_offset for log in logs if log.unflushed_messages}
+        self.add(self._round)
+        return was_open
+
+    def end_round(self) -> bool:
+        """True once, when each log of the round had its flush. Later appends do not delay that."""
+        if self._round is None:
+            return False
+        self._round = {
+            log: end_offset
+            for log, end_offset in self._round.items()
+            if log.recovery_point < end_offset and (log in self._waiting or log in self._flushing)
+        }
+        if self._round:
+            return False
+        self._round = None
+        return True
 
 
 class SyncWork:

@@ -18,6 +18,7 @@ from kstore.log.cleaner.cleaner import LogCleaner
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import (
+    FlushQueue,
     FlushWork,
     RetentionWork,
     SyncWork,
@@ -51,6 +52,8 @@ logger = logging.getLogger(__name__)
 DESCRIPTOR_SWEEP_MS = 60_000
 # Interval in which the age of the active segments of compacted logs is checked.
 IDLE_SEGMENTS_MS = 1000
+# Interval in which logs are looked for that `flush.messages` wants flushed, and that no request flushes.
+FORGOTTEN_FLUSHES_MS = 1000
 # Interval of retention on a full disk.
 FULL_DISK_RETENTION_MS = 1000
 # Threads that flush the logs at a stop. They mostly wait, and simultaneous fsyncs share one write of the journal.
@@ -62,7 +65,7 @@ __all__ = ["CLEAN_SHUTDOWN_FILE", "IsStray", "LogManager"]
 class LogManager(LogTable):
     """The logs of a broker, with their flushes, retention, checkpoints and deletions."""
 
-    # Maximum number of flushes that a tick begins. Each costs the owner's thread some tens of microseconds.
+    # Maximum number of flushes that one call begins. Each costs the owner's thread some tens of microseconds.
     FLUSHES_PER_TICK = 16
     # Maximum number of syncs that a tick begins in each directory. An append does not wait for the next tick.
     SYNCS_PER_TICK = 1024
@@ -101,9 +104,8 @@ class LogManager(LogTable):
         self.cleaner = LogCleaner(self.logs, cleaner_config or CleanerConfig(), self.moves.futures)
         self.broker_epoch = broker_epoch
         self.flushing: set[PartitionLog] = set()
-        self._to_flush: deque[PartitionLog] = deque()
+        self._to_flush = FlushQueue(self.flushing)
         self._to_retain: deque[PartitionLog] = deque()
-        self._flush_round_open = False
         self._flush_delays: Delays[PartitionLog] = Delays()
         self._idle_segments = IdleSegments()
         self._to_release: list[PartitionLog] = []
@@ -111,6 +113,7 @@ class LogManager(LogTable):
         self._intervals = {
             "flush": flush_checkpoint_ms,
             "flush_ms": flush_check_ms,
+            "forgotten_flushes": FORGOTTEN_FLUSHES_MS,
             "start_offsets": start_offset_checkpoint_ms,
             "high_watermarks": high_watermark_checkpoint_ms,
             "retention": retention_check_ms,
@@ -124,7 +127,7 @@ class LogManager(LogTable):
     # --- background work ---
 
     def tick(self, now_ms: int, monotonic_ms: int) -> list[Work]:
-        """Work that is due. If it returns flushes, more may be due at once.
+        """Work that is due. `continue_flushes` and `continue_retention` have the rest of it.
 
         `now_ms` is compared with the timestamps of records, `monotonic_ms` measures the intervals.
         """
@@ -145,14 +148,10 @@ class LogManager(LogTable):
         if self._is_due("descriptors", monotonic_ms):
             self._to_release = list(self.logs.values())
         self._release_descriptors()
-        if self._is_due("flush", monotonic_ms):
-            waiting = set(self._to_flush)
-            self._to_flush.extend(log for log in self.logs.values() if log.unflushed_messages and log not in waiting)
-            self._flush_round_open = True
+        is_round_late = self._is_due("flush", monotonic_ms) and self._to_flush.begin_round(self.logs.values())
         work += self._syncs()
         work += self._flushes(now_ms, monotonic_ms)
-        if self._flush_round_open and not self._to_flush and not self.flushing and not work:
-            self._flush_round_open = False
+        if self._to_flush.end_round() or is_round_late:
             work += self._changed(RECOVERY_POINT_CHECKPOINT)
         start_offsets = (
             self._changed(LOG_START_OFFSET_CHECKPOINT) if self._is_due("start_offsets", monotonic_ms) else []
@@ -254,8 +253,7 @@ class LogManager(LogTable):
             self._to_release = list(self.logs.values())
             count = len(self._to_release)
             # A sealed segment stays open until it is flushed, and its flush may have failed for lack of a descriptor.
-            waiting = set(self._to_flush)
-            self._to_flush.extend(log for log in self._to_release if log.durability.sealed and log not in waiting)
+            self._to_flush.add(log for log in self._to_release if log.durability.sealed)
         for log_dir in self.dirs:
             log_dir.needs_descriptors = False
         for _ in range(min(count, len(self._to_release))):
@@ -283,14 +281,24 @@ class LogManager(LogTable):
         for log_dir in self.dirs:
             if log_dir.unflushed_partitions:
                 # Flush sealed segments soon, so that the recovery point can move past them.
-                self._to_flush.extendleft(self.logs[tp] for tp in log_dir.unflushed_partitions if tp in self.logs)
+                self._to_flush.add_first(self.logs[tp] for tp in log_dir.unflushed_partitions if tp in self.logs)
                 log_dir.unflushed_partitions.clear()
         if self._is_due("flush_ms", monotonic_ms) and any(log_dir.has_flush_interval for log_dir in self.dirs):
             self._flush_delays.begin_round()
-            self._to_flush.extend(log for log in self.logs.values() if self._is_flush_due(log, now_ms, monotonic_ms))
+            self._to_flush.add(log for log in self.logs.values() if self._is_flush_due(log, now_ms, monotonic_ms))
+        if self._is_due("forgotten_flushes", monotonic_ms):
+            self._to_flush.add_forgotten(log for log in self.logs.values() if log.log_dir.failure is None)
+        return self.continue_flushes()
+
+    @property
+    def has_pending_flushes(self) -> bool:
+        """True while `continue_flushes` has logs left."""
+        return bool(self._to_flush)
+
+    def continue_flushes(self) -> list[Work]:
+        """Begins the next flushes that are due."""
         work: list[Work] = []
-        for _ in range(min(len(self._to_flush), self.FLUSHES_PER_TICK)):
-            log = self._to_flush.popleft()
+        for log in self._to_flush.take(self.FLUSHES_PER_TICK):
             if self.logs.get(log.topic_partition) is not log:
                 continue
             if log in self.flushing:
@@ -334,7 +342,8 @@ class LogManager(LogTable):
     def run_due(self, now_ms: int, monotonic_ms: int | None = None) -> int:
         """Does all work that is due in this thread, and returns how many pieces it was. For tests."""
         done = 0
-        while (work := self.tick(now_ms, now_ms if monotonic_ms is None else monotonic_ms)) or self._to_retain:
+        tick = partial(self.tick, now_ms, now_ms if monotonic_ms is None else monotonic_ms)
+        while (work := tick()) or self._to_retain or self._to_flush:
             for piece in work:
                 piece.run()
                 piece.complete(now_ms)

@@ -7,11 +7,12 @@ One thread owns a log, so it needs no locks. Slow work is a job for another thre
 """
 
 import logging
+from contextlib import suppress
 from itertools import pairwise
 
 from kstore._native.log.flush import begin_flush, complete_flush
 from kstore._native.log.log import HIGH_WATERMARK, LOG_END, TXN_COMMITTED, FetchData
-from kstore.errors import CorruptRecordError, InconsistentTopicIdError, NotCachedError
+from kstore.errors import CorruptRecordError, InconsistentTopicIdError, KafkaStorageError, NotCachedError
 from kstore.log.config import LogConfig
 from kstore.log.partition import flush, log_reader, rolling, wrong_offsets
 from kstore.log.partition.flush import wait_for_disk
@@ -138,6 +139,10 @@ class PartitionLog(LogState):
         if log_dir.space.was_refused:
             # The next flush writes the index entries for which recovery found no space.
             log.durability.sealed = [each for each in log.segments if each.is_writable and each is not log._active]
+        if loaded.recovered_from_crash and log.must_flush:
+            # The records may be in the page cache only, and `flush.messages` hides them until they are on the disk.
+            with suppress(KafkaStorageError):  # logged by the log directory; a background flush tries it again
+                log.flush(now_ms=now_ms)
         return log
 
     # --- identity and leader epochs ---

@@ -77,8 +77,8 @@ class DeletedFiles(NamedTuple):
 
 class LogDir:
     """One log directory. Partitions leave work for the background tasks here: `unsynced_partitions` have a topic id or
-    leader epochs to sync, `unflushed_partitions` have a sealed segment to flush, and `files_to_unlink` are deleted
-    after a delay.
+    leader epochs to sync, `unflushed_partitions` have a sealed segment or hidden records to flush, and
+    `files_to_unlink` are deleted after a delay.
 
     `partition_dirs_synced` is the number of partition directories that existed at the last fsync of this directory.
     `checkpoints` are its checkpoint files by name. `has_flush_interval` is true once a log in it had `flush.ms`.

@@ -319,6 +319,30 @@ def test_one_tick_begins_few_flushes(tmp_path: Path, managers: MakeManager) -> N
     assert len(manager.tick(NOW + MINUTE, NOW + MINUTE)) <= manager.FLUSHES_PER_TICK + 3
 
 
+def test_recovery_points_are_checkpointed_while_flushes_never_end(tmp_path: Path, managers: MakeManager) -> None:
+    manager = managers(tmp_path)
+    logs = [create(manager, number, flush_ms=0) for number in range(3 * manager.FLUSHES_PER_TICK)]
+    manager.run_due(NOW)
+    for now_ms in range(NOW + MINUTE, NOW + MINUTE + 5):
+        for log in logs:
+            fill(log, 1)
+        for work in manager.tick(now_ms, now_ms):
+            work.run()
+            work.complete(now_ms)
+    points = checkpoint(tmp_path, "recovery-point-offset-checkpoint")
+    assert all(points[log.topic_partition.partition] > 0 for log in logs)
+
+
+def test_flush_messages_that_no_request_flushes_is_flushed(tmp_path: Path, managers: MakeManager) -> None:
+    manager = managers(tmp_path)
+    log = create(manager)
+    fill(log, 3)
+    log.config = LogConfig(flush_messages=1)
+    for seconds in range(3):
+        manager.run_due(NOW + 1000 * seconds)
+    assert log.recovery_point == 3
+
+
 def test_sealed_segment_is_flushed_soon(tmp_path: Path, managers: MakeManager) -> None:
     manager = managers(tmp_path)
     manager.run_due(NOW)

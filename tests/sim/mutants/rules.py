@@ -172,9 +172,9 @@ MUTANTS = (
     Mutant(
         "new-leader-watermark/1",
         "a new leader's high watermark is its log's end",
-        "_native.replica.leader:LeaderCore.start",
-        "self.raise_high_watermark(self.log.log_end_offset)",
-        "self.log.maybe_increment_high_watermark(self.log.log_end_offset) or True",
+        "replica.partition:Partition.become_leader",
+        "self.awaits_epoch = False",
+        "self.awaits_epoch = False; self.log.maybe_increment_high_watermark(self.log.log_end_offset)",
     ),
     Mutant(
         "new-leader-watermark/2",
