@@ -55,6 +55,7 @@ if TYPE_CHECKING:
         NoSuchRecordError,
         OffsetConflictError,
         OffsetOutOfRangeError,
+        ReentrantCallError,
         TopicAlreadyExistsError,
         UnknownTopicOrPartitionError,
     )
@@ -95,6 +96,7 @@ __all__ = [
     "ReadonlyStore",
     "Record",
     "RecordBatch",
+    "ReentrantCallError",
     "Scan",
     "TopicAlreadyExistsError",
     "UnknownTopicOrPartitionError",

@@ -31,6 +31,10 @@ class ForkedError(ClosedError):
     """The log, store, batch or broker belongs to the parent process of this fork. Only the parent can use it."""
 
 
+class ReentrantCallError(KstoreError):
+    """A log was called from within one of its own calls, for example by a logging handler."""
+
+
 class OffsetConflictError(KstoreError):
     """An append expected another offset, because another writer was first."""
 

@@ -1,0 +1,23 @@
+cdef class Monitor:
+    cdef public str name
+    cdef public object refusal
+    cdef readonly bint is_interrupted
+    cdef public Monitor outer
+    cdef object mutex, acquire, release
+    # The thread with the lock is in the middle of a step.
+    cdef bint is_busy
+    # The threads in `run_step` or `run_change`, also while they have released the lock.
+    cdef set working
+    # Thread -> functions that it calls after its step.
+    cdef dict postponed
+    # One lock for each thread in `wait_until`.
+    cdef list waiters
+
+    cdef int enter(self) except -1
+    cdef object step(self, object function, tuple arguments, bint is_change)
+    cdef int on_error(self, object error) except -1
+    cdef int run_postponed(self) except -1
+    cdef bint is_in_step(self) except -1
+    cdef object call_unlocked(self, object function, tuple arguments)
+    cdef object reentrant_error(self)
+    cpdef int notify_all(self) except -1

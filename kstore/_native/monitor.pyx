@@ -1,0 +1,212 @@
+"""The lock of an object that a program's threads and signal handlers share. monitor.pyi has the documentation.
+
+It is native code, because Python may raise KeyboardInterrupt between any two instructions: also in a `finally` block,
+and in the middle of `threading.Condition.wait`.
+
+Always true:
+- A call leaves the lock as it has found it, however it ends.
+- A thread that waits does not hold the lock, even if it took it several times.
+- A thread never waits for itself. A call that would have to raises ReentrantCallError.
+"""
+
+from kstore._native.signals cimport Deferral, defer_signals
+
+import threading
+from time import monotonic
+
+from kstore.errors import KstoreError, ReentrantCallError
+
+cdef enum:
+    CLOSE_ATTEMPTS = 3
+
+
+cdef bint is_foreseen(object error) except -1:
+    """True for the errors after which a change has restored the invariants of its object."""
+    if isinstance(error, KstoreError):
+        return not isinstance(error, ReentrantCallError)
+    return isinstance(error, OSError) and error.errno is not None
+
+
+cdef class Monitor:
+    def __cinit__(self):
+        self.name = ""
+        self.refusal = "it was never opened"
+        Monitor.reset_lock(self)
+
+    def reset_lock(self):
+        self.mutex = threading.RLock()
+        # A `with` statement would look up two methods for each record.
+        self.acquire, self.release = self.mutex.acquire, self.mutex.release
+        self.is_busy = False
+        self.working, self.postponed, self.waiters = set(), {}, []
+
+    cdef int enter(self) except -1:
+        self.acquire()
+        if self.is_busy:
+            self.release()
+            raise self.reentrant_error()
+        return 0
+
+    cdef object reentrant_error(self):
+        return ReentrantCallError(f"{self.name} was called from within another call that is not complete")
+
+    cdef bint is_in_step(self) except -1:
+        return (self.is_busy and self.mutex._is_owned()) or (self.working and threading.get_ident() in self.working)
+
+    @property
+    def is_idle(self):
+        return not self.working
+
+    def check_not_in_step(self):
+        if self.is_in_step():
+            raise self.reentrant_error()
+
+    # --- calls with the lock ---
+
+    def hold(self):
+        self.acquire()
+
+    def let_go(self):
+        self.release()
+
+    def run_locked(self, function, *arguments):
+        self.enter()
+        try:
+            return function(*arguments)
+        finally:
+            self.release()
+
+    def run_step(self, function, *arguments):
+        return self.step(function, arguments, False)
+
+    def run_change(self, function, *arguments):
+        return self.step(function, arguments, True)
+
+    cdef object step(self, object function, tuple arguments, bint is_change):
+        cdef Deferral deferral = None
+        thread = threading.get_ident()
+        if thread in self.working:
+            raise self.reentrant_error()
+        self.enter()
+        try:
+            deferral = defer_signals()
+            self.working.add(thread)
+            self.is_busy = True
+            try:
+                return function(*arguments)
+            except BaseException as error:
+                if is_change:
+                    self.on_error(error)
+                raise
+        finally:
+            self.is_busy = False
+            self.working.discard(thread)
+            if self.refusal is not None:
+                self.notify_all()  # for threads that wait until `is_idle`
+            self.release()
+            try:
+                if self.postponed:
+                    self.run_postponed()
+            finally:
+                if deferral is not None:
+                    deferral.end()
+
+    cdef int on_error(self, object error) except -1:
+        """Refuses further use if `error` may have left a change half done."""
+        if is_foreseen(error):
+            return 0
+        self.is_interrupted = True
+        if self.refusal is None:
+            self.refusal = (
+                f"{self.name} was interrupted by {type(error).__name__} in the middle of a change: close it, and open"
+                " it again"
+            )
+        return self.notify_all()
+
+    # --- waits ---
+
+    def run_unlocked(self, function, *arguments):
+        return self.call_unlocked(function, arguments)
+
+    cdef object call_unlocked(self, object function, tuple arguments):
+        if self.outer is not None:
+            self.outer.check_not_in_step()
+            function, arguments = self.outer.run_unlocked, (function, *arguments)
+        if not self.mutex._is_owned():
+            return function(*arguments)
+        cdef bint was_busy = self.is_busy
+        self.is_busy = False
+        # These are the calls of threading.Condition. No signal interrupts the second one.
+        state = self.mutex._release_save()
+        try:
+            return function(*arguments)
+        finally:
+            self.mutex._acquire_restore(state)
+            self.is_busy = was_busy
+
+    def wait_until(self, predicate, timeout_s=None):
+        cdef double left_s = -1, deadline = 0 if timeout_s is None else <double>monotonic() + float(timeout_s)
+        if self.is_in_step():
+            raise self.reentrant_error()
+        self.enter()
+        try:
+            while True:
+                # The waiter comes first, because a signal handler may make the change while `predicate` runs.
+                waiter = threading.Lock()
+                waiter.acquire()
+                self.waiters.append(waiter)
+                try:
+                    if predicate():
+                        return True
+                    if timeout_s is not None:
+                        left_s = deadline - <double>monotonic()
+                        if not left_s > 0:
+                            return False
+                    self.call_unlocked(waiter.acquire, (True, min(left_s, threading.TIMEOUT_MAX)))
+                finally:
+                    if waiter in self.waiters:
+                        self.waiters.remove(waiter)
+        finally:
+            self.release()
+
+    cpdef int notify_all(self) except -1:
+        cdef list waiters = self.waiters
+        if waiters:
+            self.waiters = []
+            for waiter in waiters:
+                waiter.release()
+        return 0
+
+    # --- closing ---
+
+    def run_to_end(self, function):
+        if self.is_in_step():
+            self.postponed.setdefault(threading.get_ident(), []).append(function)
+            return
+        cdef Deferral deferral
+        try:
+            deferral = defer_signals()
+        except BaseException:
+            repeat_until_done(function)
+            raise
+        try:
+            repeat_until_done(function)
+        finally:
+            if deferral is not None:
+                deferral.end()
+
+    cdef int run_postponed(self) except -1:
+        if not self.is_in_step():
+            for function in self.postponed.pop(threading.get_ident(), ()):
+                self.run_to_end(function)
+        return 0
+
+
+cdef int repeat_until_done(object function, int attempts=CLOSE_ATTEMPTS) except -1:
+    try:
+        function()
+    except BaseException as error:
+        if attempts > 1 and not is_foreseen(error):
+            repeat_until_done(function, attempts - 1)
+        raise
+    return 0
