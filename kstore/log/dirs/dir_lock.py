@@ -1,35 +1,59 @@
 """The lock of a log directory, so that only one process uses it.
 
-It is an fcntl (POSIX) lock on `.lock`, like that of Java's FileChannel.tryLock, so Kafka and kstore exclude each other.
-Such a lock does not exclude other threads of the same process, and it is released if any descriptor of the file is
-closed. Therefore a registry has the locks of this process. A forked child inherits no locks, so its registry is empty.
+Two fcntl locks lie on `.lock`. Java's FileChannel.tryLock locks the whole file, so either of them excludes Kafka.
+
+    byte 0                      a POSIX lock, for which the kernel names the process in any pid namespace
+    from byte 1 on, n bytes     a lock of the open file (F_OFD_SETLK), with n = pid namespace * 2**22 + pid
+
+A process loses its POSIX lock when it closes any descriptor of the file, as a copy of the directory does. The second
+lock stays then, and its length still names the process. A forked child would share that one, so it closes the file at
+once. A file system without such locks has only the first, which does not exclude other threads. Therefore a registry
+has the locks of this process.
 """
 
+import errno
 import fcntl
 import os
 import struct
 import threading
+from contextlib import suppress
+from weakref import WeakValueDictionary
 
+from kstore._native.monitor import Monitor
 from kstore.errors import DirectoryInUseError
 
 LOCK_FILE = ".lock"
 
 # struct flock: type, whence, start, len, pid (fcntl(2); 64 bit Linux).
 FLOCK = struct.Struct("hhqqi4x")
+# Above every process id (PID_MAX_LIMIT).
+PIDS = 2**22
+NOT_SUPPORTED = (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP)
 
-_held: set[str] = set()
-_registry = threading.Lock()
-
-
-def _clear_registry() -> None:
-    """Empties the registry in a forked child, because the parent has the locks, and one of its threads may have held
-    `_registry`."""
-    global _registry
-    _registry = threading.Lock()
-    _held.clear()
+_held: "WeakValueDictionary[str, DirLock]" = WeakValueDictionary()
+_registry = Monitor()
 
 
-os.register_at_fork(after_in_child=_clear_registry)
+def _after_fork() -> None:
+    """Closes the files in a forked child, so that the locks end with the parent."""
+    _registry.reset_lock()
+    for lock in list(_held.values()):
+        lock.release()
+
+
+os.register_at_fork(before=_registry.hold, after_in_parent=_registry.let_go, after_in_child=_after_fork)
+
+
+def _pid_namespace() -> int:
+    """The number of this process's pid namespace, or 0 if it is unknown."""
+    try:
+        return os.stat("/proc/self/ns/pid").st_ino % 2**32
+    except OSError:
+        return 0
+
+
+def _flock(kind: int, start: int, length: int) -> bytes:
+    return FLOCK.pack(kind, os.SEEK_SET, start, length, 0)
 
 
 def holder_of(descriptor: int) -> int | None:
@@ -43,26 +67,37 @@ def lock_on(descriptor: int) -> tuple[int, int]:
 
     The process is 0 or -1 if it is in another pid namespace. Raises OSError.
     """
-    request = FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
-    kind, _, _, _, pid = FLOCK.unpack(fcntl.fcntl(descriptor, fcntl.F_GETLK, request))
+    for asked in (1, 0):  # the first byte, then the whole file
+        found = fcntl.fcntl(descriptor, fcntl.F_GETLK, _flock(fcntl.F_WRLCK, 0, asked))
+        kind, _, start, length, pid = FLOCK.unpack(found)
+        if kind != fcntl.F_UNLCK:
+            break
+    if kind != fcntl.F_UNLCK and start == 1 and length // PIDS == _pid_namespace():
+        pid = length % PIDS
     return kind, pid
 
 
 def is_locked(directory: str) -> bool:
     """True if this or another process has locked `directory`. Raises OSError."""
-    path = os.path.join(os.path.realpath(directory), LOCK_FILE)
-    with _registry:
-        if path in _held:
-            return True  # to open and close the file would release the lock
-        try:
-            # The flags refuse a symlink, and do not wait for the writer of a FIFO.
-            descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC)
-        except FileNotFoundError:
-            return False
-        try:
-            return lock_on(descriptor)[0] != fcntl.F_UNLCK
-        finally:
-            os.close(descriptor)
+    return _registry.run_locked(_is_locked, os.path.join(os.path.realpath(directory), LOCK_FILE))
+
+
+def _is_locked(path: str) -> bool:
+    if path in _held:
+        return True  # to open and close the file would release the POSIX lock
+    try:
+        # The flags refuse a symlink, and do not wait for the writer of a FIFO.
+        descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC)
+    except FileNotFoundError:
+        return False
+    try:
+        return lock_on(descriptor)[0] != fcntl.F_UNLCK
+    finally:
+        os.close(descriptor)
+
+
+def locks_of_this_thread() -> "set[DirLock]":
+    return {lock for lock in _registry.run_locked(lambda: list(_held.values())) if lock.thread == threading.get_ident()}
 
 
 def in_use(path: str, pid: int | None) -> DirectoryInUseError:
@@ -88,27 +123,36 @@ def _name_of(pid: int) -> str:
 
 
 class DirLock:
-    __slots__ = ("_descriptor", "path")
+    __slots__ = ("__weakref__", "_descriptor", "_pid", "path", "thread")
 
     def __init__(self, directory: str) -> None:
         """Takes the lock. Raises DirectoryInUseError if the directory is locked, OSError."""
-        self.path = os.path.join(os.path.realpath(directory), LOCK_FILE)
         self._descriptor = -1
-        with _registry:
-            if self.path in _held:
-                raise in_use(self.path, os.getpid())
-            descriptor = os.open(self.path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
-            try:
-                fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except (BlockingIOError, PermissionError):
-                pid = holder_of(descriptor)
-                os.close(descriptor)
-                raise in_use(self.path, pid) from None
-            except OSError:
-                os.close(descriptor)
+        self._pid, self.thread = os.getpid(), threading.get_ident()
+        self.path = os.path.join(os.path.realpath(directory), LOCK_FILE)
+        try:
+            _registry.run_locked(self._take)
+        except BaseException:
+            self.release()
+            raise
+
+    def _take(self) -> None:
+        if _held.setdefault(self.path, self) is not self:
+            raise in_use(self.path, self._pid)
+        self._descriptor = os.open(self.path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+        try:
+            fcntl.lockf(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB, 1)
+            self._lock_open_file()
+        except (BlockingIOError, PermissionError):
+            raise in_use(self.path, holder_of(self._descriptor)) from None
+
+    def _lock_open_file(self) -> None:
+        length = _pid_namespace() * PIDS + self._pid
+        try:
+            fcntl.fcntl(self._descriptor, fcntl.F_OFD_SETLK, _flock(fcntl.F_WRLCK, 1, length))
+        except OSError as error:
+            if error.errno not in NOT_SUPPORTED:
                 raise
-            self._descriptor = descriptor
-            _held.add(self.path)
 
     def id_in(self, boot_id: str) -> str:
         """An id of this lock in one boot of the machine. Only one live process can have it, because a copy of the
@@ -119,8 +163,19 @@ class DirLock:
         return hashlib.sha256(f"{boot_id} {found.st_dev} {found.st_ino}".encode()).hexdigest()[:32]
 
     def release(self) -> None:
-        with _registry:
-            if self._descriptor >= 0:
-                os.close(self._descriptor)
-                self._descriptor = -1
-                _held.discard(self.path)
+        _registry.run_locked(self._release)
+
+    def _release(self) -> None:
+        if self._descriptor >= 0 and self._pid == os.getpid():
+            # Closing is not enough while a child that was just forked still has the file.
+            with suppress(OSError):
+                fcntl.fcntl(self._descriptor, fcntl.F_OFD_SETLK, _flock(fcntl.F_UNLCK, 0, 0))
+        descriptor, self._descriptor = self._descriptor, -1
+        if _held.get(self.path) is self:
+            del _held[self.path]
+        if descriptor >= 0:
+            os.close(descriptor)
+
+    def __del__(self) -> None:
+        if getattr(self, "_descriptor", -1) >= 0:
+            self.release()
