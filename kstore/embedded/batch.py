@@ -5,6 +5,9 @@
 A batch is written when it is full, when its first record has waited for `linger_ms`, or at a flush. While the writer is
 busy, the next batch fills. Records keep the order of their appends. The number of waiting batches is limited: an append
 then waits for the writer.
+
+The program's threads change the state only by single assignments and by `BatchCore._add`. So they may be interrupted
+anywhere, and a signal handler may use the batch.
 """
 
 import threading
@@ -18,6 +21,8 @@ from typing import Any, Self
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.library.batching import BatchCore, FillingCore, PendingCore
 from kstore._native.library.encoder import Encoder
+from kstore._native.monitor import Monitor
+from kstore._native.signals import uninterrupted
 from kstore.embedded.guard import Guard
 from kstore.errors import KstoreError, MessageTooLargeError
 from kstore.times import Duration, seconds_of
@@ -30,12 +35,12 @@ BUFFER_BYTES = 32 * 1024 * 1024
 class Filling(FillingCore):
     """A batch that is not written yet. When it is `done`, it has a `first_offset` or an `error`."""
 
-    __slots__ = ("callbacks", "done", "due", "error", "first_offset")
+    __slots__ = ("callbacks", "done", "due", "error", "first_offset", "is_urgent")
 
     def __init__(self, builder: BatchBuilder, due: float) -> None:
         self.builder = builder
         self.due = due
-        self.done = False
+        self.done = self.is_urgent = False
         self.first_offset = -1
         self.error: BaseException | None = None
         # A dict keeps the order. It is changed without the lock, because an await can be cancelled at any time.
@@ -92,6 +97,7 @@ class Batch(BatchCore):
         encoder: Encoder,
         write: Callable[[BatchBuilder], int],
         name: str,
+        host: Monitor,
         *,
         linger_ms: float,
         batch_bytes: int,
@@ -100,9 +106,11 @@ class Batch(BatchCore):
     ) -> None:
         """Creates an empty batch. `write` appends the batch of a builder and returns its first offset.
 
-        `largest_batch` is the maximum size of a batch in the log, after compression.
+        `host` is the lock that `write` needs. `largest_batch` is the maximum size of a batch in the log, after
+        compression.
         """
         self._guard = Guard(f"the batch of {name}")
+        self._guard.outer = self._host = host
         self._encoder = encoder
         self._pending_type = Pending
         self._write = write
@@ -113,11 +121,10 @@ class Batch(BatchCore):
         self._max_waiting = max(1, buffer_bytes // self._limit)
         # `BatchCore` adds records to it without the lock, as long as they fit.
         self._filling: Filling | None = None
-        self._waiting: deque[Filling] = deque()
+        # The batch that is being written, the waiting ones, and `_filling`.
+        self._unwritten: deque[Filling] = deque()
         self._writing: Filling | None = None
-        self._work = threading.Condition(self._guard.lock)
-        self._done = threading.Condition(self._guard.lock)
-        self._urgent = False
+        self._has_ended = False
         self._error = None
         self._writer: threading.Thread | None = None
 
@@ -139,27 +146,20 @@ class Batch(BatchCore):
                 raise MessageTooLargeError(
                     f"a record makes a batch of {size} bytes, where {self._largest_batch} are possible"
                 )
-        with self._guard.lock:
-            self._check()
-            while len(self._waiting) >= self._max_waiting:
-                self._done.wait()
-                self._check()
-            if self._filling not in (None, full):
-                return None
-            self._wake_writer()  # first, because it raises if no thread can be started
-            if self._filling is not None:
-                self._full(self._filling)
-            filling = Filling(builder, time.monotonic() + self._linger_s)
-            if builder.estimated_size >= self._limit:
-                self._full(filling)
-            else:
-                self._filling = filling
-            return filling
+        return self._guard.run_locked(self._add_when_possible, builder, full)
 
-    def _full(self, filling: Filling) -> None:
-        self._waiting.append(filling)
-        self._filling = None
-        self._work.notify()
+    def _add_when_possible(self, builder: BatchBuilder, full: Filling | None) -> Filling | None:
+        if not self._has_room():
+            self._guard.wait_until(self._has_room)
+        self._check()
+        if self._writer is None:
+            uninterrupted(self._start_writer)  # first, because it raises if no thread can be started
+        filling = Filling(builder, time.monotonic() + self._linger_s)
+        return filling if self._add(filling, full) else None
+
+    def _has_room(self) -> bool:
+        waiting = len(self._unwritten) - (self._writing is not None) - (self._filling is not None)
+        return waiting < self._max_waiting or self._guard.refusal is not None or self._error is not None
 
     @property
     def is_closed(self) -> bool:
@@ -170,28 +170,26 @@ class Batch(BatchCore):
 
         Raises KstoreError if a batch could not be written.
         """
-        with self._guard.lock:
-            self._check()
-            self._drain()
-            self._raise()
+        self._check()
+        self._drain()
+        self._raise()
 
     def close(self) -> None:
         """Writes all records and ends the writer.
 
         Safe to call twice. Raises KstoreError if a batch could not be written.
         """
-        if self._guard.is_forked:
-            return
-        with self._guard.lock:
-            if self._guard.refusal is not None:
-                return
-            self._guard.closed()
-            self._drain()
-            self._work.notify()
-            writer = self._writer
-        if writer is not None:
-            writer.join()
-        self._raise()
+        if not self._guard.is_forked:
+            self._host.run_to_end(self._close)
+
+    def _close(self) -> None:
+        self._guard.run_locked(self._guard.closed)
+        self._drain()
+        if self._writer is not None:
+            self._guard.run_unlocked(self._writer.join)
+        if not self._has_ended:
+            self._has_ended = True
+            self._raise()
 
     def __enter__(self) -> Self:
         self._guard.check()
@@ -212,83 +210,73 @@ class Batch(BatchCore):
 
     # --- the writer ---
 
-    def _wake_writer(self) -> None:
-        if self._writer is None:
-            writer = threading.Thread(target=self._run, name="kstore-batch", daemon=True)
-            writer.start()
-            self._writer = writer
-        else:
-            self._work.notify()
+    def _start_writer(self) -> None:
+        """A second writer, after an interrupt, does no harm, because only one batch is `_writing` at a time."""
+        writer = threading.Thread(target=self._run, name="kstore-batch", daemon=True)
+        writer.start()
+        self._writer = writer
 
     def _drain(self) -> None:
-        """Waits until all batches are written. The lock is held."""
-        last = self._filling or (self._waiting[-1] if self._waiting else self._writing)
-        if last is None:
-            return
-        if last is self._filling:
-            self._urgent = True
-            self._work.notify()
-        self._done.wait_for(lambda: last.done)
+        """Waits until all batches so far are written."""
+        for last in self._guard.run_locked(list, self._unwritten)[-1:]:
+            last.is_urgent = True
+            self._guard.notify_all()
+            self._wait_for(last, None)
 
     def _run(self) -> None:
-        lock = self._guard.lock
-        while True:
-            with lock:
-                filling = self._next()
-                if filling is None:
-                    return
-                self._writing = filling
-                earlier = self._error
+        while (filling := self._guard.run_locked(self._next)) is not None:
             try:
-                if earlier is not None:
-                    raise earlier  # do not write records after a lost batch, to keep the order
+                if self._error is not None:
+                    raise self._error  # do not write records after a lost batch, to keep the order
                 filling.first_offset = self._write(filling.builder)
             except BaseException as error:
                 filling.error = error
-            with lock:
-                self._writing = None
-                self._finish(filling)
+            self._guard.run_locked(self._finish, filling)
 
     def _next(self) -> Filling | None:
         """Waits for the next batch to write. None after `close`. The lock is held."""
+        guard = self._guard
         while True:
-            if self._waiting:
-                return self._waiting.popleft()
-            filling = self._filling
-            if filling is None:
-                if self._guard.refusal is not None:
-                    return None
-                self._work.wait()
-                continue
-            left_s = filling.due - time.monotonic()
-            if left_s <= 0 or self._urgent or self._guard.refusal is not None:
-                self._filling = None
-                self._urgent = False
-                return filling
-            self._work.wait(left_s)
+            guard.wait_until(lambda: self._writing is None and (self._unwritten or guard.refusal))
+            if not self._unwritten:
+                return None
+            first = self._unwritten[0]
+            self._linger(first)
+            if self._writing is None and not first.done:
+                if self._filling is first:
+                    self._filling = None
+                self._writing = first
+                guard.notify_all()
+                return first
+
+    def _linger(self, filling: Filling) -> None:
+        self._guard.wait_until(
+            lambda: filling is not self._filling or filling.is_urgent or self._guard.refusal,
+            filling.due - time.monotonic(),
+        )
 
     def _finish(self, filling: Filling) -> None:
         if filling.error is not None and self._error is None:
             self._error = filling.error
+        self._unwritten.popleft()
+        self._writing = None
         filling.done = True
-        self._done.notify_all()
+        self._guard.notify_all()
         callbacks, filling.callbacks = filling.callbacks, {}
         for callback in list(callbacks):
             _call(callback)
 
     def _wait_for(self, filling: Filling, timeout_s: float | None) -> None:
-        with self._guard.lock:
-            if self._guard.is_forked:
-                self._guard.refuse()
-            if not self._done.wait_for(lambda: filling.done, timeout_s):
-                raise TimeoutError(f"not written within {timeout_s} s")
+        if self._guard.is_forked:
+            self._guard.refuse()
+        if not self._guard.wait_until(lambda: filling.done, timeout_s):
+            raise TimeoutError(f"not written within {timeout_s} s")
 
     def _call_when_done(self, filling: Filling, callback: Callable[[], object]) -> None:
-        with self._guard.lock:
-            if not filling.done:
-                filling.callbacks[callback] = None
-                return
-        callback()
+        """May call `callback` twice."""
+        filling.callbacks[callback] = None
+        if filling.done:
+            callback()
 
 
 def _call(callback: Callable[[], object]) -> None:

@@ -4,13 +4,14 @@ import logging
 import os
 import threading
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, cast
 
 from kstore.clock import Clock
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize, delete_topics
 from kstore.embedded.broker_host import BrokerHost
-from kstore.embedded.closing import Closable, close_all
+from kstore.embedded.closing import Closable, close_all, open_or_undo, take
 from kstore.embedded.log import Log
 from kstore.embedded.memory_directory import discard, memory_directory, remove_with
 from kstore.embedded.options import OptionValue, codec, topic_configs
@@ -51,19 +52,18 @@ class Broker(Closable):
         `config` has keys and values of Kafka's broker configuration. `clock` gives the time for timestamps and
         retention. Raises DirectoryInUseError, ConfigError, OSError.
         """
-        path = memory_directory() if directory is None else os.fspath(directory)
         overrides = [f"{key}={value}" for key, value in (config or {}).items()]
-        try:
-            app = App(config_of(path, overrides, host=host, port=port), clock=clock)
-            self._host = BrokerHost(f"the broker over {path}", app)
-        except BaseException:
-            if directory is None:
-                discard(path)
-            raise
-        self.path = path
-        self._on_closed = remove_with(self, path) if directory is None else None
         self._logs: list[Log] = []
-        _open.add(self)
+        self.path: str
+
+        def start(undo: ExitStack) -> None:
+            path = self.path = take(undo, memory_directory, discard) if directory is None else os.fspath(directory)
+            app = App(config_of(path, overrides, host=host, port=port), clock=clock)
+            self._host = take(undo, lambda: BrokerHost(f"the broker over {path}", app), BrokerHost.close)
+            self._on_closed = remove_with(self, path) if directory is None else None
+            _open.add(self)
+
+        open_or_undo(start)
 
     @property
     def clock(self) -> Clock:
@@ -170,15 +170,14 @@ class Broker(Closable):
 
         Raises KstoreError if a batch could not be written, KafkaStorageError.
         """
-        logs, self._logs = self._logs, []
-        closes: list[Callable[[], object]] = [log.close for log in logs]
+        self._host.run_to_end(self._close)
+
+    def _close(self) -> None:
+        closes: list[Callable[[], object]] = [log.close for log in self._logs]
         closes.append(self._host.close)
         if self._on_closed is not None and not self._host.is_forked:
             closes.append(self._on_closed)
-        try:
-            close_all(closes)
-        finally:
-            _open.discard(self)
+        close_all([*closes, lambda: _open.discard(self)])
 
     def _check(self) -> None:
         self._host.check()

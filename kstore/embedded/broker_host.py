@@ -12,14 +12,18 @@ from asyncio.tasks import sleep
 from collections import defaultdict
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+from contextlib import suppress
+from typing import Any, Generic, TypeVar, cast
 
 import uvloop
 
 from kstore._native.batches.record import Record
 from kstore._native.library.host import check_next_offset
+from kstore._native.signals import uninterrupted
+from kstore.embedded.descriptors import MAX_UNFLUSHED_SEGMENTS, limit_read_files
 from kstore.embedded.green_threads import refuse_green_threads
 from kstore.embedded.guard import Guard
+from kstore.embedded.wakeup import Wakeup
 from kstore.errors import ClosedError, UnknownTopicOrPartitionError
 from kstore.log.partition.append import LogAppendInfo
 from kstore.log.partition.partition_log import HIGH_WATERMARK, FetchData
@@ -27,9 +31,6 @@ from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.app import App
 from kstore.server.requests.purgatory import FetchPurgatory
-
-if TYPE_CHECKING:
-    pass
 
 logger = logging.getLogger(__name__)
 
@@ -72,6 +73,7 @@ class BrokerHost(Guard):
         """
         refuse_green_threads()
         super().__init__(name)
+        limit_read_files()
         self.clock = app.clock
         self.truncations: defaultdict[TopicPartition, list[int]] = defaultdict(list)
         self.warnings_given: set[str] = set()
@@ -80,16 +82,18 @@ class BrokerHost(Guard):
         self._waiting: set[RecordWait] = set()
         self._calls: set[Future[Any]] = set()
         self._error: BaseException | None = None
-        started = threading.Lock()
-        started.acquire()
-        self._thread = threading.Thread(
-            target=self._run, args=(app, started.release), name="kstore-broker", daemon=True
-        )
+        started = Wakeup()
+        self._thread = threading.Thread(target=self._run, args=(app, started.set), name="kstore-broker", daemon=True)
+        try:
+            uninterrupted(self._start, started)
+        except BaseException:
+            self.close()
+            raise
+
+    def _start(self, started: Wakeup) -> None:
         self._thread.start()
-        started.acquire()
+        started.wait()
         if self._error is not None:
-            self._thread.join()
-            self.closed()
             raise self._error
 
     # --- the broker's thread ---
@@ -122,14 +126,16 @@ class BrokerHost(Guard):
 
     def _stopped(self, reason: object) -> None:
         """Refuses new calls, also if the broker has stopped by itself."""
-        with self.lock:
+
+        def refuse() -> None:
             if self.refusal is None:
                 self.refusal = f"{self.name} has stopped: {reason}"
 
+        self.run_locked(refuse)
+
     async def _end_calls(self) -> None:
         """Waits for running calls before the logs are closed, and cancels the others."""
-        with self.lock:
-            calls = list(self._calls)
+        calls = self.run_locked(list, self._calls)
         if calls:
             await asyncio.wait([asyncio.wrap_future(call) for call in calls], timeout=CALLS_END_S)
         for call in calls:
@@ -137,35 +143,63 @@ class BrokerHost(Guard):
 
     # --- other threads ---
 
+    def _call_soon(self, function: Callable[[], object]) -> bool:
+        """False if the broker is closed. Otherwise the loop calls `function` before it ends."""
+
+        def call_soon() -> bool:
+            if self.refusal is not None:
+                return False
+            # A signal handler may have closed the broker since the check, and with it the loop.
+            with suppress(RuntimeError):
+                self._loop.call_soon_threadsafe(function)
+                return True
+            return False
+
+        return self.run_locked(call_soon)
+
+    def search(self, function: Callable[[], Result]) -> Result:
+        return self.do(function)
+
+    def modify(self, function: Callable[[], Result]) -> Result:
+        """No signal handler runs in the broker's thread."""
+        return self.do(function)
+
     def do(self, function: Callable[[], Result]) -> Result:
         if threading.current_thread() is self._thread:
             return function()
         call = _Call(function)
-        with self.lock:
-            self.check()
-            self._loop.call_soon_threadsafe(call.run)
-        call.arrived.acquire()
+        if not self._call_soon(call.run):
+            self.refuse()
+        self.run_unlocked(call.arrived.acquire)
         if call.error is not None:
             raise call.error
         return cast("Result", call.result)
 
     def run(self, coroutine: Coroutine[object, None, Result]) -> Result:
         """Runs a coroutine in the loop and returns its result. Raises ClosedError if the broker is closed meanwhile."""
-        with self.lock:
+        ended = Wakeup()
+
+        def on_done(call: "Future[Result]") -> None:
+            self._calls.discard(call)
+            ended.set()
+
+        def begin() -> "Future[Result]":
             if self.refusal is not None:
                 coroutine.close()
                 self.refuse()
             call = asyncio.run_coroutine_threadsafe(coroutine, self._loop)
             self._calls.add(call)
+            call.add_done_callback(on_done)
+            return call
+
+        call = self.run_step(begin)
+        self.run_unlocked(ended.wait)
         try:
-            return call.result()
+            return uninterrupted(call.result)
         except Exception as error:
             if self.refusal is None:
                 raise
             raise ClosedError(self.refusal) from error
-        finally:
-            with self.lock:
-                self._calls.discard(call)
 
     def append(self, partition: Partition, data: bytearray, now_ms: int, expected_offset: int | None) -> LogAppendInfo:
         def do() -> tuple[LogAppendInfo, bool]:
@@ -176,7 +210,7 @@ class BrokerHost(Guard):
             deliver = self.app.context.deliver
             deliver(effects)
             deliver.end_turn()
-            return info, partition.log.must_flush
+            return info, partition.log.must_flush or len(partition.log.durability.sealed) >= MAX_UNFLUSHED_SEGMENTS
 
         info, must_flush = self.do(do)
         if must_flush:
@@ -207,12 +241,12 @@ class BrokerHost(Guard):
     ) -> bool:
         deadline = None if timeout_s is None else time.monotonic() + timeout_s
         while True:
-            arrived = threading.Event()
+            arrived = Wakeup()
             forget = self.watch(partition, is_visible, arrived.set)
             try:
                 # Check for a cancellation before waiting, because one before `watch` has not set `arrived`.
-                in_time = is_cancelled() or arrived.wait(
-                    None if deadline is None else max(0.0, deadline - time.monotonic())
+                in_time = is_cancelled() or self.run_unlocked(
+                    arrived.wait, None if deadline is None else max(0.0, deadline - time.monotonic())
                 )
             finally:
                 forget()
@@ -249,9 +283,7 @@ class BrokerHost(Guard):
                 fetches.forget(waiting)
 
         def forget() -> None:
-            with self.lock:
-                if self.refusal is None:
-                    self._loop.call_soon_threadsafe(end)
+            self._call_soon(end)
 
         self.do(begin)
         return forget
@@ -263,22 +295,25 @@ class BrokerHost(Guard):
             for waiting in [each for each in self._waiting if key in each.partitions]:
                 self.app.context.deliver.fetches.complete(waiting)
 
-        with self.lock:
-            if self.refusal is None:
-                self._loop.call_soon_threadsafe(finish)
+        self._call_soon(finish)
 
     def tend(self) -> None:
         self.run(self.app.tasks.do_all_that_is_due())
 
     def close(self) -> None:
-        if self.is_forked:
-            return
-        with self.lock:
+        if not self.is_forked:
+            self.run_to_end(self._close)
+
+    def _close(self) -> None:
+        def stop() -> None:
+            if hasattr(self, "app"):
+                self._call_soon(self.app.stopping.set)
             if self.refusal is None:
                 self.closed()
-                self._loop.call_soon_threadsafe(self.app.stopping.set)
-        if threading.current_thread() is not self._thread:
-            self._thread.join()
+
+        self.run_locked(stop)
+        if self._thread.is_alive() and threading.current_thread() is not self._thread:
+            self.run_unlocked(self._thread.join)
         if self._error is not None:
             error, self._error = self._error, None
             raise error

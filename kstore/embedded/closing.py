@@ -2,8 +2,14 @@
 
 from abc import abstractmethod
 from collections.abc import Callable, Iterable
+from contextlib import ExitStack
 from types import TracebackType
-from typing import Self
+from typing import Self, TypeVar
+
+from kstore._native.signals import uninterrupted
+from kstore.log.dirs.dir_lock import locks_of_this_thread
+
+Resource = TypeVar("Resource")
 
 
 class Closable:
@@ -28,15 +34,47 @@ class Closable:
 
 
 def close_all(closes: Iterable[Callable[[], object]]) -> None:
-    """Makes all calls, then raises the first error. The other errors are added to it as notes."""
-    first: BaseException | None = None
+    """Makes all calls, then raises the first error. The other errors are added to it as notes.
+
+    An interrupt is raised at once, because later calls would close what the interrupted one still needs. The caller
+    repeats all calls then (`Monitor.run_to_end`).
+    """
+    first: Exception | None = None
     for close in closes:
         try:
             close()
-        except BaseException as error:
+        except Exception as error:
             if first is None:
                 first = error
             else:
                 first.add_note(f"another error: {error!r}")
     if first is not None:
         raise first
+
+
+def take(undo: ExitStack, create: Callable[[], Resource], release: Callable[[Resource], object]) -> Resource:
+    """Creates a resource that `undo` releases. No signal handler runs between the two."""
+
+    def create_and_note() -> Resource:
+        locks = locks_of_this_thread()
+        try:
+            resource = create()
+            undo.callback(release, resource)
+        except BaseException:
+            # A half-built object would keep its directory locked until the next garbage collection.
+            for lock in locks_of_this_thread() - locks:
+                lock.release()
+            raise
+        return resource
+
+    return uninterrupted(create_and_note)
+
+
+def open_or_undo(open_it: Callable[[ExitStack], Resource]) -> Resource:
+    """Calls `open_it`. If that does not return, the resources that it has taken are released."""
+    undo = ExitStack()
+    try:
+        return open_it(undo)
+    except BaseException:
+        uninterrupted(undo.close)
+        raise

@@ -1,9 +1,18 @@
-"""Tells a log directory from the directory of a partition."""
+"""Tells a log directory from the directory of a partition, and a partition from a folder of the user."""
 
 import os
+import re
 
 from kstore.errors import ConfigError
-from kstore.log.storage.directory import LOG_SUFFIX, offset_of
+from kstore.log.dirs.meta_properties import META_PROPERTIES
+from kstore.log.storage.directory import LOG_SUFFIX, offset_of, parse_partition_dir_name
+
+# The beginnings of the names that only the files of a partition have, and the name of a cursor.
+OWN_FILE = re.compile(r"\d{20}[.-]|partition\.metadata|leader-epoch-checkpoint|quorum-state|\.kstore|.*\.cursor$")
+# The end of the name of a partition that was deleted, set aside, or is being moved.
+RENAMED = re.compile(r"\.[0-9a-f]{32}-(delete|stray|future)$")
+# The partitions that are created before the file meta.properties, and that a crash may leave empty.
+FIRST_PARTITIONS = ("log-0", "__cluster_metadata-0")
 
 
 def has_segments(directory: str) -> bool:
@@ -20,3 +29,31 @@ def refuse_partition(directory: str) -> None:
             f"{directory} is the directory of one partition: open its log directory {parent}, or only this partition"
             f" with Log.open({directory!r}, readonly=True)"
         )
+
+
+def refuse_foreign_folders(directory: str) -> None:
+    """Raises ConfigError for a folder such as `report-2024`, which has the name of a partition and none of its files.
+
+    Loading it would rename the folder, delete some of its files, or create the partitions before it.
+    """
+    try:
+        with os.scandir(directory) as entries:
+            folders = sorted(entry.name for entry in entries if parse_partition_dir_name(entry.name) and entry.is_dir())
+    except OSError:
+        return  # The directory is new, or opening it reports the error.
+    has_topics = os.path.exists(os.path.join(directory, META_PROPERTIES))
+    for name in folders:
+        path = os.path.join(directory, name)
+        if not RENAMED.search(name) and _is_foreign(path, may_be_empty=has_topics or name in FIRST_PARTITIONS):
+            raise ConfigError(
+                f"{path} has the name of a partition, but not its files: give kstore a directory of its own, or move"
+                " this folder out of it"
+            )
+
+
+def _is_foreign(path: str, *, may_be_empty: bool) -> bool:
+    try:
+        names = os.listdir(path)
+    except OSError:
+        return False  # Loading reports the error.
+    return not any(map(OWN_FILE.match, names)) if names else not may_be_empty

@@ -5,32 +5,27 @@ the parent. Therefore such objects raise ForkedError in the child, and closing t
 """
 
 import os
-import threading
 from typing import NoReturn
 from weakref import WeakSet
 
+from kstore._native.monitor import Monitor
 from kstore.errors import ClosedError, ForkedError
 
 _guards: "WeakSet[Guard]" = WeakSet()
 
 
-class Guard:
-    """Refuses the use of an object after its close or after a fork.
-
-    `refusal` is the reason why the object cannot be used, or None. `lock` is for its threads.
-    """
-
-    refusal: str | None = "it was never opened"
+class Guard(Monitor):
+    """Refuses the use of an object after its close, after a fork, and after an interrupted change."""
 
     def __init__(self, name: str) -> None:
         self.name = name
-        self.lock = threading.Lock()
         self.refusal = None
         self.is_forked = False
+        self._error_type = ClosedError
         _guards.add(self)
 
     def refuse(self) -> NoReturn:
-        raise (ForkedError if self.is_forked else ClosedError)(self.refusal)
+        raise self._error_type(self.refusal)
 
     def check(self) -> None:
         """Raises ClosedError, or ForkedError in a child of the process that opened it."""
@@ -38,15 +33,17 @@ class Guard:
             self.refuse()
 
     def closed(self) -> None:
-        """Refuses further use."""
+        """Refuses further use, and wakes the waiting threads."""
         if not self.is_forked:
             self.refusal = f"{self.name} is closed"
+        self.notify_all()
 
     def forked(self) -> None:
-        """Refuses further use in a forked child. Replaces the lock, which a thread of the parent may have held."""
-        self.lock = threading.Lock()
+        """Refuses further use in a forked child."""
+        self.reset_lock()
+        self.is_forked = True
         if self.refusal is None:
-            self.is_forked = True
+            self._error_type = ForkedError
             self.refusal = (
                 f"{self.name} was opened by process {os.getppid()}, from which this one, {os.getpid()}, was forked:"
                 " open it in one of the two, after the fork"

@@ -2,37 +2,41 @@
 
 A partition has no lock of its own. The host lets one thread at a time use it. An fsync and reads from the disk run
 without the lock, so that other threads can read and append meanwhile.
+
+The program's signal handlers do not run in the middle of a change (`_native/monitor.pyi`). If a change is left half
+done all the same, the host refuses further use, and `close` leaves the files as after a crash, for the next recovery.
 """
 
-import threading
+import logging
 import warnings
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
+from contextlib import suppress
 from typing import Protocol, TypeVar
 
 from kstore._native.batches.record import Record
 from kstore._native.library.host import HostCore
 from kstore.clock import Clock
-from kstore.embedded.guard import Guard
+from kstore.embedded.descriptors import MAX_UNFLUSHED_SEGMENTS
+from kstore.embedded.tending import MaintenanceThread, Tending
 from kstore.errors import (
     KafkaStorageError,
     KstoreError,
     NotCachedError,
+    ReentrantCallError,
     UnknownTopicOrPartitionError,
 )
-from kstore.log.cleaner.cleaner import CleaningWork
-from kstore.log.dirs.background_work import FlushWork, Work
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.append import LogAppendInfo
-from kstore.log.partition.partition_log import HIGH_WATERMARK, FetchData, PartitionLog
+from kstore.log.partition.flush import abandon_flush, sync_segments
+from kstore.log.partition.partition_log import FetchData, PartitionLog
 from kstore.log.segment.page_cache_warmup import warm_page_cache
 from kstore.model import LONG_MAX, TopicPartition
 from kstore.replica.partition import Partition
 
-Result = TypeVar("Result")
+logger = logging.getLogger(__name__)
 
-# Interval of the background work, which is the precision of flush.ms, retention and checkpoints.
-MAINTENANCE_INTERVAL_S = 1.0
+Result = TypeVar("Result")
 
 
 class Host(Protocol):
@@ -54,7 +58,16 @@ class Host(Protocol):
         """The record with `offset`, if it can be found quickly. None says nothing about the reason."""
 
     def do(self, function: Callable[[], Result]) -> Result:
-        """Calls `function` while no other thread uses the partitions, and returns its result."""
+        """Calls `function` while no other thread uses the partitions, and returns its result. It only reads fields."""
+
+    def search(self, function: Callable[[], Result]) -> Result:
+        """As `do`, for a function that reads files."""
+
+    def modify(self, function: Callable[[], Result]) -> Result:
+        """As `do`, for a function that changes a log."""
+
+    def run_to_end(self, function: Callable[[], object]) -> None:
+        """Calls a function that closes something (`Monitor.run_to_end`). Also if the host is closed."""
 
     def flush(self, partition: Partition) -> None: ...
     def tend(self) -> None: ...
@@ -102,34 +115,31 @@ def _has_time_limit(log: PartitionLog) -> bool:
     return is_limited and log.log_start_offset < log.log_end_offset
 
 
-class LocalHost(HostCore, Guard):
-    """The partitions of one directory, with one lock for all. `HostCore` appends and finds single records."""
+def _has_unflushed_segment(log: PartitionLog) -> bool:
+    return bool(log.durability.sealed) and log.recovery_point < log.log_end_offset
+
+
+class LocalHost(HostCore, Tending):
+    """The partitions of one directory, with one lock for all. `HostCore` appends and reads."""
 
     def __init__(self, name: str, logs: LogManager, clock: Clock, *, background: bool) -> None:
-        Guard.__init__(self, name)
-        self.clock = clock
         self.truncations: defaultdict[TopicPartition, list[int]] = defaultdict(list)
         self.warnings_given: set[str] = set()
-        self.logs = logs
         self.partitions: dict[tuple[str, int], Partition] = {}
-        self._arrived = threading.Condition(self.lock)
-        self._flushed = threading.Condition(self.lock)
         self._flushing: set[Partition] = set()
-        self._tending = threading.Lock()
-        self._closing = threading.Event()
-        # Threads in `wait`, and callbacks of `watch`.
-        self._waiting = 0
+        # Callbacks of `watch`.
         self._watchers = {}
         # Blocks of offset indexes that `find_record` has read.
         self._index_blocks = {}
         self._background = background
         self._maintenance: MaintenanceThread | None = None
         self._has_warned = False
-        self._has_appended = False
         # True after an append, once the background thread runs or is not wanted.
         self._is_tended = False
+        self._is_unlocked = False
         # Called at the end of `close`.
         self.on_closed: Callable[[], object] = lambda: None
+        Tending.__init__(self, name, logs, clock)
 
     # --- use ---
 
@@ -139,53 +149,84 @@ class LocalHost(HostCore, Guard):
         if partition.leader is None:
             raise UnknownTopicOrPartitionError(f"{partition.topic_partition} was deleted")
 
-    def _after_append(self, partition: Partition) -> None:
-        """The lock is held."""
-        self.wake(partition)
-        self._has_appended = True
-        if self._background and self._maintenance is None:
-            self._start_maintenance()
-        self._is_tended = not self._background or self._maintenance is not None
+    def _append_rarely(
+        self, partition: Partition, data: bytearray, checked: object, now_ms: int, expected_offset: int | None
+    ) -> LogAppendInfo:
+        """An append that runs Python code, such as a roll."""
 
-    def read(self, partition: Partition, offset: int, max_bytes: int, *, wait: bool) -> FetchData:
-        with self.lock:
-            self.check_partition(partition)
-            return partition.log.read(offset, max_bytes=max_bytes, upper_bound=HIGH_WATERMARK, wait=wait)
+        def append() -> LogAppendInfo:
+            info = self._write(partition, data, checked, now_ms, expected_offset)
+            self.wake(partition)
+            self._has_appended = True
+            if self._background and self._maintenance is None:
+                self._start_maintenance()
+            self._is_tended = not self._background or self._maintenance is not None
+            return info
+
+        rolled = partition.log.log_dir.unflushed_partitions
+        if len(rolled) >= MAX_UNFLUSHED_SEGMENTS:
+            self._flush_rolled(rolled)
+        return self.run_change(append)
+
+    def _flush_rolled(self, rolled: list[TopicPartition]) -> None:
+        """Flushes the partitions with sealed segments, which closes their files."""
+        for key in dict.fromkeys(rolled):
+            if (partition := self.partitions.get(key)) is not None:
+                with suppress(UnknownTopicOrPartitionError):
+                    self.flush(partition)
+
+        def keep_unflushed() -> None:
+            logs = self.logs.logs
+            rolled[:] = [key for key in dict.fromkeys(rolled) if key in logs and _has_unflushed_segment(logs[key])]
+
+        self.modify(keep_unflushed)
 
     def do(self, function: Callable[[], Result]) -> Result:
-        with self.lock:
-            self.check()
-            return function()
+        return self.run_locked(self._call_if_open, function)
 
-    def flush(self, partition: Partition) -> None:
-        """Makes earlier appends durable. Calls during an fsync share the next one."""
+    def search(self, function: Callable[[], Result]) -> Result:
+        return self.run_step(self._call_if_open, function)
+
+    def flush(self, partition: Partition, end_offset: int | None = None) -> None:
+        """Makes the records below `end_offset` durable, by default all. Calls during an fsync share the next one."""
         log = partition.log
-        with self.lock:
+        if end_offset is None:
             self.check()
             end_offset = log.log_end_offset
-            while log.recovery_point < end_offset:
-                if partition.leader is None:
-                    self.check_partition(partition)
-                if partition in self._flushing:
-                    self._flushed.wait()
-                    continue
-                job = log.begin_flush(is_awaited=log.must_flush)
-                if job is None:
-                    return  # truncated meanwhile
-                self._flushing.add(partition)
-                self.lock.release()
-                try:
-                    job.run()
-                finally:
-                    self.lock.acquire()
-                    self._flushing.discard(partition)
-                    self._flushed.notify_all()
-                log.complete_flush(job, now_ms=self.clock.now_ms())
-                self._flushed_now(partition)
+        while log.recovery_point < end_offset:
+            if partition in self._flushing:
+                self.wait_until(lambda: self.refusal or partition not in self._flushing)
+            if (interrupt := self.run_change(self._flush_once, partition, end_offset)) is not None:
+                raise interrupt
+            end_offset = min(end_offset, log.log_end_offset)  # The log may have been truncated meanwhile.
 
-    def _flushed_now(self, partition: Partition) -> None:
-        """Makes flushed records visible, for `flush.messages`. The lock is held."""
+    def _flush_once(self, partition: Partition, end_offset: int) -> BaseException | None:
+        """Returns an interrupt of the wait for the disk, after which the log is as before."""
+        log = partition.log
+        if log.recovery_point >= end_offset:
+            return None
+        self.check_partition(partition)
+        if partition in self._flushing or (job := log.begin_flush(is_awaited=log.must_flush)) is None:
+            return None
+        self._flushing.add(partition)
+        try:
+            self.run_unlocked(job.run)
+        except BaseException as interrupt:
+            if not abandon_flush(log, job):
+                raise
+            return interrupt
+        finally:
+            self._flushing.discard(partition)
+            self.notify_all()
+        log.complete_flush(job, now_ms=self.clock.now_ms())
         if partition.on_flush():
+            self.wake(partition)
+        return None
+
+    def _on_flushed(self, log: PartitionLog) -> None:
+        """Makes flushed records visible, for `flush.messages`."""
+        partition = self.partitions.get(log.topic_partition)
+        if partition is not None and partition.on_flush():
             self.wake(partition)
 
     def wait(
@@ -195,66 +236,66 @@ class LocalHost(HostCore, Guard):
         timeout_s: float | None,
         is_cancelled: Callable[[], bool],
     ) -> bool:
-        with self.lock:
-            self._waiting += 1
-            try:
-                self._arrived.wait_for(
-                    lambda: self.refusal or partition.leader is None or is_visible() or is_cancelled(),
-                    timeout_s,
-                )
-            finally:
-                self._waiting -= 1
-            self.check_partition(partition)
-            return is_visible()
+        self.wait_until(lambda: self.refusal or partition.leader is None or is_visible() or is_cancelled(), timeout_s)
+        self.check_partition(partition)
+        return self.run_locked(is_visible)
 
     def watch(
         self, partition: Partition, is_visible: Callable[[], bool], arrived: Callable[[], object]
     ) -> Callable[[], None]:
         entry = (is_visible, arrived)
         key = partition.topic_partition
-        with self.lock:
-            self.check()
-            if not is_visible():
-                self._watchers.setdefault(key, []).append(entry)
-                return lambda: self._unwatch(key, entry)
-        arrived()
-        return lambda: None
+
+        def watch() -> None:
+            # The entry comes before the checks, because a signal handler may append or close between them.
+            self._watchers.setdefault(key, []).append(entry)
+            self._call_watchers(partition)
+
+        self.do(watch)
+        return lambda: self.run_locked(self._unwatch, key, entry)
 
     def _unwatch(self, key: TopicPartition, entry: tuple[Callable[[], bool], Callable[[], object]]) -> None:
-        with self.lock:
-            if entry in self._watchers.get(key, ()):
-                self._watchers[key].remove(entry)
+        with suppress(KeyError, ValueError):
+            self._watchers[key].remove(entry)
+            if not self._watchers[key]:
+                del self._watchers[key]
 
-    def _call_watchers(self, partition: Partition) -> None:
+    def _call_watchers(self, partition: Partition, *, all_of_them: bool = False) -> None:
         """Calls the watchers whose record is visible, or all if the partition is closed. The lock is held."""
         key = partition.topic_partition
-        watchers = self._watchers.pop(key, [])
-        for is_visible, arrived in watchers:
-            if is_visible() or self.refusal is not None or partition.leader is None:
+        for entry in list(self._watchers.get(key, ())):
+            is_visible, arrived = entry
+            if all_of_them or self.refusal is not None or partition.leader is None or is_visible():
                 arrived()
-            else:
-                self._watchers.setdefault(key, []).append((is_visible, arrived))
+                self._unwatch(key, entry)
 
     def wake_waiters(self, partition: Partition) -> None:
         if self.is_forked:
             return  # the waiting threads are in the parent
-        with self.lock:
-            self._arrived.notify_all()
-            for _, arrived in self._watchers.pop(partition.topic_partition, []):
-                arrived()
+        self.notify_all()
+        self.run_locked(lambda: self._call_watchers(partition, all_of_them=True))
 
     def wake(self, partition: Partition) -> None:
         """Wakes waiting threads after a change of the partition. The lock is held."""
-        self._arrived.notify_all()
-        self._call_watchers(partition)
+        self.notify_all()
+        if self._watchers:
+            self._call_watchers(partition)
 
     # --- background ---
 
     def watch_time_limits(self) -> None:
         """Starts the background thread if stored records have a time limit, which must not wait for an append."""
-        with self.lock:
-            if self._background and self._maintenance is None and any(map(_has_time_limit, self.logs.logs.values())):
+
+        def watch() -> None:
+            if (
+                self._maintenance is None
+                and self.refusal is None
+                and any(map(_has_time_limit, self.logs.logs.values()))
+            ):
                 self._start_maintenance()
+
+        if self._background:
+            self.run_step(watch)
 
     def _start_maintenance(self) -> None:
         """Starts the background thread. If that fails, the next append tries it again."""
@@ -263,81 +304,7 @@ class LocalHost(HostCore, Guard):
         except RuntimeError as error:
             if not self._has_warned:
                 self._has_warned = True
-                import logging
-
-                logging.getLogger(__name__).warning(
-                    "%s: no background thread for flushes and retention: %s", self.name, error
-                )
-
-    def tend(self, *, is_background: bool = False) -> None:
-        """Does the work that is due: flush.ms, retention, compaction, deletions, checkpoints.
-
-        The slow parts run without the lock. Before the first append the background thread compacts only logs with a
-        time limit, because the directory may be a broker's, whose `log.cleaner.*` are not known here.
-        """
-        is_limited = is_background and not self._has_appended
-        with self._tending:
-            self.check_space()
-            self._do_due_work()
-            while True:
-                with self.lock:
-                    self.check()
-                    cleaning = self.logs.cleaner.take(
-                        self.clock.now_ms(), self.clock.monotonic_ms(), only_with_max_lag=is_limited
-                    )
-                if cleaning is None:
-                    return
-                self._clean(cleaning)
-
-    def check_space(self) -> None:
-        """Finds out whether the disk is full. A single log has no reserve, because it has no metadata to write."""
-        for check in self.logs.space_checks(keeps_reserve=False):
-            with self.lock:
-                self.check()
-                check.run()
-                check.complete()
-
-    def run_due_work(self) -> None:
-        """Does the work that is due, without compaction, which may take long. This also starts the intervals."""
-        with self._tending:
-            self._do_due_work()
-
-    def _do_due_work(self) -> None:
-        while True:
-            with self.lock:
-                self.check()
-                work = self.due()
-                if not work and not self.logs.has_pending_retention:
-                    return
-            for piece in work:
-                piece.run()
-                with self.lock:
-                    piece.complete(self.clock.now_ms())
-                    if isinstance(piece, FlushWork):
-                        partition = self.partitions.get(piece.log.topic_partition)
-                        if partition is not None:
-                            self._flushed_now(partition)
-
-    def _clean(self, work: CleaningWork) -> None:
-        """Compacts one log, slice by slice. An error or an interrupt ends only this cleaning."""
-        try:
-            while not work.done:
-                work.run()
-                with self.lock:
-                    work.complete(self.clock.now_ms(), self.clock.monotonic_ms())
-                if work.pause_ms and not work.done:
-                    self._closing.wait(work.pause_ms / 1000)
-        except BaseException as error:
-            with self.lock:
-                if isinstance(error, Exception):
-                    self.logs.cleaner.give_up(work, error)
-                    return
-                self.logs.cleaner.let_go(work)
-            raise
-
-    def due(self) -> Sequence[Work]:
-        """The work that is due. The lock is held."""
-        return self.logs.tick(self.clock.now_ms(), self.clock.monotonic_ms())
+                logger.warning("%s: no background thread for flushes and retention: %s", self.name, error)
 
     # --- the end ---
 
@@ -346,32 +313,44 @@ class LocalHost(HostCore, Guard):
 
         Safe to call twice. In a forked child it only closes the files.
         """
-        if self.is_forked:
-            self.close_handles()
+        self.run_to_end(self.close_handles if self.is_forked else self._close)
+
+    def _close(self) -> None:
+        """May be interrupted anywhere, and called again."""
+        self.run_locked(self._refuse_all)
+        self.wait_until(lambda: self.is_idle)
+        if self._maintenance is not None:
+            self.run_unlocked(self._maintenance.stop)
+        try:
+            self._as_tender(lambda: self.run_change(self._close_logs))
+        finally:
+            if self._is_unlocked:
+                self.on_closed()
+
+    def _refuse_all(self) -> None:
+        self.closed()
+        self._index_blocks.clear()
+        self.logs.cleaner.stop()
+        for partition in list(self.partitions.values()):
+            self._call_watchers(partition)
+
+    def _close_logs(self) -> None:
+        if self._is_unlocked:
             return
-        with self.lock:
-            if self.refusal is not None:
-                return
-            self.closed()
-            self._index_blocks.clear()
-            self._closing.set()
-            self.logs.cleaner.stop()
-            self._arrived.notify_all()
-            for partition in self.partitions.values():
-                self._call_watchers(partition)
-            while self._flushing:
-                self._flushed.wait()
-            maintenance = self._maintenance
-        if maintenance is not None:
-            maintenance.stop()
+        logs = list(self.logs.logs.values())
         failure: KstoreError | OSError | None = None
-        with self._tending:
-            logs = list(self.logs.logs.values())
-            try:
-                self.finish()
-            except (KstoreError, OSError) as error:
-                failure = error
-        self.on_closed()
+        try:
+            if self.is_interrupted:
+                for log in logs:
+                    sync_segments(log)
+            else:
+                self._end_cleaning()
+                self.run_unlocked(self.finish)
+        except ReentrantCallError:
+            raise
+        except (KstoreError, OSError) as error:
+            failure = error
+        self.close_handles()
         lost = [log for log in logs if log.recovery_point < log.log_end_offset]
         if lost:
             reasons = {log.log_dir.failure or "the disk refused" for log in lost}
@@ -383,8 +362,9 @@ class LocalHost(HostCore, Guard):
             raise failure
 
     def __del__(self) -> None:
-        if self.refusal is None and hasattr(self, "logs"):
-            warnings.warn(f"{self.name} was not closed", ResourceWarning, stacklevel=2, source=self)
+        if hasattr(self, "logs") and not self._is_unlocked:
+            if self.refusal is None:
+                warnings.warn(f"{self.name} was not closed", ResourceWarning, stacklevel=2, source=self)
             # Close without a flush. The next process that opens the directory recovers the records from the page cache.
             self.close_handles()
 
@@ -395,34 +375,11 @@ class LocalHost(HostCore, Guard):
     def close_handles(self) -> None:
         """Unlocks the directory without closing the logs, as in a crash."""
         self.logs.close_handles()
+        self._is_unlocked = True
 
-
-class MaintenanceThread(threading.Thread):
-    """Does the background work of a host. It has only a weak reference, so an unused host can be deleted."""
-
-    def __init__(self, host: LocalHost) -> None:
-        super().__init__(name="kstore-tend", daemon=True)
-        import weakref
-
-        self._host = weakref.ref(host)
-        self._stopping = threading.Event()
-        self.start()
-
-    def run(self) -> None:
-        import logging
-
-        while not self._stopping.wait(MAINTENANCE_INTERVAL_S):
-            host = self._host()
-            if host is None or host.refusal is not None:
-                return
-            try:
-                host.tend(is_background=True)
-            except Exception:
-                if host.refusal is None:
-                    logging.getLogger(__name__).exception("%s: background work failed", host.name)
-            del host
-
-    def stop(self) -> None:
-        self._stopping.set()
-        if threading.current_thread() is not self:
-            self.join()
+    def abandon(self) -> None:
+        """Ends an `open` that has failed: stops the background thread, and unlocks the directory as in a crash."""
+        self.closed()
+        if self._maintenance is not None:
+            self._maintenance.stop()
+        self.close_handles()

@@ -10,15 +10,17 @@ belong together are appended with `extend` as one batch. After a crash, the log 
 
 import os
 from collections.abc import Callable, Iterable
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Literal, NoReturn, cast, overload
 
 from kstore._native.batches.record import Record
 from kstore._native.library.encoder import Encoder
 from kstore._native.library.log_calls import LogCalls
+from kstore._native.monitor import Monitor
 from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
-from kstore.embedded.closing import Closable, close_all
+from kstore.embedded.closing import Closable, close_all, open_or_undo
 from kstore.embedded.host import Host, LocalHost, read_with_warmup
 from kstore.embedded.message import Data, Message
 from kstore.embedded.options import OptionValue, codec
@@ -58,7 +60,8 @@ class Log(LogCalls, ReadableLog, Closable):
         close: Callable[[], object] | None = None,
     ) -> None:
         ReadableLog.__init__(self, partition.topic_partition)
-        self._host = host
+        # `_host` is replaced when the log is closed.
+        self._host = self._owner = host
         self._partition = partition
         config = partition.log.config
         if config.target_compression != PRODUCER_COMPRESSION:
@@ -113,8 +116,13 @@ class Log(LogCalls, ReadableLog, Closable):
                 raise ValueError("there is nothing to read in a new log in memory")
             return open_readonly(os.fspath(path))
         own_codec = codec(compression)
-        host, partition = open_single(path, cast("dict[str, OptionValue]", options), clock=clock, background=background)
-        return cls(host, partition, compression=own_codec, level=compression_level, close=host.close)
+
+        def open_log(undo: ExitStack) -> "Log":
+            values = cast("dict[str, OptionValue]", options)
+            host, partition = open_single(path, values, undo, clock=clock, background=background)
+            return cls(host, partition, compression=own_codec, level=compression_level, close=host.close)
+
+        return open_or_undo(open_log)
 
     # --- properties ---
 
@@ -175,18 +183,20 @@ class Log(LogCalls, ReadableLog, Closable):
         """
         host, partition = self._host, self._partition
         host.check()
-        self._batches = [batch for batch in self._batches if not batch.is_closed]
+        self._batches = [batch for batch in self._batches if not batch._has_ended]
         config = partition.log.config
         batch = Batch(
             self._encoder,
             lambda builder: host.append(partition, builder.build(), host.clock.now_ms(), None).first_offset,
             f"the log {partition.topic_partition}",
+            cast("Monitor", host),
             linger_ms=milliseconds_of("linger_ms", linger_ms),
             batch_bytes=_size_of("batch_bytes", batch_bytes),
             buffer_bytes=_size_of("buffer_bytes", buffer_bytes),
             largest_batch=min(config.max_message_bytes, config.segment_bytes),
         )
         self._batches.append(batch)
+        self._host.check()  # A `close` since the first check has not seen this batch.
         return batch
 
     def flush(self) -> None:
@@ -227,7 +237,7 @@ class Log(LogCalls, ReadableLog, Closable):
             until = min(until, end_offset, log.last_stable_offset)
             return VisibleRange(until, log.collect_aborted_transactions(offset, until))
 
-        return lambda offset, until: self._host.do(lambda: find_committed(offset, until))
+        return lambda offset, until: self._host.search(lambda: find_committed(offset, until))
 
     def _truncation_watch(self, offset: int) -> TruncationWatch:
         ends = self._host.truncations[self._topic_partition]
@@ -259,7 +269,8 @@ class Log(LogCalls, ReadableLog, Closable):
 
     def _find(self, timestamp_ms: int) -> int | None:
         log = self._partition.log
-        found = read_with_warmup(lambda wait: self._host.do(lambda: log.offset_for_timestamp(timestamp_ms, wait=wait)))
+        search = self._host.search
+        found = read_with_warmup(lambda wait: search(lambda: log.offset_for_timestamp(timestamp_ms, wait=wait)))
         return None if found is None else found.offset
 
     # --- deleting records ---
@@ -276,7 +287,7 @@ class Log(LogCalls, ReadableLog, Closable):
             self._partition.log.maybe_increment_log_start_offset(offset)
             return self._partition.log.log_start_offset
 
-        return self._host.do(delete)
+        return self._host.modify(delete)
 
     def truncate_to(self, offset: int) -> int:
         """Removes the records from `offset` on, and returns the new end offset.
@@ -285,10 +296,11 @@ class Log(LogCalls, ReadableLog, Closable):
         OffsetOutOfRangeError if the log does not contain `offset`.
         """
 
-        offset = offset_of("offset", offset)
+        offset, host = offset_of("offset", offset), self._host
+        now_ms = host.clock.now_ms()
 
         def truncate() -> int:
-            log, now_ms = self._partition.log, self._host.clock.now_ms()
+            log = self._partition.log
             reader.check_range(self._topic_partition, offset, log.log_start_offset, log.log_end_offset)
             try:
                 end_offset = _batch_boundary(log, offset)
@@ -298,12 +310,13 @@ class Log(LogCalls, ReadableLog, Closable):
                 log.truncate_fully_and_start_at(log.log_start_offset, now_ms=now_ms)
             else:
                 log.truncate_to(end_offset, now_ms=now_ms)
-            self._host.truncations[self._topic_partition].append(log.log_end_offset)
+            host.truncations[self._topic_partition].append(log.log_end_offset)
             return log.log_end_offset
 
-        end_offset = self._host.do(truncate)
-        self._host.wake_waiters(self._partition)
-        return end_offset
+        try:
+            return host.modify(truncate)
+        finally:
+            host.wake_waiters(self._partition)
 
     def tend(self) -> None:
         """Does the background work that is due: flush_ms, retention, compaction, deletions, checkpoints."""
@@ -321,8 +334,9 @@ class Log(LogCalls, ReadableLog, Closable):
         Safe to call twice. The log is closed even if a step fails. Raises KstoreError if a batch could not be written,
         KafkaStorageError if records could not be made durable.
         """
-        if self.is_closed:
-            return
+        self._owner.run_to_end(self._close_all)
+
+    def _close_all(self) -> None:
         closes: list[Callable[[], object]] = [batch.close for batch in self._batches]
         closes.append(self._refuse)
         if self._close is not None:
@@ -331,11 +345,8 @@ class Log(LogCalls, ReadableLog, Closable):
 
     def _refuse(self) -> None:
         """Refuses further use, and wakes waiting threads."""
-        if self.is_closed:
-            return
-        host = self._host
         self._host = cast("Host", _Closed(f"the log {self._partition.topic_partition} is closed"))
-        host.wake_waiters(self._partition)
+        self._owner.wake_waiters(self._partition)
 
 
 def _size_of(name: str, size: float) -> int:

@@ -10,14 +10,17 @@ store.
 
 import os
 from collections.abc import Mapping
+from contextlib import ExitStack
 
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
+from kstore.embedded.closing import take
+from kstore.embedded.descriptors import limit_read_files
+from kstore.embedded.directories import refuse_foreign_folders
 from kstore.embedded.host import LocalHost
 from kstore.embedded.memory_directory import discard, memory_directory, remove_with
 from kstore.embedded.options import OptionValue, log_config, topic_configs
 from kstore.errors import ConfigError, KafkaStorageError
-from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.log.dirs.meta_properties import META_PROPERTIES
 from kstore.log.storage.directory import (
@@ -35,37 +38,27 @@ NODE = 0
 def open_single(
     path: str | os.PathLike[str] | None,
     options: Mapping[str, OptionValue],
+    undo: ExitStack,
     *,
     clock: Clock | None,
     background: bool,
 ) -> tuple[LocalHost, Partition]:
+    """Opens or creates the log. `undo` gets the calls that release the directory again."""
     config = log_config(topic_configs(options))
-    clock = clock or SystemClock()
-    directory = memory_directory() if path is None else os.fspath(path)
-    try:
-        host, partition = open_directory(directory, config, clock, background=background)
-    except BaseException:
-        if path is None:
-            discard(directory)
-        raise
-    if path is None:
-        host.on_closed = remove_with(host, directory)
-    return host, partition
-
-
-def open_directory(directory: str, config: LogConfig, clock: Clock, *, background: bool) -> tuple[LocalHost, Partition]:
+    own_clock = clock or SystemClock()
+    directory = take(undo, memory_directory, discard) if path is None else os.fspath(path)
     check_is_single(directory)
-    logs = LogManager([directory], config)
-    try:
-        logs.load_all(clock.now_ms())
-        partition = lead_single(logs, directory, clock.now_ms())
-    except BaseException:
-        logs.close_handles()
-        raise
-    host = LocalHost(f"the log in {directory}", logs, clock, background=background)
+    limit_read_files()
+    logs = take(undo, lambda: LogManager([directory], config), LogManager.close_handles)
+    logs.load_all(own_clock.now_ms())
+    partition = lead_single(logs, directory, own_clock.now_ms())
+    name = f"the log in {directory}"
+    host = take(undo, lambda: LocalHost(name, logs, own_clock, background=background), LocalHost.abandon)
     host.partitions[partition.topic_partition] = partition
     host.run_due_work()  # starts the intervals of the background work
     host.watch_time_limits()
+    if path is None:
+        host.on_closed = remove_with(host, directory)
     return host, partition
 
 
@@ -79,6 +72,7 @@ def check_is_single(directory: str) -> None:
             f"{directory} is a partition of the log directory {os.path.dirname(os.path.abspath(directory))}:"
             " LogStore.open opens that"
         )
+    refuse_foreign_folders(directory)
     partitions = [name for name in names if parse_partition_dir_name(name) and not name.endswith(DIR_SUFFIXES)]
     if len(partitions) > 1:
         raise ConfigError(f"{directory} holds {len(partitions)} logs: LogStore.open opens it")

@@ -14,8 +14,9 @@ from kstore.clock import Clock
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage, TopicImage
 from kstore.cluster.metadata_log import MetadataLog, SnapshotWrite
 from kstore.cluster.topic_changes import TopicSize, config_records, delete_topics, grow_topic
-from kstore.embedded.closing import Closable, close_all
-from kstore.embedded.directories import refuse_partition
+from kstore.embedded.closing import Closable, close_all, open_or_undo, take
+from kstore.embedded.descriptors import limit_read_files
+from kstore.embedded.directories import refuse_foreign_folders, refuse_partition
 from kstore.embedded.host import LocalHost
 from kstore.embedded.log import Log
 from kstore.embedded.memory_directory import discard, memory_directory, remove_with
@@ -51,68 +52,72 @@ DEFAULTS = ("log.retention.ms=-1",)
 class StoreHost(LocalHost):
     """The partitions of a directory and the metadata of its cluster, in which it is the only node."""
 
-    def __init__(self, name: str, directory: str, clock: Clock, *, background: bool) -> None:
+    def __init__(self, name: str, directory: str, clock: Clock, undo: ExitStack, *, background: bool) -> None:
+        """Opens or creates the store. `undo` gets the calls that release the directory again."""
         now_ms = clock.now_ms()
         self.config = config_of(directory, DEFAULTS)
-        with ExitStack() as undo:
-            logs = LogManager(self.config.log_dirs, log_config(self.config, {}))
-            undo.callback(logs.close_handles)
-            self.metadata = open_or_create_metadata(directory, self.config, logs, now_ms)
-            undo.callback(self.metadata.close_handles)
-            image = self.metadata.image
-            logs.load_all(now_ms, lambda topic: log_config(self.config, image.topic_config(topic)), stray_check(image))
-            self.replicas = ReplicaManager(logs, broker_id=logs.node_id)
-            self.topics = Topics(
-                metadata=self.metadata,
-                replicas=self.replicas,
-                deliver=EffectDispatcher(
-                    ProducePurgatory(_NoTimers()),
-                    FetchPurgatory(_NoTimers()),
-                    DeletePurgatory(_NoTimers(), lambda key: self.replicas.get(*key).low_watermark),
-                    coordinators={},  # groups and transactions in its files are kept for the next broker
-                ),
-                config=lambda: self.config,
-                reconfigure_broker=lambda image: None,
-                on_topics_deleted=lambda names: None,
-                clock=clock,
-                broker_id=logs.node_id,
-            )
-            self.topics.change_now(self.topics.first_records, starting=True)
-            undo.pop_all()
+        limit_read_files()
+        logs = take(
+            undo, lambda: LogManager(self.config.log_dirs, log_config(self.config, {})), LogManager.close_handles
+        )
+        self.metadata = open_or_create_metadata(directory, self.config, logs, now_ms)
+        undo.callback(self.metadata.close_handles)
+        image = self.metadata.image
+        logs.load_all(now_ms, lambda topic: log_config(self.config, image.topic_config(topic)), stray_check(image))
+        self.replicas = ReplicaManager(logs, broker_id=logs.node_id)
+        self.topics = Topics(
+            metadata=self.metadata,
+            replicas=self.replicas,
+            deliver=EffectDispatcher(
+                ProducePurgatory(_NoTimers()),
+                FetchPurgatory(_NoTimers()),
+                DeletePurgatory(_NoTimers(), lambda key: self.replicas.get(*key).low_watermark),
+                coordinators={},  # groups and transactions in its files are kept for the next broker
+            ),
+            config=lambda: self.config,
+            reconfigure_broker=lambda image: None,
+            on_topics_deleted=lambda names: None,
+            clock=clock,
+            broker_id=logs.node_id,
+        )
+        self.topics.change_now(self.topics.first_records, starting=True)
         super().__init__(name, logs, clock, background=background)
+        undo.callback(self.abandon)
         self.partitions = self.replicas.partitions
         self.check_space()
         self.run_due_work()  # starts the intervals of the background work
         self.watch_time_limits()
 
-    def change(self, decide: Decision) -> ClusterImage:
+    def change(self, decide: Decision) -> None:
         """Changes the metadata, and wakes the threads that wait for records of deleted partitions."""
 
-        def do() -> ClusterImage:
+        def change() -> Exception | None:
+            try:
+                records = decide(self.metadata.image)
+            except Exception as refusal:
+                return refusal  # Nothing has changed, whatever its type is.
             before = dict(self.partitions)
-            image = self.topics.change_now(decide)
+            self.topics.change_now(lambda _: records)
             for key, partition in before.items():
                 if key not in self.partitions:
                     self.wake(partition)
-            return image
+            return None
 
-        image = self.do(do)
+        if (refusal := self.modify(change)) is not None:
+            raise refusal
         self.watch_time_limits()
         self.check_space()
         if any(log_dir.space.is_full for log_dir in self.logs.dirs):
             # Free the space now, because the background thread may not run.
-            self.do(self.logs.free_space_soon)
+            self.modify(self.logs.free_space_soon)
             self.run_due_work()
-        return image
 
-    def check_space(self) -> None:
+    def _check_space(self) -> None:
         """Finds out whether the disk is full, and fills its reserve."""
-        with self.lock:
-            self.check()
-            for check in self.logs.space_checks():
-                check.run()
-                if check.complete():
-                    self.topics.create_missing_logs()
+        for check in self.logs.space_checks():
+            check.run()
+            if check.complete():
+                self.topics.create_missing_logs()
 
     def due(self) -> list[Work]:
         return [*super().due(), *self._snapshot()]
@@ -124,10 +129,7 @@ class StoreHost(LocalHost):
         return [] if snapshot is None else [_SnapshotWork(self.metadata, snapshot)]
 
     def finish(self) -> None:
-        try:
-            self.metadata.close(now_ms=self.clock.now_ms())
-        finally:
-            super().finish()
+        close_all([lambda: self.metadata.close(now_ms=self.clock.now_ms()), super().finish])
 
     def close_handles(self) -> None:
         self.metadata.close_handles()
@@ -191,16 +193,16 @@ class LogStore(Closable):
             if path is None:
                 raise ValueError("there is nothing to read in a new store in memory")
             return ReadonlyStore(os.fspath(path))
-        directory = memory_directory() if path is None else os.fspath(path)
-        try:
-            host = StoreHost(f"the store in {directory}", directory, clock or SystemClock(), background=background)
-        except BaseException:
+
+        def open_store(undo: ExitStack) -> "LogStore":
+            directory = take(undo, memory_directory, discard) if path is None else os.fspath(path)
+            name = f"the store in {directory}"
+            host = StoreHost(name, directory, clock or SystemClock(), undo, background=background)
             if path is None:
-                discard(directory)
-            raise
-        if path is None:
-            host.on_closed = remove_with(host, directory)
-        return cls(host, directory)
+                host.on_closed = remove_with(host, directory)
+            return cls(host, directory)
+
+        return open_or_undo(open_store)
 
     # --- topics ---
 
@@ -319,8 +321,7 @@ class LogStore(Closable):
 
         Raises KstoreError if a batch could not be written, KafkaStorageError.
         """
-        logs, self._logs = self._logs, []
-        close_all([*(log.close for log in logs), self._host.close])
+        self._host.run_to_end(lambda: close_all([*(log.close for log in self._logs), self._host.close]))
 
     def _check(self) -> None:
         self._host.check()
@@ -332,6 +333,7 @@ class LogStore(Closable):
 def config_of(directory: str, overrides: Sequence[str], *, host: str = "127.0.0.1", port: int = 0) -> ServerConfig:
     """The configuration of a standalone broker with this directory. Raises ConfigError."""
     refuse_partition(directory)
+    refuse_foreign_folders(directory)
     config = ServerConfig.from_arguments(directory, port, overrides, host=host)
     if config.log_dirs != (directory,):
         raise ConfigError(f"{directory!r} has commas or spaces that Kafka's log.dirs has a meaning for")

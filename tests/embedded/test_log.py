@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -395,8 +396,8 @@ def test_directories_that_are_no_single_log_are_refused(tmp_path: Path) -> None:
         path = log.path
     with pytest.raises(kstore.ConfigError, match="is a partition of the log directory"):
         kstore.Log.open(path)
-    (tmp_path / "two" / "a-0").mkdir(parents=True)
-    (tmp_path / "two" / "b-0").mkdir()
+    for name in ("a-0", "b-0"):
+        shutil.copytree(path, tmp_path / "two" / name)
     with pytest.raises(kstore.ConfigError, match="holds 2 logs"):
         kstore.Log.open(tmp_path / "two")
 
@@ -499,7 +500,7 @@ def test_flush_messages_makes_each_append_durable(tmp_path: Path) -> None:
 
 
 def test_flush_ms_is_kept_by_the_background_thread(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("kstore.embedded.host.MAINTENANCE_INTERVAL_S", 0.01)
+    monkeypatch.setattr("kstore.embedded.tending.MAINTENANCE_INTERVAL_S", 0.01)
     with kstore.Log.open(tmp_path, flush_ms=1) as log:
         log.append(b"value")
         deadline = time.monotonic() + 30

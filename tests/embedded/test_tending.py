@@ -26,6 +26,14 @@ def test_records_flushed_by_an_append_are_readable_at_once(tmp_path: Path) -> No
         assert [record.value for record in log.follow(0, timeout_s=0)] == [b"0", b"1", b"2"]
 
 
+def test_records_of_a_killed_process_are_flushed_before_they_are_read(tmp_path: Path) -> None:
+    log = kstore.Log.open(tmp_path, background=False)
+    fill(log, 3)
+    log._host.abandon()  # type: ignore[attr-defined]
+    with kstore.Log.open(tmp_path, background=False, flush_messages=1) as log:
+        assert (log.flushed_offset, log.end_offset) == (3, 3)
+
+
 def test_a_store_shows_what_it_has_made_durable(tmp_path: Path) -> None:
     with kstore.LogStore.open(tmp_path, background=False) as store:
         store.create("t", flush_messages=2)

@@ -18,6 +18,9 @@ class BatchCore:
     _limit: int
     _pending_type: type[PendingCore]
 
+    def _add(self, filling: FillingCore, full: FillingCore | None) -> bool:
+        """Adds `filling` to `_unwritten`. False if the batch is closed, or another one than `full` is being filled."""
+
     def append(
         self, value: Data, *, key: Data = None, headers: Headers = (), timestamp_ms: Time | None = None
     ) -> Pending:

@@ -8,6 +8,7 @@ from libc.stdint cimport int64_t
 
 from kstore._native.batches.builder cimport BatchBuilder
 from kstore._native.library.encoder cimport Encoder, bytes_of, header_pairs
+from kstore._native.monitor cimport Monitor
 
 # Maximum size of a record without key, value and headers, and of a header without name and value: lengths, timestamp
 # and offset (DefaultRecord.java).
@@ -32,11 +33,21 @@ cdef inline Py_ssize_t size_of(bytes data) noexcept:
 
 cdef class BatchCore:
     cdef public Encoder _encoder
-    cdef public object _guard
+    cdef public Monitor _guard
+    cdef public object _unwritten
     cdef public object _error
     cdef public FillingCore _filling
     cdef public Py_ssize_t _limit
     cdef public type _pending_type
+
+    def _add(self, FillingCore filling not None, FillingCore full):
+        """Makes `filling` the batch after `full`, in one step that no signal handler comes between."""
+        if self._guard.refusal is not None or (self._filling is not None and self._filling is not full):
+            return False
+        self._unwritten.append(filling)
+        self._filling = filling if filling.builder._size < self._limit else None
+        self._guard.notify_all()
+        return True
 
     def append(self, value, *, key=None, headers=(), timestamp_ms=None):
         """Adds a record to the batch, which is written soon, and returns its Pending.

@@ -1,16 +1,16 @@
 from libc.stdint cimport int64_t
 
 from kstore._native.log.log cimport LogAppendInfo
+from kstore._native.monitor cimport Monitor
 from kstore._native.replica.partition cimport PartitionCore
 
 
-cdef class HostCore:
-    cdef object mutex, acquire, release
-    cdef public object refusal
-    cdef public Py_ssize_t _waiting
+cdef class HostCore(Monitor):
     cdef public dict _watchers
     cdef public bint _is_tended
     cdef public dict _index_blocks
 
+    cdef int check_append(self, PartitionCore partition, expected_offset) except -1
     cdef LogAppendInfo append_batch(self, PartitionCore partition, bytearray data, int64_t now_ms, expected_offset)
+    cdef LogAppendInfo write(self, PartitionCore partition, bytearray data, checked, int64_t now_ms)
     cdef object record_at(self, PartitionCore partition, int64_t offset)

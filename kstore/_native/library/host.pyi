@@ -1,26 +1,32 @@
 """Appends and single reads of the partitions behind one lock. `embedded/host.py` has the subclass."""
 
 from collections.abc import Callable
-from threading import Lock
 
 from kstore._native.batches.record import Record
-from kstore._native.log.log import LogCore
+from kstore._native.log.log import FetchData, LogCore
+from kstore._native.monitor import Monitor
 from kstore.log.partition.append import LogAppendInfo
 from kstore.replica.partition import Partition
 
 def check_next_offset(log: LogCore, expected_offset: int | None) -> int:
     """Raises OffsetConflictError if the log does not end at `expected_offset`."""
 
-class HostCore:
-    lock: Lock
-    refusal: str | None
-    _waiting: int
+class HostCore(Monitor):
     _watchers: dict[tuple[str, int], list[tuple[Callable[[], bool], Callable[[], object]]]]
     _is_tended: bool
     _index_blocks: dict[int, bytes]
 
     def append(self, partition: Partition, data: bytearray, now_ms: int, expected_offset: int | None) -> LogAppendInfo:
-        """Calls `_after_append` if a reader waits or `_is_tended` is false, and `flush` for `flush.messages`."""
+        """Calls `_append_rarely` if the append runs Python code or `_is_tended` is false, `_call_watchers`, and `flush`
+        for `flush.messages`."""
+
+    def read(self, partition: Partition, offset: int, max_bytes: int, *, wait: bool) -> FetchData:
+        """See `Host.read`."""
+
+    def _write(
+        self, partition: Partition, data: bytearray, checked: object, now_ms: int, expected_offset: int | None
+    ) -> LogAppendInfo:
+        """Appends the batch that `_append_rarely` has got. The lock is held."""
 
     def find_record(self, partition: Partition, offset: int) -> Record | None:
         """See `Host.find_record`. The lock is not held while the disk is read."""

@@ -1,10 +1,25 @@
 """Appends and single reads of the partitions behind one lock. `embedded/host.py` explains the fields."""
 
-from libc.stdint cimport int64_t
+cimport cython
+from cpython.bytearray cimport PyByteArray_AS_STRING
+from libc.stdint cimport int64_t, uint8_t
 
+from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.library.lookup cimport record_in
+from kstore._native.libkstore cimport (
+    KS_BATCH_ATTRIBUTES,
+    KS_BATCH_HEADER_SIZE,
+    KS_BATCH_LAST_OFFSET_DELTA,
+    KS_BATCH_MAX_TIMESTAMP,
+    KS_CODEC_MASK,
+    ks_load16,
+    ks_load32,
+    ks_load64,
+)
+from kstore._native.log.append_rules cimport single_batch
 from kstore._native.log.log cimport LogAppendInfo, LogCore
 from kstore._native.log.segment cimport SegmentCore
+from kstore._native.monitor cimport Monitor
 from kstore._native.replica.leader cimport LeaderCore
 from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.storage.file cimport FileHandle
@@ -12,6 +27,7 @@ from kstore._native.storage.file_records cimport FileRecords
 from kstore._native.storage.index cimport OffsetIndex
 
 from kstore._native.log.append_rules import CLIENT
+from kstore._native.log.log import HIGH_WATERMARK
 from kstore.errors import KstoreError, OffsetConflictError
 
 
@@ -27,42 +43,124 @@ cpdef int check_next_offset(LogCore log, object expected_offset) except -1:
     return 0
 
 
-cdef class HostCore:
-    def __cinit__(self):
-        self.refusal = "it was never opened"
+@cython.final
+@cython.no_gc
+cdef class Checked:
+    """A batch that has passed the `rules` of its log."""
 
-    @property
-    def lock(self):
-        return self.mutex
+    cdef readonly object rules
+    cdef readonly RecordBatch batch
 
-    @lock.setter
-    def lock(self, lock):
-        # A `with` statement would look up two methods for each record.
-        self.mutex, self.acquire, self.release = lock, lock.acquire, lock.release
+
+cdef bint is_checked_natively(LogCore log, bytearray data) except -1:
+    """False if the check of a batch decompresses or compresses it, which Python code does."""
+    return (
+        len(data) >= KS_BATCH_HEADER_SIZE
+        and ks_load16(<const uint8_t *>PyByteArray_AS_STRING(data) + KS_BATCH_ATTRIBUTES) & KS_CODEC_MASK == 0
+        and log._rules.target_compression <= 0
+    )
+
+
+cdef bint is_written_natively(PartitionCore partition, const uint8_t *batch, int64_t size, int64_t now_ms) except -1:
+    """False if the append has a rare step: a new epoch, a roll, the first write to a segment, or a file to open."""
+    cdef LogCore log = partition.log
+    cdef SegmentCore active = log._active
+    if log._unsynced or partition.leader.epoch != log.leader_epoch_cache.latest_epoch:
+        return False
+    if not active.size or active._records is None or active._offset_index is None or active._time_index is None:
+        return False
+    return active.fits(
+        size,
+        log.log_end_offset + ks_load32(batch + KS_BATCH_LAST_OFFSET_DELTA),
+        now_ms if log._rules.log_append_time else ks_load64(batch + KS_BATCH_MAX_TIMESTAMP),
+        now_ms,
+    )
+
+
+cdef bint is_read_natively(LogCore log, int64_t offset, int64_t max_bytes) except -1:
+    """True for a reader that follows the log, and so needs no search (`LogCore.read_known`)."""
+    cdef SegmentCore active = log._active
+    if log.high_watermark != log.log_end_offset or active._records is None:
+        return False
+    return offset == log.log_end_offset or (
+        offset == log.read_end.offset
+        and log.read_end.segment is active
+        and active.size - log.read_end.position <= max_bytes
+    )
+
+
+cdef class HostCore(Monitor):
+    """Most appends and reads run no Python code here, so no signal handler can come between their steps."""
 
     def append(self, PartitionCore partition not None, bytearray data not None, int64_t now_ms, expected_offset):
         return self.append_batch(partition, data, now_ms, expected_offset)
 
+    cdef int check_append(self, PartitionCore partition, expected_offset) except -1:
+        if self.refusal is not None or partition.leader is None:
+            self.check_partition(partition)
+        return check_next_offset(partition.log, expected_offset)
+
     cdef LogAppendInfo append_batch(self, PartitionCore partition, bytearray data, int64_t now_ms, expected_offset):
-        cdef bint must_flush = False
-        cdef LeaderCore leader
-        self.acquire()
+        cdef LogAppendInfo info = None
+        cdef Checked checked = None
+        cdef const uint8_t *batch = <const uint8_t *>PyByteArray_AS_STRING(data)
+        cdef int64_t size = len(data)
+        self.enter()
         try:
-            if self.refusal is not None or partition.leader is None:
-                self.check_partition(partition)
-            check_next_offset(partition.log, expected_offset)
-            # These are the steps of `append_as_leader` without its effects, for which no request waits here.
-            leader = partition.leader_for_append(CLIENT)
-            info = leader.write(data, 0, len(data), now_ms, True, None, CLIENT)
-            leader.raise_high_watermark(leader.own_end())
-            must_flush = partition.log.needs_flush()
-            if self._waiting or self._watchers or not self._is_tended:
-                self._after_append(partition)
+            self.check_append(partition, expected_offset)
+            if not is_checked_natively(partition.log, data):
+                checked = Checked.__new__(Checked)
+                checked.rules = partition.log._rules
+                checked.batch = partition.log._rules.check(single_batch(data, 0, size), now_ms, CLIENT)
+                batch, size = checked.batch.data, checked.batch.size_in_bytes
+                self.check_append(partition, expected_offset)  # A handler may have used the log meanwhile.
+            if self._is_tended and is_written_natively(partition, batch, size, now_ms):
+                self.is_busy = True
+                try:
+                    info = self.write(partition, data, checked, now_ms)
+                except BaseException as error:
+                    self.on_error(error)
+                    raise
+                finally:
+                    self.is_busy = False
+                if self._watchers:
+                    self._call_watchers(partition)
         finally:
             self.release()
-        if must_flush:
-            self.flush(partition)
-        return <LogAppendInfo>info
+            if self.postponed:
+                self.run_postponed()
+        if info is None:
+            info = self._append_rarely(partition, data, checked, now_ms, expected_offset)
+        if partition.log.needs_flush():
+            self.flush(partition, info.last_offset + 1)
+        return info
+
+    def _write(self, PartitionCore partition not None, bytearray data, checked, int64_t now_ms, expected_offset):
+        self.check_append(partition, expected_offset)
+        return self.write(partition, data, checked, now_ms)
+
+    cdef LogAppendInfo write(self, PartitionCore partition, bytearray data, checked, int64_t now_ms):
+        """The steps of `append_as_leader` without its effects, for which no request waits here."""
+        cdef LeaderCore leader = partition.leader_for_append(CLIENT)
+        info = leader.write(data, 0, len(data), now_ms, True, checked, CLIENT)
+        leader.raise_high_watermark(leader.own_end())
+        if self.waiters:
+            self.notify_all()
+        return info
+
+    def read(self, PartitionCore partition not None, int64_t offset, int64_t max_bytes, *, bint wait):
+        self.enter()
+        try:
+            if is_read_natively(partition.log, offset, max_bytes):
+                return self._read(partition, offset, max_bytes, wait)
+        finally:
+            self.release()
+        return self.run_step(self._read, partition, offset, max_bytes, wait)
+
+    def _read(self, PartitionCore partition not None, int64_t offset, int64_t max_bytes, bint wait):
+        if self.refusal is not None or partition.leader is None:
+            self.check_partition(partition)
+        return (<object>partition.log).read(offset, max_bytes=max_bytes, upper_bound=HIGH_WATERMARK, wait=wait)
 
     def find_record(self, PartitionCore partition not None, int64_t offset):
         return self.record_at(partition, offset)
@@ -73,7 +171,7 @@ cdef class HostCore:
         cdef FileRecords records
         cdef FileHandle handle
         cdef int64_t position = 0, end = 0, expected_bytes = 0
-        self.acquire()
+        self.enter()
         try:
             log = partition.log
             if self.refusal is not None or partition.leader is None:
@@ -89,7 +187,7 @@ cdef class HostCore:
                 index = <OffsetIndex?>segment._offset_index
                 position = index.position_before(offset, self._index_blocks, &expected_bytes)
                 handle = records.handle(False)
-            except (KstoreError, OSError):
+            except (KstoreError, OSError, ValueError):
                 return None
         finally:
             self.release()

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from kstore._native.library.inotify import open_inotify, watch_once
+from kstore._native.signals import uninterrupted
 
 # struct inotify_event: watch, mask, cookie, size of the name that follows.
 EVENT = struct.Struct("iIII")
@@ -31,7 +32,7 @@ def pauses_s() -> Iterator[float]:
 
 class DirectoryChanges:
     def __init__(self) -> None:
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()  # A signal handler may read a log too.
         self._descriptor = -1
         # By the id of the watch.
         self._waiting: dict[int, set[Wake]] = {}
@@ -42,7 +43,8 @@ class DirectoryChanges:
         waiting: set[Wake] = set()
         with self._lock:
             try:
-                self._start()
+                if self._descriptor < 0:
+                    uninterrupted(self._start)
                 waiting = self._waiting.setdefault(watch_once(self._descriptor, directory), waiting)
             except (OSError, RuntimeError):
                 pass
@@ -56,11 +58,9 @@ class DirectoryChanges:
         """The child has no thread, and must not take the events of its parent."""
         if self._descriptor >= 0:
             os.close(self._descriptor)
-        self._lock, self._descriptor, self._waiting = threading.Lock(), -1, {}
+        self._lock, self._descriptor, self._waiting = threading.RLock(), -1, {}
 
     def _start(self) -> None:
-        if self._descriptor >= 0:
-            return
         descriptor = open_inotify()
         try:
             threading.Thread(target=self._run, args=(descriptor,), name="kstore-changes", daemon=True).start()

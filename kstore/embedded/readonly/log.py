@@ -6,7 +6,6 @@ renamed is read as `.swap`. Records above the high watermark are read, too, beca
 """
 
 import os
-import threading
 import time
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
@@ -25,6 +24,7 @@ from kstore.embedded.readonly.cached_file import CachedFile
 from kstore.embedded.readonly.changes import changes, pauses_s
 from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
 from kstore.embedded.readonly.transaction_scan import TransactionScan
+from kstore.embedded.wakeup import Wakeup
 from kstore.errors import ClosedError, ConfigError, KstoreError, OffsetOutOfRangeError, UnknownTopicOrPartitionError
 from kstore.log.storage.checkpoint_file import LOG_START_OFFSET_CHECKPOINT, CorruptCheckpointError, read_offsets
 from kstore.log.storage.directory import (
@@ -60,7 +60,7 @@ class ReadonlyLog(ReadableLog, Closable):
         self._root = root
         self._path = os.path.join(root, partition_dir_name(topic_partition))
         self._is_closed = False
-        self._waiting: set[threading.Event] = set()
+        self._waiting: set[Wakeup] = set()
         self._listing = CachedFile(self._path, partial(_list_segments, self._path))
         checkpoint = os.path.join(root, LOG_START_OFFSET_CHECKPOINT)
         self._checkpointed_start = CachedFile(checkpoint, partial(_read_start, checkpoint, topic_partition))
@@ -183,11 +183,11 @@ class ReadonlyLog(ReadableLog, Closable):
         self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None, watch: TruncationWatch
     ) -> bool:
         deadline = float("inf") if timeout_s is None else time.monotonic() + timeout_s
-        woken, pauses = threading.Event(), pauses_s()
+        woken, pauses = Wakeup(), pauses_s()
         self._waiting.add(woken)
         try:
             while True:
-                woken.clear()
+                woken.is_set = False
                 with changes.waking(self._path, woken.set):
                     if self._has_news(offset, find_committed, watch):
                         return True

@@ -6,6 +6,8 @@ import time
 from collections import deque
 from collections.abc import Callable, Sequence
 
+from kstore._native.signals import uninterrupted
+
 logger = logging.getLogger(__name__)
 
 REPORT_SECONDS = 5
@@ -37,10 +39,24 @@ def run_all(calls: Sequence[Callable[[], None]], threads: int, what: str) -> Non
                 logger.info("%s %d of %d partitions", what, total - len(remaining), total)
 
     helpers = [threading.Thread(target=work, name=f"log-{what}-{i}") for i in range(min(threads, total) - 1)]
-    for helper in helpers:
-        helper.start()
-    work()
-    for helper in helpers:
-        helper.join()
+    try:
+        uninterrupted(_start, helpers)
+        work()
+    except BaseException as error:
+        errors.append(error)
+    finally:
+        # Even after Ctrl-C no helper may be at work when the caller unlocks the directory.
+        uninterrupted(_join, helpers)
     if errors:
         raise errors[0]
+
+
+def _start(threads: list[threading.Thread]) -> None:
+    for thread in threads:
+        thread.start()
+
+
+def _join(threads: list[threading.Thread]) -> None:
+    for thread in threads:
+        if thread.is_alive():
+            thread.join()

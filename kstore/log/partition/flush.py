@@ -11,7 +11,7 @@ from kstore.errors import DiskWaitError
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.log_state import LogState
 from kstore.log.producers.producer_replay import needs_snapshot
-from kstore.log.storage.directory import TRUNCATION_MARK
+from kstore.log.storage.directory import LOG_SUFFIX, PARTITION_METADATA, SWAP_SUFFIX, TRUNCATION_MARK
 
 
 def add_segments(log: LogState, job: FlushJob, *, closing: bool, is_awaited: bool) -> None:
@@ -60,6 +60,30 @@ def flush(log: LogState, *, now_ms: int) -> None:
     if job is not None:
         job.run()
         complete_flush(log, job, now_ms=now_ms)
+
+
+def abandon_flush(log: LogState, job: FlushJob) -> bool:
+    """Leaves the work of an interrupted job to the next flush. False if the job may have half replaced a file."""
+    log.durability.sealed[:0] = job.sealed
+    log.producer_state.snapshots.unsynced[:0] = job.snapshots
+    return not job.is_writing
+
+
+def sync_segments(log: LogState) -> None:
+    """Makes the records of a log durable whose state in memory cannot be trusted. Its recovery has to follow.
+
+    The checkpoint keeps the old recovery point. Raises KafkaStorageError.
+    """
+    log.log_dir.check()
+    try:
+        for name in log.directory.names():
+            if name.removesuffix(SWAP_SUFFIX).endswith(LOG_SUFFIX) or name == PARTITION_METADATA:
+                log.directory.sync_file(name)
+        log.directory.sync()
+        log.directory.sync_parent()
+    except OSError as error:
+        raise log.log_dir.sync_error(f"flushing {log.topic_partition}", error) from error
+    log.recovery_point = log.log_end_offset
 
 
 def begin_sync(log: LogState, *, with_new_epochs: bool = True) -> FlushJob | None:

@@ -1,0 +1,181 @@
+"""The background work of a log or a store: flush.ms, retention, compaction, deletions, checkpoints.
+
+One thread at a time does it: the background thread, or a thread of the program in `tend`. The work is a row of changes
+(`Monitor.run_change`), whose slow parts run without the lock. Between two changes it may be left at any time.
+"""
+
+import logging
+import threading
+import weakref
+from collections.abc import Callable, Sequence
+from typing import TypeVar
+
+from kstore._native.monitor import Monitor
+from kstore.clock import Clock
+from kstore.embedded.guard import Guard
+from kstore.embedded.wakeup import Wakeup
+from kstore.errors import ReentrantCallError
+from kstore.log.cleaner.cleaner import CleaningWork
+from kstore.log.dirs.background_work import FlushWork, Work
+from kstore.log.dirs.manager import LogManager
+from kstore.log.partition.partition_log import PartitionLog
+
+logger = logging.getLogger(__name__)
+
+Result = TypeVar("Result")
+
+# Interval of the background work, which is the precision of flush.ms, retention and checkpoints.
+MAINTENANCE_INTERVAL_S = 1.0
+
+
+class Tending(Guard):
+    """The part of a host that does the background work."""
+
+    def __init__(self, name: str, logs: LogManager, clock: Clock) -> None:
+        Guard.__init__(self, name)
+        self.clock = clock
+        self.logs = logs
+        self._has_appended = False
+        # Held during the work. It is taken before the lock of the host.
+        self._tender = Monitor()
+        # The compaction that is under way. The next `tend` goes on with it if this one is interrupted.
+        self._cleaning: CleaningWork | None = None
+
+    def forked(self) -> None:
+        super().forked()
+        self._tender.reset_lock()
+
+    def tend(self, *, is_background: bool = False) -> None:
+        """Does the work that is due.
+
+        Before the first append the background thread compacts only logs with a time limit, because the directory may be
+        a broker's, whose `log.cleaner.*` are not known here.
+        """
+        is_limited = is_background and not self._has_appended
+
+        def tend() -> None:
+            self.check_space()
+            self._do_due_work()
+            self._clean_all(is_limited)
+
+        self.check()
+        self._as_tender(tend)
+
+    def run_due_work(self) -> None:
+        """Does the work that is due, without compaction, which may take long. This also starts the intervals."""
+        self._as_tender(self._do_due_work)
+
+    def _as_tender(self, function: Callable[[], Result]) -> Result:
+        self.check_not_in_step()
+        return self.run_unlocked(self._tender.run_locked, function)
+
+    def modify(self, function: Callable[[], Result]) -> Result:
+        return self.run_change(self._call_if_open, function)
+
+    def _call_if_open(self, function: Callable[[], Result]) -> Result:
+        self.check()
+        return function()
+
+    def check_space(self) -> None:
+        self.modify(self._check_space)
+
+    def _check_space(self) -> None:
+        """Finds out whether the disk is full. A single log has no reserve, because it has no metadata to write."""
+        for check in self.logs.space_checks(keeps_reserve=False):
+            check.run()
+            check.complete()
+
+    def due(self) -> Sequence[Work]:
+        """The work that is due. The lock is held."""
+        return self.logs.tick(self.clock.now_ms(), self.clock.monotonic_ms())
+
+    def _on_flushed(self, log: PartitionLog) -> None:
+        """Called after a flush. The lock is held."""
+
+    def _do_due_work(self) -> None:
+        while self.modify(lambda: self._do(self.due())):
+            pass
+
+    def _do(self, work: Sequence[Work]) -> bool:
+        """True if more work may be due."""
+        for piece in work:
+            self.run_unlocked(piece.run)
+            piece.complete(self.clock.now_ms())
+            if isinstance(piece, FlushWork):
+                self._on_flushed(piece.log)
+        return bool(work) or self.logs.has_pending_retention or self.logs.has_pending_flushes
+
+    # --- compaction ---
+
+    def _clean_all(self, is_limited: bool) -> None:
+        while (work := self.modify(lambda: self._take_cleaning(is_limited))) is not None:
+            interrupt = self.modify(self._clean_slice)
+            if interrupt is not None:
+                raise interrupt
+            if work.pause_ms and not work.done:
+                self.wait_until(lambda: self.refusal, work.pause_ms / 1000)
+
+    def _take_cleaning(self, is_limited: bool) -> CleaningWork | None:
+        if self._cleaning is None:
+            now_ms, monotonic_ms = self.clock.now_ms(), self.clock.monotonic_ms()
+            self._cleaning = self.logs.cleaner.take(now_ms, monotonic_ms, only_with_max_lag=is_limited)
+        return self._cleaning
+
+    def _clean_slice(self) -> BaseException | None:
+        """Returns an interrupt of the slice. It ends only this cleaning, because a slice does not change the log."""
+        work = self._cleaning
+        if work is None:
+            return None
+        try:
+            self.run_unlocked(work.run)
+        except BaseException as interrupt:
+            self._drop_cleaning()
+            return interrupt
+        try:
+            work.complete(self.clock.now_ms(), self.clock.monotonic_ms())
+        except ReentrantCallError:
+            raise
+        except Exception as error:
+            self.logs.cleaner.give_up(work, error)
+            work.done = True
+        if work.done:
+            self._cleaning = None
+        return None
+
+    def _drop_cleaning(self) -> None:
+        work, self._cleaning = self._cleaning, None
+        if work is not None:
+            self.logs.cleaner.let_go(work)
+
+    def _end_cleaning(self) -> None:
+        """Ends the compaction that is under way. The cleaner is stopped, so only the steps of a swap are left."""
+        while self._cleaning is not None:
+            if (interrupt := self._clean_slice()) is not None:
+                raise interrupt
+
+
+class MaintenanceThread(threading.Thread):
+    """Does the background work of a host. It has only a weak reference, so an unused host can be deleted."""
+
+    def __init__(self, host: Tending) -> None:
+        super().__init__(name="kstore-tend", daemon=True)
+        self._host = weakref.ref(host)
+        self._stopping = Wakeup()
+        self.start()
+
+    def run(self) -> None:
+        while not self._stopping.wait(MAINTENANCE_INTERVAL_S):
+            host = self._host()
+            if host is None or host.refusal is not None:
+                return
+            try:
+                host.tend(is_background=True)
+            except Exception:
+                if host.refusal is None or host.is_interrupted:
+                    logger.exception("%s: background work failed", host.name)
+            del host
+
+    def stop(self) -> None:
+        self._stopping.set()
+        if threading.current_thread() is not self:
+            self.join()

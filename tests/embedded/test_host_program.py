@@ -1,0 +1,91 @@
+"""The library in a program that is interrupted, or whose signal handler calls the log, at every line of Python.
+
+The program goes on, closes the log and opens it again. It finds each record whose append had returned. `make test`
+takes a sample of the lines, and `make test-slow` all of them.
+"""
+
+import os
+import shutil
+import signal
+from collections.abc import Callable, Iterator
+from functools import partial
+
+import pytest
+
+import kstore
+from kstore.embedded.memory_directory import discard, memory_directory
+from tests.embedded.host_program import Lines, Open, Program, open_broker, open_log, open_store
+from tests.marks import slow
+
+ALL = None
+HANDLERS = ["interrupt", "use", "close", "close_and_leave"]
+PROGRAMS = [(open_log, 30), (open_store, 6), slow(open_log, ALL), slow(open_store, ALL), slow(open_broker, 300)]
+
+
+@pytest.fixture
+def directory() -> Iterator[str]:
+    """In memory, because there are thousands of fsyncs."""
+    path = memory_directory()
+    yield path
+    discard(path)
+
+
+@pytest.fixture
+def keep_handler() -> Iterator[None]:
+    previous = signal.getsignal(signal.SIGUSR1)
+    yield
+    signal.signal(signal.SIGUSR1, previous)
+
+
+def disturbed_runs(
+    directory: str, open_it: Open, samples: int | None, disturbance: Callable[[Program], Callable[[], object]]
+) -> Iterator[tuple[Program, str]]:
+    """Runs the program once for each line, compares it with its model, and yields it with the place of the line."""
+
+    def run(number: int) -> tuple[Program, Lines]:
+        program = Program(path := os.path.join(directory, str(number)), open_it)
+        lines = Lines(number, disturbance(program))
+        try:
+            with lines.counted():
+                program.run()
+            program.compare()
+        except Exception as error:
+            error.add_note(f"disturbed at line {number}, {lines.place}")
+            raise
+        shutil.rmtree(path)
+        return program, lines
+
+    run(0)  # It imports modules and fills caches.
+    total = run(0)[1].count
+    for number in range(1, total + 1, 1 if samples is None else max(1, total // samples)):
+        program, lines = run(number)
+        yield program, lines.place
+
+
+@pytest.mark.timeout(1800)
+@pytest.mark.usefixtures("keep_handler")
+@pytest.mark.parametrize("handler", HANDLERS)
+@pytest.mark.parametrize(("open_it", "samples"), PROGRAMS)
+def test_signal_at_any_line_leaves_the_log_usable(
+    directory: str, open_it: Open, samples: int | None, handler: str
+) -> None:
+    def send_signal(program: Program) -> Callable[[], object]:
+        signal.signal(signal.SIGUSR1, lambda *_: getattr(program, handler)())
+        return partial(signal.raise_signal, signal.SIGUSR1)
+
+    allowed = {kstore.ClosedError} if handler.startswith("close") else set()
+    for program, place in disturbed_runs(directory, open_it, samples, send_signal):
+        assert {type(error) for error in program.refusals} <= allowed, (place, program.refusals)
+
+
+# An exception at the end of a `with` block skips its exit. No signal does that, but this test does.
+@pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize("handler", HANDLERS)
+@pytest.mark.parametrize(("open_it", "samples"), PROGRAMS)
+def test_disturbance_that_cannot_be_deferred_loses_no_record(
+    directory: str, open_it: Open, samples: int | None, handler: str
+) -> None:
+    """As from a debugger, a logging handler or another thread's `PyThreadState_SetAsyncExc`. The log may refuse."""
+    for _ in disturbed_runs(directory, open_it, samples, lambda program: getattr(program, handler)):
+        pass
