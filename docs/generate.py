@@ -13,11 +13,11 @@ from pathlib import Path
 from kstore.config_def import ConfigKey
 from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS
 from kstore.protocol.api_keys import api_name
+from kstore.server.apis import APIS, CLUSTER_APIS, KRAFT_APIS
 from kstore.server.config.broker_keys import REASONS, SECTIONS
 from kstore.server.config.config_check import GONE, REFUSALS
 from kstore.server.config.config_keys import OWN_DEFAULTS, broker_key, broker_key_names
 from kstore.server.config.dynamic_config import ONLY_AT_START
-from kstore.server.metadata.apis import APIS, CLUSTER_APIS, KRAFT_APIS
 
 DOCS = Path(__file__).parent
 PAGES = ("compatibility.md", "configuration.md")

@@ -1,183 +1,130 @@
-"""Kafka's APIs: keys, names, and the first flexible version of each request.
+"""Kafka's APIs: the one table of their keys and names.
 
 All APIs of Kafka 3.9 are listed, even if kstore does not support them, so that their headers can be decoded and
 errors can name them (ApiKeys.java; header versions: KIP-482).
 """
 
-from typing import Final
+from enum import IntEnum
+from typing import Final, Self
 
 from kstore._native.codec.produce_fetch import set_flexible_versions
 
-PRODUCE: Final = 0
-FETCH: Final = 1
-LIST_OFFSETS: Final = 2
-METADATA: Final = 3
-LEADER_AND_ISR: Final = 4
-STOP_REPLICA: Final = 5
-UPDATE_METADATA: Final = 6
-CONTROLLED_SHUTDOWN: Final = 7
-OFFSET_COMMIT: Final = 8
-OFFSET_FETCH: Final = 9
-FIND_COORDINATOR: Final = 10
-JOIN_GROUP: Final = 11
-HEARTBEAT: Final = 12
-LEAVE_GROUP: Final = 13
-SYNC_GROUP: Final = 14
-DESCRIBE_GROUPS: Final = 15
-LIST_GROUPS: Final = 16
-SASL_HANDSHAKE: Final = 17
-API_VERSIONS: Final = 18
-CREATE_TOPICS: Final = 19
-DELETE_TOPICS: Final = 20
-DELETE_RECORDS: Final = 21
-INIT_PRODUCER_ID: Final = 22
-OFFSET_FOR_LEADER_EPOCH: Final = 23
-ADD_PARTITIONS_TO_TXN: Final = 24
-ADD_OFFSETS_TO_TXN: Final = 25
-END_TXN: Final = 26
-WRITE_TXN_MARKERS: Final = 27
-TXN_OFFSET_COMMIT: Final = 28
-DESCRIBE_ACLS: Final = 29
-CREATE_ACLS: Final = 30
-DELETE_ACLS: Final = 31
-DESCRIBE_CONFIGS: Final = 32
-ALTER_CONFIGS: Final = 33
-ALTER_REPLICA_LOG_DIRS: Final = 34
-DESCRIBE_LOG_DIRS: Final = 35
-SASL_AUTHENTICATE: Final = 36
-CREATE_PARTITIONS: Final = 37
-CREATE_DELEGATION_TOKEN: Final = 38
-RENEW_DELEGATION_TOKEN: Final = 39
-EXPIRE_DELEGATION_TOKEN: Final = 40
-DESCRIBE_DELEGATION_TOKEN: Final = 41
-DELETE_GROUPS: Final = 42
-ELECT_LEADERS: Final = 43
-INCREMENTAL_ALTER_CONFIGS: Final = 44
-ALTER_PARTITION_REASSIGNMENTS: Final = 45
-LIST_PARTITION_REASSIGNMENTS: Final = 46
-OFFSET_DELETE: Final = 47
-DESCRIBE_CLIENT_QUOTAS: Final = 48
-ALTER_CLIENT_QUOTAS: Final = 49
-DESCRIBE_USER_SCRAM_CREDENTIALS: Final = 50
-ALTER_USER_SCRAM_CREDENTIALS: Final = 51
-DESCRIBE_QUORUM: Final = 55
-ALTER_PARTITION: Final = 56
-UPDATE_FEATURES: Final = 57
-DESCRIBE_CLUSTER: Final = 60
-DESCRIBE_PRODUCERS: Final = 61
-UNREGISTER_BROKER: Final = 64
-DESCRIBE_TRANSACTIONS: Final = 65
-LIST_TRANSACTIONS: Final = 66
-ALLOCATE_PRODUCER_IDS: Final = 67
-CONSUMER_GROUP_HEARTBEAT: Final = 68
-CONSUMER_GROUP_DESCRIBE: Final = 69
-LIST_CONFIG_RESOURCES: Final = 74
-DESCRIBE_TOPIC_PARTITIONS: Final = 75
-
 NEVER: Final = 32767
 
-# key: (name, first flexible version of request and response)
-APIS: Final[dict[int, tuple[str, int]]] = {
-    0: ("Produce", 9),
-    1: ("Fetch", 12),
-    2: ("ListOffsets", 6),
-    3: ("Metadata", 9),
-    4: ("LeaderAndIsr", 4),
-    5: ("StopReplica", 2),
-    6: ("UpdateMetadata", 6),
-    7: ("ControlledShutdown", 3),
-    8: ("OffsetCommit", 8),
-    9: ("OffsetFetch", 6),
-    10: ("FindCoordinator", 3),
-    11: ("JoinGroup", 6),
-    12: ("Heartbeat", 4),
-    13: ("LeaveGroup", 4),
-    14: ("SyncGroup", 4),
-    15: ("DescribeGroups", 5),
-    16: ("ListGroups", 3),
-    17: ("SaslHandshake", NEVER),
-    18: ("ApiVersions", 3),
-    19: ("CreateTopics", 5),
-    20: ("DeleteTopics", 4),
-    21: ("DeleteRecords", 2),
-    22: ("InitProducerId", 2),
-    23: ("OffsetForLeaderEpoch", 4),
-    24: ("AddPartitionsToTxn", 3),
-    25: ("AddOffsetsToTxn", 3),
-    26: ("EndTxn", 3),
-    27: ("WriteTxnMarkers", 1),
-    28: ("TxnOffsetCommit", 3),
-    29: ("DescribeAcls", 2),
-    30: ("CreateAcls", 2),
-    31: ("DeleteAcls", 2),
-    32: ("DescribeConfigs", 4),
-    33: ("AlterConfigs", 2),
-    34: ("AlterReplicaLogDirs", 2),
-    35: ("DescribeLogDirs", 2),
-    36: ("SaslAuthenticate", 2),
-    37: ("CreatePartitions", 2),
-    38: ("CreateDelegationToken", 2),
-    39: ("RenewDelegationToken", 2),
-    40: ("ExpireDelegationToken", 2),
-    41: ("DescribeDelegationToken", 2),
-    42: ("DeleteGroups", 2),
-    43: ("ElectLeaders", 2),
-    44: ("IncrementalAlterConfigs", 1),
-    45: ("AlterPartitionReassignments", 0),
-    46: ("ListPartitionReassignments", 0),
-    47: ("OffsetDelete", NEVER),
-    48: ("DescribeClientQuotas", 1),
-    49: ("AlterClientQuotas", 1),
-    50: ("DescribeUserScramCredentials", 0),
-    51: ("AlterUserScramCredentials", 0),
-    52: ("Vote", 0),
-    53: ("BeginQuorumEpoch", 1),
-    54: ("EndQuorumEpoch", 1),
-    55: ("DescribeQuorum", 0),
-    56: ("AlterPartition", 0),
-    57: ("UpdateFeatures", 0),
-    58: ("Envelope", 0),
-    59: ("FetchSnapshot", 0),
-    60: ("DescribeCluster", 0),
-    61: ("DescribeProducers", 0),
-    62: ("BrokerRegistration", 0),
-    63: ("BrokerHeartbeat", 0),
-    64: ("UnregisterBroker", 0),
-    65: ("DescribeTransactions", 0),
-    66: ("ListTransactions", 0),
-    67: ("AllocateProducerIds", 0),
-    68: ("ConsumerGroupHeartbeat", 0),
-    69: ("ConsumerGroupDescribe", 0),
-    70: ("ControllerRegistration", 0),
-    71: ("GetTelemetrySubscriptions", 0),
-    72: ("PushTelemetry", 0),
-    73: ("AssignReplicasToDirs", 0),
-    74: ("ListConfigResources", 0),
-    75: ("DescribeTopicPartitions", 0),
-    76: ("ShareGroupHeartbeat", 0),
-    77: ("ShareGroupDescribe", 0),
-    78: ("ShareFetch", 0),
-    79: ("ShareAcknowledge", 0),
-    80: ("AddRaftVoter", 0),
-    81: ("RemoveRaftVoter", 0),
-    82: ("UpdateRaftVoter", 0),
-    83: ("InitializeShareGroupState", 0),
-    84: ("ReadShareGroupState", 0),
-    85: ("WriteShareGroupState", 0),
-    86: ("DeleteShareGroupState", 0),
-    87: ("ReadShareGroupStateSummary", 0),
-}
 
-set_flexible_versions({key: flexible for key, (_, flexible) in APIS.items()})
+class Api(IntEnum):
+    """A member is its key. `CREATE_TOPICS` is Kafka's CreateTopics, and has its tables and handler in modules called
+    `create_topics`."""
 
-HIGHEST_API_KEY: Final = max(APIS)
+    flexible_from: int
+
+    def __new__(cls, key: int, flexible_from: int = 0) -> Self:
+        member = int.__new__(cls, key)
+        member._value_, member.flexible_from = key, flexible_from
+        return member
+
+    # The key, and the first flexible version of request and response.
+    PRODUCE = 0, 9
+    FETCH = 1, 12
+    LIST_OFFSETS = 2, 6
+    METADATA = 3, 9
+    LEADER_AND_ISR = 4, 4
+    STOP_REPLICA = 5, 2
+    UPDATE_METADATA = 6, 6
+    CONTROLLED_SHUTDOWN = 7, 3
+    OFFSET_COMMIT = 8, 8
+    OFFSET_FETCH = 9, 6
+    FIND_COORDINATOR = 10, 3
+    JOIN_GROUP = 11, 6
+    HEARTBEAT = 12, 4
+    LEAVE_GROUP = 13, 4
+    SYNC_GROUP = 14, 4
+    DESCRIBE_GROUPS = 15, 5
+    LIST_GROUPS = 16, 3
+    SASL_HANDSHAKE = 17, NEVER
+    API_VERSIONS = 18, 3
+    CREATE_TOPICS = 19, 5
+    DELETE_TOPICS = 20, 4
+    DELETE_RECORDS = 21, 2
+    INIT_PRODUCER_ID = 22, 2
+    OFFSET_FOR_LEADER_EPOCH = 23, 4
+    ADD_PARTITIONS_TO_TXN = 24, 3
+    ADD_OFFSETS_TO_TXN = 25, 3
+    END_TXN = 26, 3
+    WRITE_TXN_MARKERS = 27, 1
+    TXN_OFFSET_COMMIT = 28, 3
+    DESCRIBE_ACLS = 29, 2
+    CREATE_ACLS = 30, 2
+    DELETE_ACLS = 31, 2
+    DESCRIBE_CONFIGS = 32, 4
+    ALTER_CONFIGS = 33, 2
+    ALTER_REPLICA_LOG_DIRS = 34, 2
+    DESCRIBE_LOG_DIRS = 35, 2
+    SASL_AUTHENTICATE = 36, 2
+    CREATE_PARTITIONS = 37, 2
+    CREATE_DELEGATION_TOKEN = 38, 2
+    RENEW_DELEGATION_TOKEN = 39, 2
+    EXPIRE_DELEGATION_TOKEN = 40, 2
+    DESCRIBE_DELEGATION_TOKEN = 41, 2
+    DELETE_GROUPS = 42, 2
+    ELECT_LEADERS = 43, 2
+    INCREMENTAL_ALTER_CONFIGS = 44, 1
+    ALTER_PARTITION_REASSIGNMENTS = 45, 0
+    LIST_PARTITION_REASSIGNMENTS = 46, 0
+    OFFSET_DELETE = 47, NEVER
+    DESCRIBE_CLIENT_QUOTAS = 48, 1
+    ALTER_CLIENT_QUOTAS = 49, 1
+    DESCRIBE_USER_SCRAM_CREDENTIALS = 50, 0
+    ALTER_USER_SCRAM_CREDENTIALS = 51, 0
+    VOTE = 52, 0
+    BEGIN_QUORUM_EPOCH = 53, 1
+    END_QUORUM_EPOCH = 54, 1
+    DESCRIBE_QUORUM = 55, 0
+    ALTER_PARTITION = 56, 0
+    UPDATE_FEATURES = 57, 0
+    ENVELOPE = 58, 0
+    FETCH_SNAPSHOT = 59, 0
+    DESCRIBE_CLUSTER = 60, 0
+    DESCRIBE_PRODUCERS = 61, 0
+    BROKER_REGISTRATION = 62, 0
+    BROKER_HEARTBEAT = 63, 0
+    UNREGISTER_BROKER = 64, 0
+    DESCRIBE_TRANSACTIONS = 65, 0
+    LIST_TRANSACTIONS = 66, 0
+    ALLOCATE_PRODUCER_IDS = 67, 0
+    CONSUMER_GROUP_HEARTBEAT = 68, 0
+    CONSUMER_GROUP_DESCRIBE = 69, 0
+    CONTROLLER_REGISTRATION = 70, 0
+    GET_TELEMETRY_SUBSCRIPTIONS = 71, 0
+    PUSH_TELEMETRY = 72, 0
+    ASSIGN_REPLICAS_TO_DIRS = 73, 0
+    LIST_CONFIG_RESOURCES = 74, 0
+    DESCRIBE_TOPIC_PARTITIONS = 75, 0
+    SHARE_GROUP_HEARTBEAT = 76, 0
+    SHARE_GROUP_DESCRIBE = 77, 0
+    SHARE_FETCH = 78, 0
+    SHARE_ACKNOWLEDGE = 79, 0
+    ADD_RAFT_VOTER = 80, 0
+    REMOVE_RAFT_VOTER = 81, 0
+    UPDATE_RAFT_VOTER = 82, 0
+    INITIALIZE_SHARE_GROUP_STATE = 83, 0
+    READ_SHARE_GROUP_STATE = 84, 0
+    WRITE_SHARE_GROUP_STATE = 85, 0
+    DELETE_SHARE_GROUP_STATE = 86, 0
+    READ_SHARE_GROUP_STATE_SUMMARY = 87, 0
+
+
+_NAMES: Final[dict[int, str]] = {api: api.name.title().replace("_", "") for api in Api}
+_FLEXIBLE_FROM: Final[dict[int, int]] = {api: api.flexible_from for api in Api}
+HIGHEST_API_KEY: Final = int(max(Api))
+
+set_flexible_versions(_FLEXIBLE_FROM)
 
 
 def api_name(api_key: int) -> str:
-    """The API's name for messages, or its number if it is unknown."""
-    known = APIS.get(api_key)
-    return known[0] if known else f"API {api_key}"
+    """Kafka's name of the API, or its number if it is unknown."""
+    return _NAMES.get(api_key) or f"API {api_key}"
 
 
 def is_flexible(api_key: int, api_version: int) -> bool:
-    return api_version >= APIS[api_key][1]
+    return api_version >= _FLEXIBLE_FROM[api_key]

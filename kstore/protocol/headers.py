@@ -8,7 +8,7 @@ its response before it knows any version (KIP-482, KIP-511; ApiKeys.java).
 """
 
 from kstore._native.codec.produce_fetch import RequestHeader, decode_request_header
-from kstore.protocol.api_keys import API_VERSIONS, is_flexible
+from kstore.protocol.api_keys import Api, is_flexible
 
 __all__ = ["RequestHeader", "decode_request_header", "encode_request_header", "encode_response_header"]
 
@@ -19,7 +19,7 @@ def encode_response_header(api_key: int, api_version: int, correlation_id: int) 
 
 
 def has_tagged_response_header(api_key: int, api_version: int) -> bool:
-    return api_key != API_VERSIONS and is_flexible(api_key, api_version)
+    return api_key != Api.API_VERSIONS and is_flexible(api_key, api_version)
 
 
 def encode_request_header(api_key: int, api_version: int, correlation_id: int, client_id: str | None) -> bytes:

@@ -2,7 +2,7 @@
 
 A message is a class with a `TABLE`. Each line is a field: name, type, versions and options.
 
-    class MetadataRequest(Message, api_key=3, versions="0-12", flexible="9+"):
+    class MetadataRequest(Message, api_key=Api.METADATA, versions="0-12", flexible="9+"):
         TABLE = """
             topics             []MetadataRequestTopic  0+   null 1+
                 topic_id       uuid                    10+  ignorable

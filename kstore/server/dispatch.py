@@ -1,6 +1,6 @@
 """Calls the handler of each request, and turns its errors into responses.
 
-`metadata/apis.py` names the handler modules, which are imported with their first request. `handle(context, request)`
+`apis.py` names the handler modules, which are imported with their first request. `handle(context, request)`
 returns the response frame (bytes or a list of parts), None for no response, or PENDING if
 `request.complete(response)` follows.
 """
@@ -12,11 +12,11 @@ from importlib import import_module
 from kstore._native.network.connection import Request
 from kstore._native.requests.dispatcher import RequestDispatcher
 from kstore.errors import ClusterAuthorizationError, InvalidRequestError, UnsupportedVersionError
-from kstore.protocol.api_keys import FETCH, PRODUCE, api_name
+from kstore.protocol.api_keys import Api, api_name
 from kstore.protocol.messages import schema
 from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.server.apis import CLUSTER_APIS
 from kstore.server.context import Context
-from kstore.server.metadata.apis import CLUSTER_APIS
 from kstore.server.network.inter_broker_listener import require_broker
 from kstore.server.network.old_clients import unsupported_version
 from kstore.server.responses.failure import failure_response
@@ -48,9 +48,9 @@ class Dispatcher(RequestDispatcher):
         if api_key not in apis:
             raise InvalidRequestError(f"{api_name(api_key)} is not an API that this broker speaks")
         module, lowest, highest = apis[api_key]
-        handlers = import_module(f"kstore.server.{module}" if "." in module else f"kstore.server.handlers.{module}")
+        handlers = import_module(f"kstore.server.{module}")
         # The two most frequent requests have a handler in Cython.
-        handler = handlers.create_handler(self.context) if api_key in (PRODUCE, FETCH) else handlers.handle
+        handler = handlers.create_handler(self.context) if api_key in (Api.PRODUCE, Api.FETCH) else handlers.handle
         if api_key in CLUSTER_APIS:
             handler = for_brokers_only(handler)
         return handler, lowest, highest

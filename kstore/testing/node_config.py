@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from kstore.errors import ConfigError
-from kstore.protocol.api_keys import CONSUMER_GROUP_HEARTBEAT
+from kstore.protocol.api_keys import Api
 from kstore.server.config.endpoints import PROTOCOLS, parse_endpoints
 from kstore.testing.node import BROKER_LISTENER, LOOPBACK
 
@@ -76,7 +76,7 @@ def cluster_config(given: Config, size: int) -> dict[str, str]:
 
 def of_release(config: Mapping[str, str], release: Mapping[int, range]) -> dict[str, str]:
     """The configuration for `as_version`. Releases before 4.0 list version 0 of the heartbeat, but refuse it."""
-    has_consumer_protocol = 1 in release.get(CONSUMER_GROUP_HEARTBEAT, ())
+    has_consumer_protocol = 1 in release.get(Api.CONSUMER_GROUP_HEARTBEAT, ())
     return dict(config) if has_consumer_protocol else {**config, "group.coordinator.rebalance.protocols": "classic"}
 
 

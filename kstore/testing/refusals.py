@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
 from kstore.error_names import error_codes, error_name
-from kstore.protocol.api_keys import METADATA, api_name
+from kstore.protocol.api_keys import Api, api_name
 
 MAX_KEPT, MAX_SHOWN = 1000, 5
 # Every client meets these, and goes on.
@@ -59,7 +59,7 @@ class Refusals:
         shown = [
             each
             for each in counts
-            if each.api != api_name(METADATA) or each.topic not in topics or "UNKNOWN_TOPIC" not in each.reason
+            if each.api != api_name(Api.METADATA) or each.topic not in topics or "UNKNOWN_TOPIC" not in each.reason
         ]
         return [
             f"The broker refused {each.api} of client {each.client_id!r}"

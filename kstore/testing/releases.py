@@ -6,7 +6,7 @@ broker with ZooKeeper. It has only the APIs that kstore offers to clients.
 
 import re
 
-from kstore.protocol.api_keys import APIS
+from kstore.protocol.api_keys import Api, api_name
 
 # Releases before 0.11 have only message formats 0 and 1.
 RELEASES = [
@@ -81,9 +81,9 @@ CHANGES = {
 def api_versions(release: str) -> dict[int, range]:
     """API key -> its versions in a release such as "2.8" or "2.8.2". Raises ValueError."""
     wanted = _parse_release(release)
-    versions = {}
-    for key, (name, _) in APIS.items():
-        for change in CHANGES.get(name, "").split():
+    versions: dict[int, range] = {}
+    for key in Api:
+        for change in CHANGES.get(api_name(key), "").split():
             since, _colon, numbers = change.partition(":")
             lowest, _dash, highest = numbers.rpartition("-")
             if _parse_release(since) <= wanted:

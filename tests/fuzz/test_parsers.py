@@ -53,8 +53,8 @@ from kstore.protocol.messages import schema
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kstore.protocol.messages.control_records import decode_control_record
 from kstore.protocol.messages.metadata_records import RECORD_TYPES, decode_record, encode_record
+from kstore.server.apis import APIS
 from kstore.server.config.properties_file import read_properties
-from kstore.server.metadata.apis import APIS
 from tests.coordinator.group.consumer.members import Member, classic_protocols, with_topics
 from tests.coordinator.group.test_records import GROUP
 from tests.fuzz.authentication_targets import TARGETS as AUTHENTICATION
@@ -319,7 +319,7 @@ def attack(target: Target, seed: str, runs: int) -> int:
 
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize(
-    ("api_key", "version"), REQUESTS, ids=[f"{APIS[key][0]}-v{version}" for key, version in REQUESTS]
+    ("api_key", "version"), REQUESTS, ids=[f"{APIS[key].handler}-v{version}" for key, version in REQUESTS]
 )
 def test_mutated_requests_are_refused_or_read(api_key: int, version: int) -> None:
     attack(request(api_key, version), f"{api_key} {version}", RUNS)

@@ -12,7 +12,7 @@ import pytest
 
 from kstore.protocol.headers import encode_request_header
 from kstore.protocol.messages import schema
-from kstore.server.metadata.apis import APIS
+from kstore.server.apis import APIS
 from tests.fuzz.target import ask, receive_frame, send_and_leave
 from tests.marks import slow
 from tests.protocol.slow_codec import SlowEncoder
@@ -24,7 +24,7 @@ MIB = 1024 * 1024
 # `make test-slow` crowds the other requests.
 CROWDED = (*TYPICAL_REQUESTS, "ProduceRequest", "FetchRequest", "OffsetCommitRequest")
 
-every_api = pytest.mark.parametrize("api_key", sorted(APIS), ids=lambda key: APIS[key][0])
+every_api = pytest.mark.parametrize("api_key", sorted(APIS), ids=lambda key: APIS[key].handler)
 
 
 def versions(api_key):
@@ -97,7 +97,7 @@ def test_api_keys_that_are_not_spoken_close_the_connection(target):
 @pytest.mark.parametrize(
     "api_key",
     [key if schema(key)[0].__name__ in CROWDED else slow(key) for key in sorted(APIS)],
-    ids=lambda key: APIS[key][0],
+    ids=lambda key: APIS[key].handler,
 )
 def test_a_crowd_of_tiny_elements_is_survived_and_delays_other_clients_briefly(target, api_key):
     """2 MiB of the smallest elements that a request can have, in each of its arrays."""

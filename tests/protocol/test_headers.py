@@ -7,7 +7,7 @@ import pytest
 from kio.index import UnknownAPIKey, UnknownEntity, load_request_schema, load_response_schema
 from kio.serial import entity_writer
 
-from kstore.protocol.api_keys import API_VERSIONS, APIS, api_name, is_flexible
+from kstore.protocol.api_keys import Api, api_name, is_flexible
 from kstore.protocol.headers import encode_request_header, encode_response_header
 
 
@@ -22,14 +22,14 @@ def kio_schemas(load: Any, api_key: int) -> dict[int, Any]:
 
 
 def judged_keys() -> list[int]:
-    return [key for key in APIS if kio_schemas(load_request_schema, key)]
+    return [key for key in Api if kio_schemas(load_request_schema, key)]
 
 
 def test_kio_checks_every_header_except_those_of_removed_apis() -> None:
-    assert set(APIS) - set(judged_keys()) == {4, 5, 6, 7}
+    assert set(Api) - set(judged_keys()) == {4, 5, 6, 7}
 
 
-@pytest.mark.parametrize("api_key", APIS)
+@pytest.mark.parametrize("api_key", Api)
 def test_headers_are_laid_out_as_kio_does(api_key: int) -> None:
     for version, schema in kio_schemas(load_request_schema, api_key).items():
         header_class = schema.__header_schema__
@@ -51,7 +51,7 @@ def test_headers_are_laid_out_as_kio_does(api_key: int) -> None:
 
 def test_the_answer_to_api_versions_never_has_tagged_fields_in_its_header() -> None:
     for version in range(10):
-        assert encode_response_header(API_VERSIONS, version, 1) == b"\0\0\0\x01"
+        assert encode_response_header(Api.API_VERSIONS, version, 1) == b"\0\0\0\x01"
 
 
 def test_apis_have_names_and_unknown_ones_their_number() -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kstore.protocol import messages
-from kstore.protocol.api_keys import API_VERSIONS, api_name
+from kstore.protocol.api_keys import Api, api_name
 from tests.marks import amount
 from tests.protocol.values import plain, random_message
 
@@ -137,7 +137,7 @@ def test_kafka_python_reads_and_writes_the_same_bytes(api_key: int, version: int
     theirs_class = their_class(api_name(api_key) + direction)
     for seed in range(amount(10, long=80)):
         ours = random_message(message, version, random.Random(f"{api_key}/{version}/{direction}/{seed}"))
-        if api_key == API_VERSIONS and direction == "Response":
+        if api_key == Api.API_VERSIONS and direction == "Response":
             ours.error_code = 0  # kafka-python reads an answer with an error as version 0
         data = ours.encode(version)
         theirs = theirs_class.decode(data, version=version)

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from kstore.protocol import messages
-from kstore.protocol.api_keys import APIS
+from kstore.protocol.api_keys import Api, api_name
 from kstore.protocol.schema import (
     LATEST,
     NO_VERSIONS,
@@ -80,7 +80,7 @@ def test_a_message_knows_its_key_and_versions() -> None:
 
 @pytest.mark.parametrize("api_key", messages.declared_api_keys())
 def test_a_table_agrees_with_the_list_of_apis(api_key: int) -> None:
-    name, flexible_from = APIS[api_key]
+    name, flexible_from = api_name(api_key), Api(api_key).flexible_from
     request, response = messages.schema(api_key)
     assert (request.__name__, response.__name__) == (f"{name}Request", f"{name}Response")
     assert request.flexible_from == response.flexible_from == flexible_from

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from kstore.protocol.messages import schema
-from kstore.server.metadata.apis import APIS
+from kstore.server.apis import APIS
 from tests.fix_broker import Broker
 from tests.protocol.values import random_message
 
@@ -13,7 +13,7 @@ PRODUCE = 0
 SEEDS = 10
 
 
-@pytest.mark.parametrize("api_key", sorted(APIS), ids=lambda api_key: APIS[api_key][0])
+@pytest.mark.parametrize("api_key", sorted(APIS), ids=lambda api_key: APIS[api_key].handler)
 def test_a_request_with_any_values_is_answered(broker: Broker, api_key: int) -> None:
     _, lowest, highest = APIS[api_key]
     for version in range(lowest, highest + 1):

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from kstore.errors import UnknownServerError
-from kstore.protocol.api_keys import METADATA, PRODUCE
+from kstore.protocol.api_keys import Api
 from kstore.protocol.error_responses.building import error_response
 from kstore.protocol.error_responses.layouts import WITHOUT_ERRORS
 from kstore.protocol.messages import schema
@@ -13,8 +13,8 @@ from kstore.protocol.messages.create_topics import CreateTopicsRequest
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
+from kstore.server.apis import APIS
 from kstore.server.handlers import create_topics, init_producer_id, metadata, produce, write_txn_markers
-from kstore.server.metadata.apis import APIS
 from tests.fix_broker import batch, produce_request
 from tests.protocol.values import random_message
 
@@ -29,7 +29,7 @@ async def fail_later(*_arguments):
     fail()
 
 
-@pytest.mark.parametrize("api_key", sorted(APIS.keys() - WITHOUT_ERRORS), ids=lambda api_key: APIS[api_key][0])
+@pytest.mark.parametrize("api_key", sorted(APIS.keys() - WITHOUT_ERRORS), ids=lambda api_key: APIS[api_key].handler)
 def test_every_api_has_a_place_for_the_error(api_key):
     _, _, version = APIS[api_key]
     bodies = (random_message(schema(api_key)[0], version, random.Random(seed)).encode(version) for seed in range(20))
@@ -70,11 +70,11 @@ def test_connection_of_a_coordinator_is_closed_so_that_it_repeats_its_markers(st
     assert client.is_closed_by_the_broker()
 
 
-@pytest.mark.parametrize("api_key", [METADATA, PRODUCE])
+@pytest.mark.parametrize("api_key", [Api.METADATA, Api.PRODUCE])
 def test_connection_is_closed_if_the_response_has_no_place_for_the_error(start_broker, monkeypatch, api_key):
     monkeypatch.setattr(metadata, "handle", fail)
     monkeypatch.setattr(produce.ProduceOperation, "start", fail)
     client = start_broker().connect()
-    request = MetadataRequest(topics=None) if api_key == METADATA else produce_request({("t", 0): b""}, acks=0)
+    request = MetadataRequest(topics=None) if api_key == Api.METADATA else produce_request({("t", 0): b""}, acks=0)
     client.send(request, 9)
     assert client.is_closed_by_the_broker()

@@ -14,7 +14,7 @@ from kstore.protocol.messages import schema
 from kstore.protocol.messages.fetch import FetchRequest
 from kstore.protocol.messages.produce import ProduceRequest
 from kstore.protocol.schema import parse_table, within
-from kstore.server.metadata.apis import APIS
+from kstore.server.apis import APIS
 from tests.fix_broker import batch
 from tests.judge.java import wait_until
 from tests.testing.helpers import RawClient, member, new_producer, send, values

@@ -8,7 +8,7 @@ import pytest
 from kstore.errors import ClusterAuthorizationError
 from kstore.protocol.messages import schema
 from kstore.protocol.messages.metadata import MetadataRequest
-from kstore.server.metadata.apis import CLUSTER_APIS
+from kstore.server.apis import CLUSTER_APIS
 from tests.fix_broker import Client
 from tests.judge.java import free_port
 from tests.judge.kafka import ZooKeeper

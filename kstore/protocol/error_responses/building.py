@@ -4,7 +4,7 @@ from functools import cache
 
 from kstore.error_names import error_codes
 from kstore.model import ZERO_UUID
-from kstore.protocol.api_keys import FETCH, METADATA, OFFSET_FETCH, PRODUCE
+from kstore.protocol.api_keys import Api
 from kstore.protocol.error_responses.targets import Target, key_of, targets_of
 from kstore.protocol.messages import schema
 from kstore.protocol.messages.offset_fetch import OffsetFetchResponse
@@ -12,8 +12,8 @@ from kstore.protocol.schema import Field, Message, MessageStruct, parse_table, w
 
 # Fetch and Metadata report only these errors for the whole request, and all others for partitions or topics.
 WHOLE_REQUEST_ERRORS = {
-    FETCH: error_codes("FETCH_SESSION_ID_NOT_FOUND", "INVALID_FETCH_SESSION_EPOCH", "FETCH_SESSION_TOPIC_ID_ERROR"),
-    METADATA: frozenset(),
+    Api.FETCH: error_codes("FETCH_SESSION_ID_NOT_FOUND", "INVALID_FETCH_SESSION_EPOCH", "FETCH_SESSION_TOPIC_ID_ERROR"),
+    Api.METADATA: frozenset(),
 }
 # Fields that are -1 beside an error, although their default is 0.
 UNKNOWN_AFTER_ERROR = ("base_offset", "committed_offset", "high_watermark", "low_watermark", "node_id", "port")
@@ -27,7 +27,7 @@ def error_response(api_key: int, version: int, body: bytes | None, code: int) ->
     """The response in which everything has the error. None if it has no place for it, or if that needs the `body` of
     the request, which is missing. Raises InvalidRequestError."""
     request_kind, kind = schema(api_key)
-    if _has_error_code(api_key, version) and api_key != METADATA:
+    if _has_error_code(api_key, version) and api_key != Api.METADATA:
         response = kind()
         _set_error(response, code)
         return response
@@ -35,9 +35,9 @@ def error_response(api_key: int, version: int, body: bytes | None, code: int) ->
         return None
     request: MessageStruct = request_kind.decode(body, 0, len(body), version)
     targets = targets_of(request)
-    if api_key == OFFSET_FETCH and request.groups:
+    if api_key == Api.OFFSET_FETCH and request.groups:
         return whole_request_error(request, version, code)
-    if not 0 < len(targets) <= MAX_TARGETS or (api_key == PRODUCE and request.acks == 0):
+    if not 0 < len(targets) <= MAX_TARGETS or (api_key == Api.PRODUCE and request.acks == 0):
         return None
     response = kind()
     for target in targets:
@@ -49,7 +49,7 @@ def whole_request_error(request: MessageStruct, version: int, code: int) -> Mess
     """The response with one error for the whole request. None if the error belongs to its targets."""
     api_key = type(request).api_key
     kind = schema(api_key)[1]
-    if api_key == OFFSET_FETCH and request.groups:
+    if api_key == Api.OFFSET_FETCH and request.groups:
         group = OffsetFetchResponse.OffsetFetchResponseGroup
         return OffsetFetchResponse(groups=[group(group_id=each.group_id, error_code=code) for each in request.groups])
     if not _has_error_code(api_key, version) or code not in WHOLE_REQUEST_ERRORS.get(api_key, (code,)):

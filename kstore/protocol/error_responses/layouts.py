@@ -7,7 +7,7 @@ versions are empty. APIs without a layout have one error code for the whole resp
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from kstore.protocol import api_keys as api
+from kstore.protocol.api_keys import Api
 
 TOPIC, PARTITION, OTHER = "topic", "partition", "other"
 # In place of a field name: the element of the list is a string or a number, and no struct.
@@ -48,54 +48,54 @@ FETCHED_GROUPS = others("groups", "groups", "group_id")
 ALTERED_RESOURCES = others("resources", "responses", "resource_type", "resource_name")
 
 LAYOUTS: dict[int, list[Layout]] = {
-    api.PRODUCE: [
+    Api.PRODUCE: [
         (topics("topic_data", "responses"), partitions("partition_data", "partition_responses", "index", "index"))
     ],
-    api.FETCH: [(topics(response="responses", key="topic", has_id=True), partitions(key="partition"))],
-    api.LIST_OFFSETS: [(topics(), partitions())],
-    api.METADATA: [(topics(has_id=True),)],
-    api.OFFSET_COMMIT: [(topics(has_id=True), partitions())],
-    api.OFFSET_FETCH: [(topics(), INDEXES), (FETCHED_GROUPS, topics(has_id=True), INDEXES)],
-    api.FIND_COORDINATOR: [(names("coordinator_keys", "coordinators", "key"),)],
-    api.DESCRIBE_GROUPS: [(names("groups", "groups", "group_id"),)],
-    api.CREATE_TOPICS: [(topics(),)],
-    api.DELETE_TOPICS: [(topics("topic_names", "responses", BARE),), (topics(response="responses", has_id=True),)],
-    api.DELETE_RECORDS: [(topics(), partitions())],
-    api.OFFSET_FOR_LEADER_EPOCH: [(topics(key="topic"), partitions(key="partition", to="partition"))],
-    api.ADD_PARTITIONS_TO_TXN: [
+    Api.FETCH: [(topics(response="responses", key="topic", has_id=True), partitions(key="partition"))],
+    Api.LIST_OFFSETS: [(topics(), partitions())],
+    Api.METADATA: [(topics(has_id=True),)],
+    Api.OFFSET_COMMIT: [(topics(has_id=True), partitions())],
+    Api.OFFSET_FETCH: [(topics(), INDEXES), (FETCHED_GROUPS, topics(has_id=True), INDEXES)],
+    Api.FIND_COORDINATOR: [(names("coordinator_keys", "coordinators", "key"),)],
+    Api.DESCRIBE_GROUPS: [(names("groups", "groups", "group_id"),)],
+    Api.CREATE_TOPICS: [(topics(),)],
+    Api.DELETE_TOPICS: [(topics("topic_names", "responses", BARE),), (topics(response="responses", has_id=True),)],
+    Api.DELETE_RECORDS: [(topics(), partitions())],
+    Api.OFFSET_FOR_LEADER_EPOCH: [(topics(key="topic"), partitions(key="partition", to="partition"))],
+    Api.ADD_PARTITIONS_TO_TXN: [
         (
             topics("v3_and_below_topics", "results_by_topic_v3_and_below"),
             partitions(response="results_by_partition", key=BARE),
         )
     ],
-    api.WRITE_TXN_MARKERS: [(others("markers", "markers", "producer_id"), topics(), INDEXES)],
-    api.TXN_OFFSET_COMMIT: [(topics(), partitions())],
-    api.CREATE_ACLS: [(others("creations", "results"),)],
-    api.DELETE_ACLS: [(others("filters", "filter_results"),)],
-    api.DESCRIBE_CONFIGS: [(ALTERED_RESOURCES._replace(response_list="results"),)],
-    api.ALTER_CONFIGS: [(ALTERED_RESOURCES,)],
-    api.CREATE_PARTITIONS: [(topics(response="results"),)],
-    api.DELETE_GROUPS: [(names("groups_names", "results", "group_id"),)],
-    api.ELECT_LEADERS: [
+    Api.WRITE_TXN_MARKERS: [(others("markers", "markers", "producer_id"), topics(), INDEXES)],
+    Api.TXN_OFFSET_COMMIT: [(topics(), partitions())],
+    Api.CREATE_ACLS: [(others("creations", "results"),)],
+    Api.DELETE_ACLS: [(others("filters", "filter_results"),)],
+    Api.DESCRIBE_CONFIGS: [(ALTERED_RESOURCES._replace(response_list="results"),)],
+    Api.ALTER_CONFIGS: [(ALTERED_RESOURCES,)],
+    Api.CREATE_PARTITIONS: [(topics(response="results"),)],
+    Api.DELETE_GROUPS: [(names("groups_names", "results", "group_id"),)],
+    Api.ELECT_LEADERS: [
         (
             topics("topic_partitions", "replica_election_results", "topic"),
             partitions("partitions", "partition_result", BARE, "partition_id"),
         )
     ],
-    api.INCREMENTAL_ALTER_CONFIGS: [(ALTERED_RESOURCES,)],
-    api.ALTER_PARTITION_REASSIGNMENTS: [(topics(response="responses"), partitions())],
-    api.OFFSET_DELETE: [(topics(), partitions())],
-    api.ALTER_USER_SCRAM_CREDENTIALS: [
+    Api.INCREMENTAL_ALTER_CONFIGS: [(ALTERED_RESOURCES,)],
+    Api.ALTER_PARTITION_REASSIGNMENTS: [(topics(response="responses"), partitions())],
+    Api.OFFSET_DELETE: [(topics(), partitions())],
+    Api.ALTER_USER_SCRAM_CREDENTIALS: [
         (Level(OTHER, each, "results", {"name": "user"}),) for each in ("deletions", "upsertions")
     ],
-    api.DESCRIBE_PRODUCERS: [(topics(), INDEXES)],
-    api.DESCRIBE_TRANSACTIONS: [(names("transactional_ids", "transaction_states", "transactional_id"),)],
-    api.CONSUMER_GROUP_DESCRIBE: [(names("group_ids", "groups", "group_id"),)],
-    api.DESCRIBE_TOPIC_PARTITIONS: [(topics(),)],
+    Api.DESCRIBE_PRODUCERS: [(topics(), INDEXES)],
+    Api.DESCRIBE_TRANSACTIONS: [(names("transactional_ids", "transaction_states", "transactional_id"),)],
+    Api.CONSUMER_GROUP_DESCRIBE: [(names("group_ids", "groups", "group_id"),)],
+    Api.DESCRIBE_TOPIC_PARTITIONS: [(topics(),)],
 }
 
 # Their responses do not mirror their requests, and have no error code for the whole.
-WITHOUT_ERRORS = frozenset((api.ALTER_REPLICA_LOG_DIRS, api.ALTER_CLIENT_QUOTAS))
+WITHOUT_ERRORS = frozenset((Api.ALTER_REPLICA_LOG_DIRS, Api.ALTER_CLIENT_QUOTAS))
 
 
 def has_level(api_key: int, kind: str) -> bool:

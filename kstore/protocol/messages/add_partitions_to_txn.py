@@ -3,10 +3,11 @@
 From version 4 on brokers ask whether partitions belong to a transaction, for many transactions at once (KIP-890).
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class AddPartitionsToTxnRequest(Message, api_key=24, versions="0-5", flexible="3+"):
+class AddPartitionsToTxnRequest(Message, api_key=Api.ADD_PARTITIONS_TO_TXN, versions="0-5", flexible="3+"):
     TABLE = """
         transactions                    []AddPartitionsToTxnTransaction  4+
             transactional_id            string                           4+
@@ -24,7 +25,7 @@ class AddPartitionsToTxnRequest(Message, api_key=24, versions="0-5", flexible="3
     """
 
 
-class AddPartitionsToTxnResponse(Message, api_key=24, versions="0-5", flexible="3+"):
+class AddPartitionsToTxnResponse(Message, api_key=Api.ADD_PARTITIONS_TO_TXN, versions="0-5", flexible="3+"):
     TABLE = """
         throttle_time_ms                          int32                                0+
         error_code                                int16                                4+   ignorable

@@ -1,9 +1,10 @@
 """AlterClientQuotas (49): sets and removes quotas of users, client ids and addresses (KIP-546)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class AlterClientQuotasRequest(Message, api_key=49, versions="0-1", flexible="1+"):
+class AlterClientQuotasRequest(Message, api_key=Api.ALTER_CLIENT_QUOTAS, versions="0-1", flexible="1+"):
     TABLE = """
         entries              []EntryData   0+
             entity           []EntityData  0+
@@ -17,7 +18,7 @@ class AlterClientQuotasRequest(Message, api_key=49, versions="0-1", flexible="1+
     """
 
 
-class AlterClientQuotasResponse(Message, api_key=49, versions="0-1", flexible="1+"):
+class AlterClientQuotasResponse(Message, api_key=Api.ALTER_CLIENT_QUOTAS, versions="0-1", flexible="1+"):
     TABLE = """
         throttle_time_ms     int32         0+
         entries              []EntryData   0+

@@ -1,9 +1,10 @@
 """AlterConfigs (33): replaces the whole configuration of a resource (KIP-133)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class AlterConfigsRequest(Message, api_key=33, versions="0-2", flexible="2+"):
+class AlterConfigsRequest(Message, api_key=Api.ALTER_CONFIGS, versions="0-2", flexible="2+"):
     TABLE = """
         resources          []AlterConfigsResource  0+
             resource_type  int8                    0+
@@ -15,7 +16,7 @@ class AlterConfigsRequest(Message, api_key=33, versions="0-2", flexible="2+"):
     """
 
 
-class AlterConfigsResponse(Message, api_key=33, versions="0-2", flexible="2+"):
+class AlterConfigsResponse(Message, api_key=Api.ALTER_CONFIGS, versions="0-2", flexible="2+"):
     TABLE = """
         throttle_time_ms   int32                           0+
         responses          []AlterConfigsResourceResponse  0+

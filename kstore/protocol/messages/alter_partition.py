@@ -4,10 +4,11 @@ Recovery states come with version 1 (KIP-704), topic ids in the place of names w
 epoch with 3 (KIP-903).
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class AlterPartitionRequest(Message, api_key=56, versions="0-3", flexible="0+"):
+class AlterPartitionRequest(Message, api_key=Api.ALTER_PARTITION, versions="0-3", flexible="0+"):
     TABLE = """
         broker_id                      int32            0+
         broker_epoch                   int64            0+   = -1
@@ -26,7 +27,7 @@ class AlterPartitionRequest(Message, api_key=56, versions="0-3", flexible="0+"):
     """
 
 
-class AlterPartitionResponse(Message, api_key=56, versions="0-3", flexible="0+"):
+class AlterPartitionResponse(Message, api_key=Api.ALTER_PARTITION, versions="0-3", flexible="0+"):
     TABLE = """
         throttle_time_ms               int32            0+
         error_code                     int16            0+

@@ -3,10 +3,13 @@
 From version 1 on the request may forbid a change of the replication factor (KIP-860).
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class AlterPartitionReassignmentsRequest(Message, api_key=45, versions="0-1", flexible="0+"):
+class AlterPartitionReassignmentsRequest(
+    Message, api_key=Api.ALTER_PARTITION_REASSIGNMENTS, versions="0-1", flexible="0+"
+):
     TABLE = """
         timeout_ms                       int32                    0+  = 60000
         allow_replication_factor_change  bool                     1+  = true
@@ -18,7 +21,9 @@ class AlterPartitionReassignmentsRequest(Message, api_key=45, versions="0-1", fl
     """
 
 
-class AlterPartitionReassignmentsResponse(Message, api_key=45, versions="0-1", flexible="0+"):
+class AlterPartitionReassignmentsResponse(
+    Message, api_key=Api.ALTER_PARTITION_REASSIGNMENTS, versions="0-1", flexible="0+"
+):
     TABLE = """
         throttle_time_ms                 int32                            0+
         allow_replication_factor_change  bool                             1+  = true ignorable

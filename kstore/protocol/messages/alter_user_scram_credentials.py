@@ -1,9 +1,10 @@
 """AlterUserScramCredentials (51): sets and removes SCRAM credentials of users (KIP-554)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class AlterUserScramCredentialsRequest(Message, api_key=51, versions="0", flexible="0+"):
+class AlterUserScramCredentialsRequest(Message, api_key=Api.ALTER_USER_SCRAM_CREDENTIALS, versions="0", flexible="0+"):
     TABLE = """
         deletions            []ScramCredentialDeletion   0+
             name             string                      0+
@@ -17,7 +18,7 @@ class AlterUserScramCredentialsRequest(Message, api_key=51, versions="0", flexib
     """
 
 
-class AlterUserScramCredentialsResponse(Message, api_key=51, versions="0", flexible="0+"):
+class AlterUserScramCredentialsResponse(Message, api_key=Api.ALTER_USER_SCRAM_CREDENTIALS, versions="0", flexible="0+"):
     TABLE = """
         throttle_time_ms   int32                              0+
         results            []AlterUserScramCredentialsResult  0+

@@ -6,17 +6,18 @@ that the broker does not know is answered with UNSUPPORTED_VERSION in version 0.
 whose lowest version is 0 is left out of the answer, because old clients refuse it (KAFKA-17011).
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class ApiVersionsRequest(Message, api_key=18, versions="0-4", flexible="3+"):
+class ApiVersionsRequest(Message, api_key=Api.API_VERSIONS, versions="0-4", flexible="3+"):
     TABLE = """
         client_software_name     string  3+  ignorable
         client_software_version  string  3+  ignorable
     """
 
 
-class ApiVersionsResponse(Message, api_key=18, versions="0-4", flexible="3+"):
+class ApiVersionsResponse(Message, api_key=Api.API_VERSIONS, versions="0-4", flexible="3+"):
     TABLE = """
         error_code                int16                  0+
         api_keys                  []ApiVersion           0+

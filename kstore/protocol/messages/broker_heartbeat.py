@@ -1,9 +1,10 @@
 """BrokerHeartbeat (63): a broker stays registered with the KRaft controller, and reports its state (KIP-631)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class BrokerHeartbeatRequest(Message, api_key=63, versions="0-2", flexible="0+"):
+class BrokerHeartbeatRequest(Message, api_key=Api.BROKER_HEARTBEAT, versions="0-2", flexible="0+"):
     TABLE = """
         broker_id                int32   0+
         broker_epoch             int64   0+  = -1
@@ -15,7 +16,7 @@ class BrokerHeartbeatRequest(Message, api_key=63, versions="0-2", flexible="0+")
     """
 
 
-class BrokerHeartbeatResponse(Message, api_key=63, versions="0-2", flexible="0+"):
+class BrokerHeartbeatResponse(Message, api_key=Api.BROKER_HEARTBEAT, versions="0-2", flexible="0+"):
     TABLE = """
         throttle_time_ms  int32  0+
         error_code        int16  0+

@@ -1,9 +1,10 @@
 """BrokerRegistration (62): a broker registers with the KRaft controller (KIP-631; KIP-858 directories, KIP-966)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class BrokerRegistrationRequest(Message, api_key=62, versions="0-4", flexible="0+"):
+class BrokerRegistrationRequest(Message, api_key=Api.BROKER_REGISTRATION, versions="0-4", flexible="0+"):
     TABLE = """
         broker_id                  int32       0+
         cluster_id                 string      0+
@@ -24,7 +25,7 @@ class BrokerRegistrationRequest(Message, api_key=62, versions="0-4", flexible="0
     """
 
 
-class BrokerRegistrationResponse(Message, api_key=62, versions="0-4", flexible="0+"):
+class BrokerRegistrationResponse(Message, api_key=Api.BROKER_REGISTRATION, versions="0-4", flexible="0+"):
     TABLE = """
         throttle_time_ms  int32  0+
         error_code        int16  0+

@@ -1,16 +1,17 @@
 """ConsumerGroupDescribe (69): state, members and assignments of groups of the consumer protocol (KIP-848)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class ConsumerGroupDescribeRequest(Message, api_key=69, versions="0-1", flexible="0+"):
+class ConsumerGroupDescribeRequest(Message, api_key=Api.CONSUMER_GROUP_DESCRIBE, versions="0-1", flexible="0+"):
     TABLE = """
         group_ids                      []string  0+
         include_authorized_operations  bool      0+
     """
 
 
-class ConsumerGroupDescribeResponse(Message, api_key=69, versions="0-1", flexible="0+"):
+class ConsumerGroupDescribeResponse(Message, api_key=Api.CONSUMER_GROUP_DESCRIBE, versions="0-1", flexible="0+"):
     TABLE = """
         throttle_time_ms                int32              0+
         groups                          []DescribedGroup   0+

@@ -1,9 +1,10 @@
 """ConsumerGroupHeartbeat (68): heartbeat of a member of a group of the consumer protocol (KIP-848)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class ConsumerGroupHeartbeatRequest(Message, api_key=68, versions="0-1", flexible="0+"):
+class ConsumerGroupHeartbeatRequest(Message, api_key=Api.CONSUMER_GROUP_HEARTBEAT, versions="0-1", flexible="0+"):
     TABLE = """
         group_id                string             0+
         member_id               string             0+
@@ -20,7 +21,7 @@ class ConsumerGroupHeartbeatRequest(Message, api_key=68, versions="0-1", flexibl
     """
 
 
-class ConsumerGroupHeartbeatResponse(Message, api_key=68, versions="0-1", flexible="0+"):
+class ConsumerGroupHeartbeatResponse(Message, api_key=Api.CONSUMER_GROUP_HEARTBEAT, versions="0-1", flexible="0+"):
     TABLE = """
         throttle_time_ms        int32              0+
         error_code              int16              0+

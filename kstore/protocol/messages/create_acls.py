@@ -1,9 +1,10 @@
 """CreateAcls (30): new access control lists (KIP-140; prefixes, KIP-290)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class CreateAclsRequest(Message, api_key=30, versions="0-3", flexible="2+"):
+class CreateAclsRequest(Message, api_key=Api.CREATE_ACLS, versions="0-3", flexible="2+"):
     TABLE = """
         creations                  []AclCreation  0+
             resource_type          int8           0+
@@ -16,7 +17,7 @@ class CreateAclsRequest(Message, api_key=30, versions="0-3", flexible="2+"):
     """
 
 
-class CreateAclsResponse(Message, api_key=30, versions="0-3", flexible="2+"):
+class CreateAclsResponse(Message, api_key=Api.CREATE_ACLS, versions="0-3", flexible="2+"):
     TABLE = """
         throttle_time_ms   int32                0+
         results            []AclCreationResult  0+

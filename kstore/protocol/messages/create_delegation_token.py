@@ -1,9 +1,10 @@
 """CreateDelegationToken (38): a token that others may log in with (KIP-48; for another owner, KIP-373)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class CreateDelegationTokenRequest(Message, api_key=38, versions="0-3", flexible="2+"):
+class CreateDelegationTokenRequest(Message, api_key=Api.CREATE_DELEGATION_TOKEN, versions="0-3", flexible="2+"):
     TABLE = """
         owner_principal_type  string               3+  null 3+
         owner_principal_name  string               3+  null 3+
@@ -14,7 +15,7 @@ class CreateDelegationTokenRequest(Message, api_key=38, versions="0-3", flexible
     """
 
 
-class CreateDelegationTokenResponse(Message, api_key=38, versions="0-3", flexible="2+"):
+class CreateDelegationTokenResponse(Message, api_key=Api.CREATE_DELEGATION_TOKEN, versions="0-3", flexible="2+"):
     TABLE = """
         error_code                      int16   0+
         principal_type                  string  0+

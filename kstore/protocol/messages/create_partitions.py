@@ -1,9 +1,10 @@
 """CreatePartitions (37): more partitions for a topic (KIP-195); the count is the new total."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class CreatePartitionsRequest(Message, api_key=37, versions="0-3", flexible="2+"):
+class CreatePartitionsRequest(Message, api_key=Api.CREATE_PARTITIONS, versions="0-3", flexible="2+"):
     TABLE = """
         topics              []CreatePartitionsTopic       0+
             name            string                        0+
@@ -15,7 +16,7 @@ class CreatePartitionsRequest(Message, api_key=37, versions="0-3", flexible="2+"
     """
 
 
-class CreatePartitionsResponse(Message, api_key=37, versions="0-3", flexible="2+"):
+class CreatePartitionsResponse(Message, api_key=Api.CREATE_PARTITIONS, versions="0-3", flexible="2+"):
     TABLE = """
         throttle_time_ms   int32                          0+
         results            []CreatePartitionsTopicResult  0+

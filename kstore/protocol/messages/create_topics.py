@@ -4,10 +4,11 @@ From version 4 on -1 asks for the broker's default counts (KIP-464); from 5 on t
 configuration (KIP-525), from 7 on the topic id (KIP-516).
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class CreateTopicsRequest(Message, api_key=19, versions="0-7", flexible="5+"):
+class CreateTopicsRequest(Message, api_key=Api.CREATE_TOPICS, versions="0-7", flexible="5+"):
     TABLE = """
         topics                   []CreatableTopic              0+
             name                 string                        0+
@@ -24,7 +25,7 @@ class CreateTopicsRequest(Message, api_key=19, versions="0-7", flexible="5+"):
     """
 
 
-class CreateTopicsResponse(Message, api_key=19, versions="0-7", flexible="5+"):
+class CreateTopicsResponse(Message, api_key=Api.CREATE_TOPICS, versions="0-7", flexible="5+"):
     TABLE = """
         throttle_time_ms             int32                    2+  ignorable
         topics                       []CreatableTopicResult   0+

@@ -1,9 +1,10 @@
 """DeleteAcls (31): removes the access control lists that match filters (KIP-140; prefixes, KIP-290)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class DeleteAclsRequest(Message, api_key=31, versions="0-3", flexible="2+"):
+class DeleteAclsRequest(Message, api_key=Api.DELETE_ACLS, versions="0-3", flexible="2+"):
     TABLE = """
         filters                   []DeleteAclsFilter  0+
             resource_type_filter  int8                0+
@@ -16,7 +17,7 @@ class DeleteAclsRequest(Message, api_key=31, versions="0-3", flexible="2+"):
     """
 
 
-class DeleteAclsResponse(Message, api_key=31, versions="0-3", flexible="2+"):
+class DeleteAclsResponse(Message, api_key=Api.DELETE_ACLS, versions="0-3", flexible="2+"):
     TABLE = """
         throttle_time_ms         int32                     0+
         filter_results           []DeleteAclsFilterResult  0+

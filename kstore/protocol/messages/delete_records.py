@@ -1,9 +1,10 @@
 """DeleteRecords (21): deletes the records before an offset (KIP-107); -1 is the high watermark."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class DeleteRecordsRequest(Message, api_key=21, versions="0-2", flexible="2+"):
+class DeleteRecordsRequest(Message, api_key=Api.DELETE_RECORDS, versions="0-2", flexible="2+"):
     TABLE = """
         topics                   []DeleteRecordsTopic      0+
             name                 string                    0+
@@ -14,7 +15,7 @@ class DeleteRecordsRequest(Message, api_key=21, versions="0-2", flexible="2+"):
     """
 
 
-class DeleteRecordsResponse(Message, api_key=21, versions="0-2", flexible="2+"):
+class DeleteRecordsResponse(Message, api_key=Api.DELETE_RECORDS, versions="0-2", flexible="2+"):
     TABLE = """
         throttle_time_ms         int32                           0+
         topics                   []DeleteRecordsTopicResult      0+

@@ -1,9 +1,10 @@
 """DeleteTopics (20): deletes topics by name, and from version 6 on by name or id (KIP-516)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class DeleteTopicsRequest(Message, api_key=20, versions="0-6", flexible="4+"):
+class DeleteTopicsRequest(Message, api_key=Api.DELETE_TOPICS, versions="0-6", flexible="4+"):
     TABLE = """
         topics        []DeleteTopicState  6+
             name      string              6+   null 6+ = null
@@ -13,7 +14,7 @@ class DeleteTopicsRequest(Message, api_key=20, versions="0-6", flexible="4+"):
     """
 
 
-class DeleteTopicsResponse(Message, api_key=20, versions="0-6", flexible="4+"):
+class DeleteTopicsResponse(Message, api_key=Api.DELETE_TOPICS, versions="0-6", flexible="4+"):
     TABLE = """
         throttle_time_ms   int32                   1+  ignorable
         responses          []DeletableTopicResult  0+

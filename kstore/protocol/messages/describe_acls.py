@@ -1,9 +1,10 @@
 """DescribeAcls (29): the access control lists that match a filter (KIP-140; prefixes, KIP-290)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class DescribeAclsRequest(Message, api_key=29, versions="0-3", flexible="2+"):
+class DescribeAclsRequest(Message, api_key=Api.DESCRIBE_ACLS, versions="0-3", flexible="2+"):
     TABLE = """
         resource_type_filter  int8    0+
         resource_name_filter  string  0+  null 0+
@@ -15,7 +16,7 @@ class DescribeAclsRequest(Message, api_key=29, versions="0-3", flexible="2+"):
     """
 
 
-class DescribeAclsResponse(Message, api_key=29, versions="0-3", flexible="2+"):
+class DescribeAclsResponse(Message, api_key=Api.DESCRIBE_ACLS, versions="0-3", flexible="2+"):
     TABLE = """
         throttle_time_ms         int32                   0+
         error_code               int16                   0+

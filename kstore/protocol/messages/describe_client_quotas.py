@@ -1,9 +1,10 @@
 """DescribeClientQuotas (48): the quotas of users, client ids and addresses (KIP-546)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class DescribeClientQuotasRequest(Message, api_key=48, versions="0-1", flexible="1+"):
+class DescribeClientQuotasRequest(Message, api_key=Api.DESCRIBE_CLIENT_QUOTAS, versions="0-1", flexible="1+"):
     TABLE = """
         components       []ComponentData  0+
             entity_type  string           0+
@@ -13,7 +14,7 @@ class DescribeClientQuotasRequest(Message, api_key=48, versions="0-1", flexible=
     """
 
 
-class DescribeClientQuotasResponse(Message, api_key=48, versions="0-1", flexible="1+"):
+class DescribeClientQuotasResponse(Message, api_key=Api.DESCRIBE_CLIENT_QUOTAS, versions="0-1", flexible="1+"):
     TABLE = """
         throttle_time_ms     int32         0+
         error_code           int16         0+

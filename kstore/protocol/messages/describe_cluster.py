@@ -1,10 +1,11 @@
 """DescribeCluster (60): brokers, controller and cluster id (KIP-700; endpoint types KIP-919; fenced brokers
 KIP-1073)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class DescribeClusterRequest(Message, api_key=60, versions="0-2", flexible="0+"):
+class DescribeClusterRequest(Message, api_key=Api.DESCRIBE_CLUSTER, versions="0-2", flexible="0+"):
     TABLE = """
         include_cluster_authorized_operations  bool  0+
         endpoint_type                          int8  1+  = 1
@@ -12,7 +13,7 @@ class DescribeClusterRequest(Message, api_key=60, versions="0-2", flexible="0+")
     """
 
 
-class DescribeClusterResponse(Message, api_key=60, versions="0-2", flexible="0+"):
+class DescribeClusterResponse(Message, api_key=Api.DESCRIBE_CLUSTER, versions="0-2", flexible="0+"):
     TABLE = """
         throttle_time_ms               int32                    0+
         error_code                     int16                    0+

@@ -1,10 +1,11 @@
 """DescribeConfigs (32): configuration with its sources (KIP-133; synonyms KIP-226, types and documentation
 KIP-569)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class DescribeConfigsRequest(Message, api_key=32, versions="0-4", flexible="4+"):
+class DescribeConfigsRequest(Message, api_key=Api.DESCRIBE_CONFIGS, versions="0-4", flexible="4+"):
     TABLE = """
         resources               []DescribeConfigsResource  0+
             resource_type       int8                       0+
@@ -15,7 +16,7 @@ class DescribeConfigsRequest(Message, api_key=32, versions="0-4", flexible="4+")
     """
 
 
-class DescribeConfigsResponse(Message, api_key=32, versions="0-4", flexible="4+"):
+class DescribeConfigsResponse(Message, api_key=Api.DESCRIBE_CONFIGS, versions="0-4", flexible="4+"):
     TABLE = """
         throttle_time_ms       int32                            0+
         results                []DescribeConfigsResult          0+

@@ -1,9 +1,10 @@
 """DescribeDelegationToken (41): the delegation tokens of some owners, or all (KIP-48)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class DescribeDelegationTokenRequest(Message, api_key=41, versions="0-3", flexible="2+"):
+class DescribeDelegationTokenRequest(Message, api_key=Api.DESCRIBE_DELEGATION_TOKEN, versions="0-3", flexible="2+"):
     TABLE = """
         owners              []DescribeDelegationTokenOwner  0+  null 0+
             principal_type  string                          0+
@@ -11,7 +12,7 @@ class DescribeDelegationTokenRequest(Message, api_key=41, versions="0-3", flexib
     """
 
 
-class DescribeDelegationTokenResponse(Message, api_key=41, versions="0-3", flexible="2+"):
+class DescribeDelegationTokenResponse(Message, api_key=Api.DESCRIBE_DELEGATION_TOKEN, versions="0-3", flexible="2+"):
     TABLE = """
         error_code                          int16                              0+
         tokens                              []DescribedDelegationToken         0+

@@ -3,17 +3,18 @@
 From version 6 on a group that is not there is an error (KIP-1043).
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class DescribeGroupsRequest(Message, api_key=15, versions="0-6", flexible="5+"):
+class DescribeGroupsRequest(Message, api_key=Api.DESCRIBE_GROUPS, versions="0-6", flexible="5+"):
     TABLE = """
         groups                         []string  0+
         include_authorized_operations  bool      3+
     """
 
 
-class DescribeGroupsResponse(Message, api_key=15, versions="0-6", flexible="5+"):
+class DescribeGroupsResponse(Message, api_key=Api.DESCRIBE_GROUPS, versions="0-6", flexible="5+"):
     TABLE = """
         throttle_time_ms           int32                   1+  ignorable
         groups                     []DescribedGroup        0+

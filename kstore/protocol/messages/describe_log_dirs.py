@@ -3,10 +3,11 @@
 A cordoned directory takes no new partitions (KIP-1066). Null topics ask for all of them.
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class DescribeLogDirsRequest(Message, api_key=35, versions="0-5", flexible="2+"):
+class DescribeLogDirsRequest(Message, api_key=Api.DESCRIBE_LOG_DIRS, versions="0-5", flexible="2+"):
     TABLE = """
         topics          []DescribableLogDirTopic  0+  null 0+
             topic       string                    0+
@@ -14,7 +15,7 @@ class DescribeLogDirsRequest(Message, api_key=35, versions="0-5", flexible="2+")
     """
 
 
-class DescribeLogDirsResponse(Message, api_key=35, versions="0-5", flexible="2+"):
+class DescribeLogDirsResponse(Message, api_key=Api.DESCRIBE_LOG_DIRS, versions="0-5", flexible="2+"):
     TABLE = """
         throttle_time_ms             int32                       0+
         error_code                   int16                       3+  ignorable

@@ -1,9 +1,10 @@
 """DescribeProducers (61): the producer ids that a partition remembers (KIP-664)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class DescribeProducersRequest(Message, api_key=61, versions="0", flexible="0+"):
+class DescribeProducersRequest(Message, api_key=Api.DESCRIBE_PRODUCERS, versions="0", flexible="0+"):
     TABLE = """
         topics                 []TopicRequest  0+
             name               string          0+
@@ -11,7 +12,7 @@ class DescribeProducersRequest(Message, api_key=61, versions="0", flexible="0+")
     """
 
 
-class DescribeProducersResponse(Message, api_key=61, versions="0", flexible="0+"):
+class DescribeProducersResponse(Message, api_key=Api.DESCRIBE_PRODUCERS, versions="0", flexible="0+"):
     TABLE = """
         throttle_time_ms                      int32                0+
         topics                                []TopicResponse      0+

@@ -1,9 +1,10 @@
 """DescribeQuorum (55): the voters and observers of the metadata log, and their offsets (KIP-595, KIP-836, KIP-853)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class DescribeQuorumRequest(Message, api_key=55, versions="0-2", flexible="0+"):
+class DescribeQuorumRequest(Message, api_key=Api.DESCRIBE_QUORUM, versions="0-2", flexible="0+"):
     TABLE = """
         topics                   []TopicData      0+
             topic_name           string           0+
@@ -12,7 +13,7 @@ class DescribeQuorumRequest(Message, api_key=55, versions="0-2", flexible="0+"):
     """
 
 
-class DescribeQuorumResponse(Message, api_key=55, versions="0-2", flexible="0+"):
+class DescribeQuorumResponse(Message, api_key=Api.DESCRIBE_QUORUM, versions="0-2", flexible="0+"):
     TABLE = """
         error_code                    int16            0+
         error_message                 string           2+  null 2+ ignorable

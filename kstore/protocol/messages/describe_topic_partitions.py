@@ -1,9 +1,10 @@
 """DescribeTopicPartitions (75): partitions of topics, page by page (KIP-966)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class DescribeTopicPartitionsRequest(Message, api_key=75, versions="0", flexible="0+"):
+class DescribeTopicPartitionsRequest(Message, api_key=Api.DESCRIBE_TOPIC_PARTITIONS, versions="0", flexible="0+"):
     TABLE = """
         topics                    []TopicRequest  0+
             name                  string          0+
@@ -14,7 +15,7 @@ class DescribeTopicPartitionsRequest(Message, api_key=75, versions="0", flexible
     """
 
 
-class DescribeTopicPartitionsResponse(Message, api_key=75, versions="0", flexible="0+"):
+class DescribeTopicPartitionsResponse(Message, api_key=Api.DESCRIBE_TOPIC_PARTITIONS, versions="0", flexible="0+"):
     TABLE = """
         throttle_time_ms                  int32                                       0+  ignorable
         topics                            []DescribeTopicPartitionsResponseTopic      0+

@@ -1,15 +1,16 @@
 """DescribeTransactions (65): the state of transactions, by transactional id (KIP-664)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class DescribeTransactionsRequest(Message, api_key=65, versions="0", flexible="0+"):
+class DescribeTransactionsRequest(Message, api_key=Api.DESCRIBE_TRANSACTIONS, versions="0", flexible="0+"):
     TABLE = """
         transactional_ids  []string  0+
     """
 
 
-class DescribeTransactionsResponse(Message, api_key=65, versions="0", flexible="0+"):
+class DescribeTransactionsResponse(Message, api_key=Api.DESCRIBE_TRANSACTIONS, versions="0", flexible="0+"):
     TABLE = """
         throttle_time_ms               int32               0+
         transaction_states             []TransactionState  0+

@@ -3,10 +3,11 @@
 The kind of election and an error for the whole request come with version 1 (KIP-460).
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class ElectLeadersRequest(Message, api_key=43, versions="0-2", flexible="2+"):
+class ElectLeadersRequest(Message, api_key=Api.ELECT_LEADERS, versions="0-2", flexible="2+"):
     TABLE = """
         election_type                int8               1+
         topic_partitions             []TopicPartitions  0+  null 0+
@@ -16,7 +17,7 @@ class ElectLeadersRequest(Message, api_key=43, versions="0-2", flexible="2+"):
     """
 
 
-class ElectLeadersResponse(Message, api_key=43, versions="0-2", flexible="2+"):
+class ElectLeadersResponse(Message, api_key=Api.ELECT_LEADERS, versions="0-2", flexible="2+"):
     TABLE = """
         throttle_time_ms             int32                    0+
         error_code                   int16                    1+

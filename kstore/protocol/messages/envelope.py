@@ -1,9 +1,10 @@
 """Envelope (58): a client's request that a broker forwards to the controller (KIP-590)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class EnvelopeRequest(Message, api_key=58, versions="0", flexible="0+"):
+class EnvelopeRequest(Message, api_key=Api.ENVELOPE, versions="0", flexible="0+"):
     TABLE = """
         request_data         bytes  0+
         request_principal    bytes  0+  null 0+
@@ -11,7 +12,7 @@ class EnvelopeRequest(Message, api_key=58, versions="0", flexible="0+"):
     """
 
 
-class EnvelopeResponse(Message, api_key=58, versions="0", flexible="0+"):
+class EnvelopeResponse(Message, api_key=Api.ENVELOPE, versions="0", flexible="0+"):
     TABLE = """
         response_data  bytes  0+  null 0+ = null
         error_code     int16  0+

@@ -6,10 +6,11 @@ follower's high watermark: KIP-1166. The broker itself uses the hand-written `pr
 these tables.
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class FetchRequest(Message, api_key=1, versions="4-18", flexible="12+"):
+class FetchRequest(Message, api_key=Api.FETCH, versions="4-18", flexible="12+"):
     TABLE = """
         cluster_id                    string            12+   null 12+ tag 0 12+ = null ignorable
         replica_id                    int32             0-14  = -1
@@ -42,7 +43,7 @@ class FetchRequest(Message, api_key=1, versions="4-18", flexible="12+"):
     """
 
 
-class FetchResponse(Message, api_key=1, versions="4-18", flexible="12+"):
+class FetchResponse(Message, api_key=Api.FETCH, versions="4-18", flexible="12+"):
     TABLE = """
         throttle_time_ms                int32                     1+    ignorable
         error_code                      int16                     7+    ignorable

@@ -1,9 +1,10 @@
 """FetchSnapshot (59): a piece of a snapshot of the metadata log (KIP-630)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class FetchSnapshotRequest(Message, api_key=59, versions="0-1", flexible="0+"):
+class FetchSnapshotRequest(Message, api_key=Api.FETCH_SNAPSHOT, versions="0-1", flexible="0+"):
     TABLE = """
         cluster_id                    string               0+  null 0+ tag 0 0+ = null
         replica_id                    int32                0+  = -1
@@ -21,7 +22,7 @@ class FetchSnapshotRequest(Message, api_key=59, versions="0-1", flexible="0+"):
     """
 
 
-class FetchSnapshotResponse(Message, api_key=59, versions="0-1", flexible="0+"):
+class FetchSnapshotResponse(Message, api_key=Api.FETCH_SNAPSHOT, versions="0-1", flexible="0+"):
     TABLE = """
         throttle_time_ms           int32                0+  ignorable
         error_code                 int16                0+

@@ -3,10 +3,11 @@
 From version 4 on one request asks for many keys (KIP-699).
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class FindCoordinatorRequest(Message, api_key=10, versions="0-6", flexible="3+"):
+class FindCoordinatorRequest(Message, api_key=Api.FIND_COORDINATOR, versions="0-6", flexible="3+"):
     TABLE = """
         key               string    0-3
         key_type          int8      1+
@@ -14,7 +15,7 @@ class FindCoordinatorRequest(Message, api_key=10, versions="0-6", flexible="3+")
     """
 
 
-class FindCoordinatorResponse(Message, api_key=10, versions="0-6", flexible="3+"):
+class FindCoordinatorResponse(Message, api_key=Api.FIND_COORDINATOR, versions="0-6", flexible="3+"):
     TABLE = """
         throttle_time_ms   int32          1+   ignorable
         error_code         int16          0-3

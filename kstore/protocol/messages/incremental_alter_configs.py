@@ -1,9 +1,10 @@
 """IncrementalAlterConfigs (44): sets, deletes, appends to or subtracts from single keys (KIP-339)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class IncrementalAlterConfigsRequest(Message, api_key=44, versions="0-1", flexible="1+"):
+class IncrementalAlterConfigsRequest(Message, api_key=Api.INCREMENTAL_ALTER_CONFIGS, versions="0-1", flexible="1+"):
     TABLE = """
         resources                 []AlterConfigsResource  0+
             resource_type         int8                    0+
@@ -16,7 +17,7 @@ class IncrementalAlterConfigsRequest(Message, api_key=44, versions="0-1", flexib
     """
 
 
-class IncrementalAlterConfigsResponse(Message, api_key=44, versions="0-1", flexible="1+"):
+class IncrementalAlterConfigsResponse(Message, api_key=Api.INCREMENTAL_ALTER_CONFIGS, versions="0-1", flexible="1+"):
     TABLE = """
         throttle_time_ms   int32                           0+
         responses          []AlterConfigsResourceResponse  0+

@@ -5,10 +5,11 @@ assignors with the subscription for each (KIP-62 rebalance time-out, KIP-345 sta
 protocol type and name, KIP-800 reasons, KIP-814 skipped assignments).
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class JoinGroupRequest(Message, api_key=11, versions="0-9", flexible="6+"):
+class JoinGroupRequest(Message, api_key=Api.JOIN_GROUP, versions="0-9", flexible="6+"):
     TABLE = """
         group_id              string                      0+
         session_timeout_ms    int32                       0+
@@ -23,7 +24,7 @@ class JoinGroupRequest(Message, api_key=11, versions="0-9", flexible="6+"):
     """
 
 
-class JoinGroupResponse(Message, api_key=11, versions="0-9", flexible="6+"):
+class JoinGroupResponse(Message, api_key=Api.JOIN_GROUP, versions="0-9", flexible="6+"):
     TABLE = """
         throttle_time_ms       int32                      2+  ignorable
         error_code             int16                      0+

@@ -5,10 +5,11 @@ KIP-704; the flag for a KRaft controller: KIP-866. The flat lists of versions 0 
 topic's name in it.
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class LeaderAndIsrRequest(Message, api_key=4, versions="0-7", flexible="4+"):
+class LeaderAndIsrRequest(Message, api_key=Api.LEADER_AND_ISR, versions="0-7", flexible="4+"):
     TABLE = """
         controller_id               int32                         0+
         is_kraft_controller         bool                          7+
@@ -40,7 +41,7 @@ class LeaderAndIsrRequest(Message, api_key=4, versions="0-7", flexible="4+"):
     """
 
 
-class LeaderAndIsrResponse(Message, api_key=4, versions="0-7", flexible="4+"):
+class LeaderAndIsrResponse(Message, api_key=Api.LEADER_AND_ISR, versions="0-7", flexible="4+"):
     TABLE = """
         error_code            int16                         0+
         partition_errors      []LeaderAndIsrPartitionError  0-4

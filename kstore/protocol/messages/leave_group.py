@@ -1,9 +1,10 @@
 """LeaveGroup (13): one member leaves (to version 2), or several are taken out (KIP-345, reasons KIP-800)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class LeaveGroupRequest(Message, api_key=13, versions="0-5", flexible="4+"):
+class LeaveGroupRequest(Message, api_key=Api.LEAVE_GROUP, versions="0-5", flexible="4+"):
     TABLE = """
         group_id               string            0+
         member_id              string            0-2
@@ -14,7 +15,7 @@ class LeaveGroupRequest(Message, api_key=13, versions="0-5", flexible="4+"):
     """
 
 
-class LeaveGroupResponse(Message, api_key=13, versions="0-5", flexible="4+"):
+class LeaveGroupResponse(Message, api_key=Api.LEAVE_GROUP, versions="0-5", flexible="4+"):
     TABLE = """
         throttle_time_ms       int32             1+  ignorable
         error_code             int16             0+

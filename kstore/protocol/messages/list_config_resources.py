@@ -3,16 +3,17 @@
 Version 0 gives the client metrics resources alone (KIP-714), and was called ListClientMetricsResources.
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class ListConfigResourcesRequest(Message, api_key=74, versions="0-1", flexible="0+"):
+class ListConfigResourcesRequest(Message, api_key=Api.LIST_CONFIG_RESOURCES, versions="0-1", flexible="0+"):
     TABLE = """
         resource_types  []int8  1+
     """
 
 
-class ListConfigResourcesResponse(Message, api_key=74, versions="0-1", flexible="0+"):
+class ListConfigResourcesResponse(Message, api_key=Api.LIST_CONFIG_RESOURCES, versions="0-1", flexible="0+"):
     TABLE = """
         throttle_time_ms   int32             0+
         error_code         int16             0+

@@ -1,16 +1,17 @@
 """ListGroups (16): the groups that a broker coordinates, by state (KIP-518) and by type (KIP-848)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class ListGroupsRequest(Message, api_key=16, versions="0-5", flexible="3+"):
+class ListGroupsRequest(Message, api_key=Api.LIST_GROUPS, versions="0-5", flexible="3+"):
     TABLE = """
         states_filter  []string  4+
         types_filter   []string  5+
     """
 
 
-class ListGroupsResponse(Message, api_key=16, versions="0-5", flexible="3+"):
+class ListGroupsResponse(Message, api_key=Api.LIST_GROUPS, versions="0-5", flexible="3+"):
     TABLE = """
         throttle_time_ms   int32          1+  ignorable
         error_code         int16          0+

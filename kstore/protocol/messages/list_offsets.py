@@ -5,10 +5,11 @@ Negative timestamps have a meaning: -1 the end (KIP-79), -2 the start, -3 the la
 tiered yet (11, KIP-1023). Version 0 answers a list of segment starts.
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class ListOffsetsRequest(Message, api_key=2, versions="0-11", flexible="6+"):
+class ListOffsetsRequest(Message, api_key=Api.LIST_OFFSETS, versions="0-11", flexible="6+"):
     TABLE = """
         replica_id                    int32                   0+
         isolation_level               int8                    2+
@@ -23,7 +24,7 @@ class ListOffsetsRequest(Message, api_key=2, versions="0-11", flexible="6+"):
     """
 
 
-class ListOffsetsResponse(Message, api_key=2, versions="0-11", flexible="6+"):
+class ListOffsetsResponse(Message, api_key=Api.LIST_OFFSETS, versions="0-11", flexible="6+"):
     TABLE = """
         throttle_time_ms           int32                           2+  ignorable
         topics                     []ListOffsetsTopicResponse      0+

@@ -1,9 +1,10 @@
 """ListPartitionReassignments (46): the reassignments in progress; null asks for all (KIP-455)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class ListPartitionReassignmentsRequest(Message, api_key=46, versions="0", flexible="0+"):
+class ListPartitionReassignmentsRequest(Message, api_key=Api.LIST_PARTITION_REASSIGNMENTS, versions="0", flexible="0+"):
     TABLE = """
         timeout_ms                   int32                                0+  = 60000
         topics                       []ListPartitionReassignmentsTopics   0+  null 0+ = null
@@ -12,7 +13,9 @@ class ListPartitionReassignmentsRequest(Message, api_key=46, versions="0", flexi
     """
 
 
-class ListPartitionReassignmentsResponse(Message, api_key=46, versions="0", flexible="0+"):
+class ListPartitionReassignmentsResponse(
+    Message, api_key=Api.LIST_PARTITION_REASSIGNMENTS, versions="0", flexible="0+"
+):
     TABLE = """
         throttle_time_ms             int32                            0+
         error_code                   int16                            0+

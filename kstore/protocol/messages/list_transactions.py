@@ -1,10 +1,11 @@
 """ListTransactions (66): the transactions that a coordinator knows (KIP-664; by duration, KIP-994; by pattern,
 KIP-1152)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class ListTransactionsRequest(Message, api_key=66, versions="0-2", flexible="0+"):
+class ListTransactionsRequest(Message, api_key=Api.LIST_TRANSACTIONS, versions="0-2", flexible="0+"):
     TABLE = """
         state_filters             []string  0+
         producer_id_filters       []int64   0+
@@ -13,7 +14,7 @@ class ListTransactionsRequest(Message, api_key=66, versions="0-2", flexible="0+"
     """
 
 
-class ListTransactionsResponse(Message, api_key=66, versions="0-2", flexible="0+"):
+class ListTransactionsResponse(Message, api_key=Api.LIST_TRANSACTIONS, versions="0-2", flexible="0+"):
     TABLE = """
         throttle_time_ms       int32               0+
         error_code             int16               0+

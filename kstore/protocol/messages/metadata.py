@@ -5,10 +5,11 @@ version 12 on a topic may be named by its id alone (KIP-516), from 13 on a broke
 (KIP-1102).
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class MetadataRequest(Message, api_key=3, versions="0-13", flexible="9+"):
+class MetadataRequest(Message, api_key=Api.METADATA, versions="0-13", flexible="9+"):
     TABLE = """
         topics                                 []MetadataRequestTopic  0+    null 1+
             topic_id                           uuid                    10+   ignorable
@@ -19,7 +20,7 @@ class MetadataRequest(Message, api_key=3, versions="0-13", flexible="9+"):
     """
 
 
-class MetadataResponse(Message, api_key=3, versions="0-13", flexible="9+"):
+class MetadataResponse(Message, api_key=Api.METADATA, versions="0-13", flexible="9+"):
     TABLE = """
         throttle_time_ms                 int32                        3+    ignorable
         brokers                          []MetadataResponseBroker     0+

@@ -5,10 +5,11 @@ all, later ones leave both to the broker (KIP-211). The member's epoch of the co
 version 9 (KIP-848), topic ids with version 10.
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class OffsetCommitRequest(Message, api_key=8, versions="0-10", flexible="8+"):
+class OffsetCommitRequest(Message, api_key=Api.OFFSET_COMMIT, versions="0-10", flexible="8+"):
     TABLE = """
         group_id                        string                          0+
         generation_id_or_member_epoch   int32                           1+   = -1 ignorable
@@ -27,7 +28,7 @@ class OffsetCommitRequest(Message, api_key=8, versions="0-10", flexible="8+"):
     """
 
 
-class OffsetCommitResponse(Message, api_key=8, versions="0-10", flexible="8+"):
+class OffsetCommitResponse(Message, api_key=Api.OFFSET_COMMIT, versions="0-10", flexible="8+"):
     TABLE = """
         throttle_time_ms         int32                            3+   ignorable
         topics                   []OffsetCommitResponseTopic      0+

@@ -1,9 +1,10 @@
 """OffsetDelete (47): deletes a group's offsets of single partitions (KIP-496)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class OffsetDeleteRequest(Message, api_key=47, versions="0", flexible="none"):
+class OffsetDeleteRequest(Message, api_key=Api.OFFSET_DELETE, versions="0", flexible="none"):
     TABLE = """
         group_id                 string                          0+
         topics                   []OffsetDeleteRequestTopic      0+
@@ -13,7 +14,7 @@ class OffsetDeleteRequest(Message, api_key=47, versions="0", flexible="none"):
     """
 
 
-class OffsetDeleteResponse(Message, api_key=47, versions="0", flexible="none"):
+class OffsetDeleteResponse(Message, api_key=Api.OFFSET_DELETE, versions="0", flexible="none"):
     TABLE = """
         error_code               int16                            0+
         throttle_time_ms         int32                            0+  ignorable

@@ -4,10 +4,11 @@ From version 2 on null asks for every partition, from 7 on a client may wait for
 from 8 on one request asks for many groups (KIP-709), from 10 on it names topics by their ids (KIP-848).
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class OffsetFetchRequest(Message, api_key=9, versions="0-10", flexible="6+"):
+class OffsetFetchRequest(Message, api_key=Api.OFFSET_FETCH, versions="0-10", flexible="6+"):
     TABLE = """
         group_id                   string                      0-7
         topics                     []OffsetFetchRequestTopic   0-7  null 2-7
@@ -25,7 +26,7 @@ class OffsetFetchRequest(Message, api_key=9, versions="0-10", flexible="6+"):
     """
 
 
-class OffsetFetchResponse(Message, api_key=9, versions="0-10", flexible="6+"):
+class OffsetFetchResponse(Message, api_key=Api.OFFSET_FETCH, versions="0-10", flexible="6+"):
     TABLE = """
         throttle_time_ms                    int32                            3+   ignorable
         topics                              []OffsetFetchResponseTopic       0-7

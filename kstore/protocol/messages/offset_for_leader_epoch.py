@@ -3,10 +3,11 @@
 From version 3 on the replica id distinguishes followers from consumers. -2 means that it is unknown.
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class OffsetForLeaderEpochRequest(Message, api_key=23, versions="0-4", flexible="4+"):
+class OffsetForLeaderEpochRequest(Message, api_key=Api.OFFSET_FOR_LEADER_EPOCH, versions="0-4", flexible="4+"):
     TABLE = """
         replica_id                    int32                       3+  = -2 ignorable
         topics                        []OffsetForLeaderTopic      0+
@@ -18,7 +19,7 @@ class OffsetForLeaderEpochRequest(Message, api_key=23, versions="0-4", flexible=
     """
 
 
-class OffsetForLeaderEpochResponse(Message, api_key=23, versions="0-4", flexible="4+"):
+class OffsetForLeaderEpochResponse(Message, api_key=Api.OFFSET_FOR_LEADER_EPOCH, versions="0-4", flexible="4+"):
     TABLE = """
         throttle_time_ms      int32                         2+  ignorable
         topics                []OffsetForLeaderTopicResult  0+

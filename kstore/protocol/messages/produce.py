@@ -6,10 +6,11 @@ librdkafka would otherwise not compress (KAFKA-18659). Record errors: KIP-467; l
 `produce_fetch`, which tests hold equal to these tables.
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class ProduceRequest(Message, api_key=0, versions="3-12", flexible="9+"):
+class ProduceRequest(Message, api_key=Api.PRODUCE, versions="3-12", flexible="9+"):
     TABLE = """
         transactional_id    string                  3+  null 3+ = null
         acks                int16                   0+
@@ -22,7 +23,7 @@ class ProduceRequest(Message, api_key=0, versions="3-12", flexible="9+"):
     """
 
 
-class ProduceResponse(Message, api_key=0, versions="3-12", flexible="9+"):
+class ProduceResponse(Message, api_key=Api.PRODUCE, versions="3-12", flexible="9+"):
     TABLE = """
         responses                              []TopicProduceResponse       0+
             name                               string                       0+

@@ -3,10 +3,11 @@
 Versions from 3 on have the leader epoch of each partition (KIP-570). -1 means unknown, -2 that the topic is deleted.
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class StopReplicaRequest(Message, api_key=5, versions="0-4", flexible="2+"):
+class StopReplicaRequest(Message, api_key=Api.STOP_REPLICA, versions="0-4", flexible="2+"):
     TABLE = """
         controller_id          int32                        0+
         is_kraft_controller    bool                         4+
@@ -28,7 +29,7 @@ class StopReplicaRequest(Message, api_key=5, versions="0-4", flexible="2+"):
     """
 
 
-class StopReplicaResponse(Message, api_key=5, versions="0-4", flexible="2+"):
+class StopReplicaResponse(Message, api_key=Api.STOP_REPLICA, versions="0-4", flexible="2+"):
     TABLE = """
         error_code           int16                        0+
         partition_errors     []StopReplicaPartitionError  0+

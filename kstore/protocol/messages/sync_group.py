@@ -1,9 +1,10 @@
 """SyncGroup (14): the leader brings every member's assignment, each member waits for its own (KIP-345, KIP-559)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class SyncGroupRequest(Message, api_key=14, versions="0-5", flexible="4+"):
+class SyncGroupRequest(Message, api_key=Api.SYNC_GROUP, versions="0-5", flexible="4+"):
     TABLE = """
         group_id           string                        0+
         generation_id      int32                         0+
@@ -17,7 +18,7 @@ class SyncGroupRequest(Message, api_key=14, versions="0-5", flexible="4+"):
     """
 
 
-class SyncGroupResponse(Message, api_key=14, versions="0-5", flexible="4+"):
+class SyncGroupResponse(Message, api_key=Api.SYNC_GROUP, versions="0-5", flexible="4+"):
     TABLE = """
         throttle_time_ms  int32   1+  ignorable
         error_code        int16   0+

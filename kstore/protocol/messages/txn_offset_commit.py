@@ -1,9 +1,10 @@
 """TxnOffsetCommit (28): commits a group's offsets as part of a transaction (KIP-98; members, KIP-447)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class TxnOffsetCommitRequest(Message, api_key=28, versions="0-5", flexible="3+"):
+class TxnOffsetCommitRequest(Message, api_key=Api.TXN_OFFSET_COMMIT, versions="0-5", flexible="3+"):
     TABLE = """
         transactional_id                string                             0+
         group_id                        string                             0+
@@ -22,7 +23,7 @@ class TxnOffsetCommitRequest(Message, api_key=28, versions="0-5", flexible="3+")
     """
 
 
-class TxnOffsetCommitResponse(Message, api_key=28, versions="0-5", flexible="3+"):
+class TxnOffsetCommitResponse(Message, api_key=Api.TXN_OFFSET_COMMIT, versions="0-5", flexible="3+"):
     TABLE = """
         throttle_time_ms         int32                               0+
         topics                   []TxnOffsetCommitResponseTopic      0+

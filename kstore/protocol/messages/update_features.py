@@ -3,10 +3,11 @@
 From version 2 on the answer has one error for the whole request (KIP-1022).
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class UpdateFeaturesRequest(Message, api_key=57, versions="0-2", flexible="0+"):
+class UpdateFeaturesRequest(Message, api_key=Api.UPDATE_FEATURES, versions="0-2", flexible="0+"):
     TABLE = """
         timeout_ms             int32               0+  = 60000
         feature_updates        []FeatureUpdateKey  0+
@@ -18,7 +19,7 @@ class UpdateFeaturesRequest(Message, api_key=57, versions="0-2", flexible="0+"):
     """
 
 
-class UpdateFeaturesResponse(Message, api_key=57, versions="0-2", flexible="0+"):
+class UpdateFeaturesResponse(Message, api_key=Api.UPDATE_FEATURES, versions="0-2", flexible="0+"):
     TABLE = """
         throttle_time_ms   int32                     0+
         error_code         int16                     0+

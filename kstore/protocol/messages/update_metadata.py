@@ -4,10 +4,11 @@ The request has all live brokers, but only changed partitions. A partition with 
 grouped by topic from version 5 on. Topic ids: KIP-516; the flag for a KRaft controller: KIP-866.
 """
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class UpdateMetadataRequest(Message, api_key=6, versions="0-8", flexible="6+"):
+class UpdateMetadataRequest(Message, api_key=Api.UPDATE_METADATA, versions="0-8", flexible="6+"):
     TABLE = """
         controller_id               int32                           0+
         is_kraft_controller         bool                            8+
@@ -42,7 +43,7 @@ class UpdateMetadataRequest(Message, api_key=6, versions="0-8", flexible="6+"):
     """
 
 
-class UpdateMetadataResponse(Message, api_key=6, versions="0-8", flexible="6+"):
+class UpdateMetadataResponse(Message, api_key=Api.UPDATE_METADATA, versions="0-8", flexible="6+"):
     TABLE = """
         error_code  int16  0+
     """

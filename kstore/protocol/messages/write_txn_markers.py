@@ -1,9 +1,10 @@
 """WriteTxnMarkers (27): a transaction ends in these partitions (KIP-98; the version of the transaction, KIP-1228)."""
 
+from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class WriteTxnMarkersRequest(Message, api_key=27, versions="0-2", flexible="1+"):
+class WriteTxnMarkersRequest(Message, api_key=Api.WRITE_TXN_MARKERS, versions="0-2", flexible="1+"):
     TABLE = """
         markers                 []WritableTxnMarker       0+
             producer_id        int64                     0+
@@ -17,7 +18,7 @@ class WriteTxnMarkersRequest(Message, api_key=27, versions="0-2", flexible="1+")
     """
 
 
-class WriteTxnMarkersResponse(Message, api_key=27, versions="0-2", flexible="1+"):
+class WriteTxnMarkersResponse(Message, api_key=Api.WRITE_TXN_MARKERS, versions="0-2", flexible="1+"):
     TABLE = """
         markers                      []WritableTxnMarkerResult           0+
             producer_id              int64                               0+

@@ -12,7 +12,7 @@ from typing import Protocol
 
 from kstore._native.network.connection import PENDING, Connection, Request
 from kstore.errors import InvalidRequestError, SaslAuthenticationError, UnsupportedSaslMechanismError
-from kstore.protocol.api_keys import API_VERSIONS, SASL_AUTHENTICATE, SASL_HANDSHAKE, api_name
+from kstore.protocol.api_keys import Api, api_name
 from kstore.protocol.framing import LENGTH_SIZE
 from kstore.protocol.headers import encode_response_header
 from kstore.protocol.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
@@ -60,11 +60,11 @@ class LoginGate:
     def _handle(self, request: Request) -> object:
         api_key, version = request.api_key, request.api_version
         if self._server is not None:
-            if api_key == SASL_AUTHENTICATE and version in AUTHENTICATE_VERSIONS:
+            if api_key == Api.SASL_AUTHENTICATE and version in AUTHENTICATE_VERSIONS:
                 return self._authenticate(request)
-        elif api_key == SASL_HANDSHAKE and version in HANDSHAKE_VERSIONS:
+        elif api_key == Api.SASL_HANDSHAKE and version in HANDSHAKE_VERSIONS:
             return self._choose_mechanism(request)
-        elif api_key == API_VERSIONS and request.connection.requests <= MAX_API_VERSIONS_REQUESTS:
+        elif api_key == Api.API_VERSIONS and request.connection.requests <= MAX_API_VERSIONS_REQUESTS:
             return self._dispatch(request)
         raise InvalidRequestError(
             f"unexpected {api_name(api_key)} version {version} before the login; check the client's security.protocol"

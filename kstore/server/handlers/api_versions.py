@@ -10,10 +10,10 @@ import re
 
 from kstore._native.network.connection import Request
 from kstore.errors import InvalidRequestError, UnsupportedVersionError
-from kstore.protocol.api_keys import API_VERSIONS, CONSUMER_GROUP_HEARTBEAT
+from kstore.protocol.api_keys import Api
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from kstore.server.apis import APIS
 from kstore.server.context import Context
-from kstore.server.metadata.apis import APIS
 from kstore.server.responses.respond import respond
 
 # librdkafka uses compression only if version 0 of Produce is in the range (KAFKA-18659).
@@ -25,10 +25,10 @@ SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
 
 
 def handle(context: Context, request: Request) -> object:
-    _, lowest, highest = APIS[API_VERSIONS]
+    _, lowest, highest = APIS[Api.API_VERSIONS]
     if not lowest <= request.api_version <= highest:
         body = ApiVersionsResponse(
-            error_code=UnsupportedVersionError.code, api_keys=[range_of(API_VERSIONS, lowest, highest)]
+            error_code=UnsupportedVersionError.code, api_keys=[range_of(Api.API_VERSIONS, lowest, highest)]
         )
         return respond(request, body, version=0)
     asked = ApiVersionsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
@@ -39,7 +39,7 @@ def handle(context: Context, request: Request) -> object:
     ranges = [range_of(key, lowest, highest) for key, (_, lowest, highest) in sorted(context.backend.apis.items())]
     if context.consumer_protocol_switch is not None:
         # As Kafka 3.9 does. With version 1 listed, franz-go does not fall back to the classic protocol.
-        next(each for each in ranges if each.api_key == CONSUMER_GROUP_HEARTBEAT).max_version = 0
+        next(each for each in ranges if each.api_key == Api.CONSUMER_GROUP_HEARTBEAT).max_version = 0
     features = context.backend.features()
     answer = ApiVersionsResponse(
         api_keys=ranges,

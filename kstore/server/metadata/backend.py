@@ -17,7 +17,7 @@ from kstore.log.dirs.manager import IsStray, LogManager
 from kstore.log.dirs.space_check import SpaceCheck
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.server.access.stores import AclStore, UserStore
-from kstore.server.metadata.apis import Apis
+from kstore.server.apis import Apis
 from kstore.server.metadata.dialect import Dialect
 from kstore.server.quotas.client_quotas import ClientQuotas
 from kstore.server.quotas.store import QuotaStore

@@ -6,7 +6,7 @@ cannot see why the connection is closed, and keep reconnecting.
 
 from kstore._native.network.connection import Request
 from kstore.errors import InvalidRequestError
-from kstore.protocol.api_keys import FETCH, LIST_OFFSETS, PRODUCE, api_name
+from kstore.protocol.api_keys import Api, api_name
 
 ADVICE = (
     "the client is set to the protocol of Kafka 0.10 or earlier, which kstore and Kafka 4 do not speak; set it to 0.11"
@@ -23,7 +23,7 @@ class OldClientError(InvalidRequestError):
 def unsupported_version(request: Request, lowest: int, highest: int) -> InvalidRequestError:
     """Why a connection is closed after `request`, whose version is not in [lowest, highest]."""
     reason = f"{api_name(request.api_key)} version {request.api_version} is not in [{lowest}, {highest}]"
-    if request.api_version < lowest and request.api_key in (PRODUCE, FETCH, LIST_OFFSETS):
+    if request.api_version < lowest and request.api_key in (Api.PRODUCE, Api.FETCH, Api.LIST_OFFSETS):
         return OldClientError(f"{reason}: {ADVICE}")
     return InvalidRequestError(reason)
 

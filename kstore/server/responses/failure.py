@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from kstore._native.network.connection import Request
 from kstore.errors import InvalidRequestError, UnknownServerError
-from kstore.protocol.api_keys import LEADER_AND_ISR, PRODUCE, STOP_REPLICA, UPDATE_METADATA, WRITE_TXN_MARKERS, api_name
+from kstore.protocol.api_keys import Api, api_name
 from kstore.protocol.headers import encode_response_header
 
 log = logging.getLogger(__name__)
@@ -14,13 +14,13 @@ log = logging.getLogger(__name__)
 # A request that waits keeps a body up to this size, because most responses repeat the names of their request.
 KEPT_BYTES = 16 * 1024
 # Controllers and coordinators repeat these requests after a closed connection, but not after an error.
-REPEATED_BY_BROKERS = (LEADER_AND_ISR, STOP_REPLICA, UPDATE_METADATA, WRITE_TXN_MARKERS)
+REPEATED_BY_BROKERS = (Api.LEADER_AND_ISR, Api.STOP_REPLICA, Api.UPDATE_METADATA, Api.WRITE_TXN_MARKERS)
 
 
 def kept_body(request: Request) -> bytes | None:
     """A copy of the body, if its handler still runs. None for Produce, which waits mostly after its records are in
     the log: the closed connection makes an idempotent producer find that out."""
-    if request.buffer is None or request.api_key == PRODUCE or request.limit - request.position > KEPT_BYTES:
+    if request.buffer is None or request.api_key == Api.PRODUCE or request.limit - request.position > KEPT_BYTES:
         return None
     return bytes(request.buffer[request.position : request.limit])
 

@@ -10,7 +10,7 @@ from typing import Unpack
 
 from kstore._native.network.connection import Connection
 from kstore.model import TopicPartition
-from kstore.protocol.api_keys import FETCH
+from kstore.protocol.api_keys import Api
 from kstore.testing.coordinators import coordinator_partition, decide_while_stable
 from kstore.testing.faults.fault import (
     DELAY,
@@ -71,7 +71,7 @@ class Faults:
         if fault.selector.broker is not None:
             self._nodes.get(fault.selector.broker)  # raises for an unknown id
         self._list.faults.append(fault)
-        if fault.matches_api(FETCH):
+        if fault.matches_api(Api.FETCH):
             for node in self._nodes.running:
                 end_waiting_fetches(node)
         return fault

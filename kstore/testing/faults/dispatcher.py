@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from kstore._native.network.connection import PENDING, Request
 from kstore.errors import InvalidRequestError, UnsupportedVersionError
-from kstore.protocol.api_keys import API_VERSIONS, DESCRIBE_QUORUM, FETCH, PRODUCE, api_name
+from kstore.protocol.api_keys import Api, api_name
 from kstore.protocol.messages.api_versions import ApiVersionsResponse
 from kstore.server.context import Context
 from kstore.server.dispatch import Dispatcher
@@ -31,30 +31,32 @@ class FaultDispatcher:
         if request.connection in self._faults.unanswered:
             return PENDING  # Kafka reads no request of a connection before it has answered the one before
         if self._release is not None and request.api_version not in self._release.get(request.api_key, ()):
-            if request.api_key != API_VERSIONS:
+            if request.api_key != Api.API_VERSIONS:
                 reason = f"version {request.api_version} is not in the release of as_version"
                 self._faults.refusals.add(request.api_key, request.client_id, None, reason)
             return _refuse(request, self._release)
         if request.api_version not in self._versions.get(request.api_key, ()):
             return self._broker(request)  # which refuses it
         # An exchange also notes the errors of the response.
-        if request.api_key in (FETCH, API_VERSIONS) and not any(fault.is_active for fault in self._faults.faults):
+        if request.api_key in (Api.FETCH, Api.API_VERSIONS) and not any(
+            fault.is_active for fault in self._faults.faults
+        ):
             return self._dispatch(request)
         return Exchange(DecodedRequest(self._context, request), self._faults, self._dispatch).begin()
 
     def _dispatch(self, request: Request) -> Frame:
         frame = self._broker(request)
-        if self._release is not None and request.api_key == API_VERSIONS:
+        if self._release is not None and request.api_key == Api.API_VERSIONS:
             return _limit_api_versions(request, frame, self._release)
         return frame
 
 
 def _refuse(request: Request, release: Mapping[int, range]) -> Frame:
     """Closes the connection as Kafka does. Only ApiVersions has a response for an unknown version (KIP-511)."""
-    if request.api_key != API_VERSIONS:
+    if request.api_key != Api.API_VERSIONS:
         name = f"{api_name(request.api_key)} version {request.api_version}"
         raise InvalidRequestError(f"{name} is not in the Kafka release that as_version names")
-    own = ApiVersionsResponse.ApiVersion(api_key=API_VERSIONS, max_version=release[API_VERSIONS][-1])
+    own = ApiVersionsResponse.ApiVersion(api_key=Api.API_VERSIONS, max_version=release[Api.API_VERSIONS][-1])
     return respond(request, ApiVersionsResponse(error_code=UnsupportedVersionError.code, api_keys=[own]), version=0)
 
 
@@ -63,8 +65,8 @@ def _limit_api_versions(request: Request, frame: Frame, release: Mapping[int, ra
     response.api_keys = [each for each in response.api_keys if each.api_key in release]
     for each in response.api_keys:
         each.max_version = min(each.max_version, release[each.api_key][-1])
-        if each.api_key != PRODUCE:  # always advertised from version 0 on (KAFKA-18659)
+        if each.api_key != Api.PRODUCE:  # always advertised from version 0 on (KAFKA-18659)
             each.min_version = max(each.min_version, release[each.api_key].start)
-    if DESCRIBE_QUORUM not in release:  # a broker with ZooKeeper has no features
+    if Api.DESCRIBE_QUORUM not in release:  # a broker with ZooKeeper has no features
         response = ApiVersionsResponse(error_code=response.error_code, api_keys=response.api_keys)
     return respond(request, response)

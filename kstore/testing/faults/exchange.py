@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from kstore._native.network.connection import PENDING, Request
 from kstore.errors import InvalidRequestError, error_of
-from kstore.protocol.api_keys import API_VERSIONS, FETCH, METADATA, PRODUCE
+from kstore.protocol.api_keys import Api
 from kstore.protocol.error_responses.building import add_error, whole_request_error
 from kstore.protocol.error_responses.targets import Target
 from kstore.protocol.messages import schema
@@ -87,9 +87,9 @@ class Exchange:
         self._faults.unfinished.discard(header)
         if self._connection.closed:
             return
-        if header.api_key == FETCH:
+        if header.api_key == Api.FETCH:
             frame = with_wrong_checksum(self._request, self._faults, frame)
-        elif frame is not None and header.api_key != API_VERSIONS:
+        elif frame is not None and header.api_key != Api.API_VERSIONS:
             self._faults.refusals.add_response(header.api_key, header.client_id, decode_response(header, frame))
         self._copy = None
         if self._is_pending:
@@ -130,11 +130,11 @@ class Exchange:
         request, header = self._request, self._request.header
         whole = self._whole_request_error(fault)
         targets = self._targets_of(fault) if whole is None else []
-        if header.api_key == PRODUCE and not fault.action.after_work:
+        if header.api_key == Api.PRODUCE and not fault.action.after_work:
             self._refuse_batches(targets, fault.action.error_code)
 
         def send(response: Message) -> None:
-            if header.api_key == PRODUCE and request.body.acks == 0:
+            if header.api_key == Api.PRODUCE and request.body.acks == 0:
                 self._connection.close()  # as Kafka does, because there is no response
                 return
             for target in targets:
@@ -143,10 +143,12 @@ class Exchange:
 
         empty = schema(header.api_key)[1]()
         # Fetch and Metadata have more than results in their responses: the session, and the brokers.
-        if whole is not None or (len(targets) == len(request.targets) and header.api_key not in (FETCH, METADATA)):
+        if whole is not None or (
+            len(targets) == len(request.targets) and header.api_key not in (Api.FETCH, Api.METADATA)
+        ):
             self._instead_of_response(fault, lambda: send(whole or empty))
             return
-        if header.api_key == FETCH:
+        if header.api_key == Api.FETCH:
             request.body.max_wait_ms = 0  # its partitions stay, because the session must not lose them
         elif not fault.action.after_work:
             for target in targets:

@@ -7,9 +7,9 @@ from typing import NamedTuple, TypedDict
 from kstore._native.network.connection import Connection, Request
 from kstore.error_names import ERROR_CODES, error_name
 from kstore.errors import NONE
-from kstore.protocol.api_keys import API_VERSIONS, METADATA, api_name
+from kstore.protocol.api_keys import Api, api_name
 from kstore.protocol.error_responses.layouts import PARTITION, TOPIC, WITHOUT_ERRORS, has_level
-from kstore.server.metadata.apis import APIS
+from kstore.server.apis import APIS
 from kstore.testing.faults.targets import DecodedRequest
 from kstore.testing.refusals import Refusals
 from kstore.testing.waiting import CLIENT_TIMEOUT_S, in_thread, poll
@@ -117,7 +117,7 @@ class Fault:
         if self._api_key is not None:
             return self._api_key == api_key
         # Every client begins with these two, and they would use up the fault.
-        return self.selector.times is None or api_key not in (API_VERSIONS, METADATA)
+        return self.selector.times is None or api_key not in (Api.API_VERSIONS, Api.METADATA)
 
     def matches_header(self, request: DecodedRequest) -> bool:
         return (

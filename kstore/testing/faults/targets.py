@@ -5,7 +5,7 @@ from functools import cached_property
 
 from kstore._native.network.connection import Request
 from kstore._native.requests.fetch_session import INITIAL_EPOCH
-from kstore.protocol.api_keys import FETCH, METADATA
+from kstore.protocol.api_keys import Api
 from kstore.protocol.error_responses.targets import Target, key_of, targets_of
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import MessageStruct
@@ -35,9 +35,9 @@ class DecodedRequest:
     def _spelled_out(self) -> MessageStruct:
         """The body with the targets that it only implies: all topics, or the partitions of its fetch session."""
         body, kind = self.body, type(self.body)
-        if kind.api_key == METADATA and body.topics is None:
+        if kind.api_key == Api.METADATA and body.topics is None:
             return kind(topics=[kind.MetadataRequestTopic(name=name) for name in self.context.topics.image.topics])
-        if kind.api_key == FETCH and body.session_epoch > INITIAL_EPOCH:
+        if kind.api_key == Api.FETCH and body.session_epoch > INITIAL_EPOCH:
             return kind(topics=[*body.topics, *self._session_topics()])
         return body
 

@@ -11,7 +11,7 @@ import pytest
 from kstore._native.codec import produce_fetch
 from kstore._native.codec.produce_fetch import FetchResult, ProduceResult
 from kstore.errors import InvalidRequestError, UnsupportedVersionError
-from kstore.protocol.api_keys import APIS
+from kstore.protocol.api_keys import Api
 from kstore.protocol.headers import encode_request_header, encode_response_header
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.protocol.messages.produce import ProduceRequest, ProduceResponse
@@ -403,7 +403,7 @@ def test_names_that_meet_in_the_table_of_known_names_stay_apart() -> None:
 # --- request headers
 
 
-@pytest.mark.parametrize("api_key", APIS)
+@pytest.mark.parametrize("api_key", Api)
 def test_a_request_header_is_read_to_the_beginning_of_the_body(api_key: int) -> None:
     for version in range(19):
         for client_id in (None, "", "rdkafka", "Grüße"):

@@ -8,7 +8,7 @@ from kstore._native.codec.wire import Struct
 from kstore.protocol import messages
 from kstore.protocol.api_keys import api_name
 from kstore.protocol.schema import parse_table, within
-from kstore.server.metadata.apis import APIS, CLUSTER_APIS
+from kstore.server.apis import APIS, CLUSTER_APIS
 from tests.fix_broker import batch
 
 API_KEYS = {api_name(key): key for key in APIS | CLUSTER_APIS}

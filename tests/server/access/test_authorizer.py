@@ -6,7 +6,7 @@ import pytest
 
 from kstore.cluster.access.acl import java_address
 from kstore.server.access.authorizer import LOGGER_NAME, SUBJECTS_PER_CLIENT
-from kstore.server.metadata.apis import APIS
+from kstore.server.apis import APIS
 from tests.fix_broker import batch, fetch_request, produce_request
 from tests.judge.java import free_port, wait_until
 from tests.server.access.requests import API_KEYS, DENIED, TOPICS, ask, error_codes, samples, verdict

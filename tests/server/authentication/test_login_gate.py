@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kstore.errors import SaslAuthenticationError
-from kstore.protocol.api_keys import API_VERSIONS, SASL_AUTHENTICATE, SASL_HANDSHAKE
+from kstore.protocol.api_keys import Api
 from kstore.protocol.messages import schema
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
 from kstore.protocol.messages.metadata import MetadataRequest
@@ -16,7 +16,7 @@ from kstore.protocol.messages.sasl_authenticate import SaslAuthenticateRequest
 from kstore.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from kstore.security.jaas import Login
 from kstore.security.sasl import SaslClient
-from kstore.server.metadata.apis import APIS, CLUSTER_APIS
+from kstore.server.apis import APIS, CLUSTER_APIS
 from kstore.server.metrics.broker_metrics import collect
 from tests.fix_broker import batch, frame
 from tests.fix_tls import StartSecured, connect, is_served, log_in, principal
@@ -48,7 +48,7 @@ def test_login_sets_principal_with_both_handshakes(start_secured: StartSecured, 
 @pytest.mark.parametrize("handshake", [None, 0, 1])
 def test_no_other_api_is_served_before_login(start_secured: StartSecured, handshake: int | None) -> None:
     broker = start_secured()
-    allowed = {None: (API_VERSIONS, SASL_HANDSHAKE), 0: (), 1: (SASL_AUTHENTICATE,)}[handshake]
+    allowed = {None: (Api.API_VERSIONS, Api.SASL_HANDSHAKE), 0: (), 1: (Api.SASL_AUTHENTICATE,)}[handshake]
     for api_key, (_, _, version) in (APIS | CLUSTER_APIS).items():
         if api_key not in allowed:
             with connect(broker, "SASL_PLAINTEXT") as client:

@@ -12,7 +12,7 @@ from kstore.errors import (
     UnknownServerError,
     UnsupportedVersionError,
 )
-from kstore.protocol.api_keys import CONSUMER_GROUP_HEARTBEAT
+from kstore.protocol.api_keys import Api
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
 from kstore.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
@@ -73,7 +73,7 @@ def test_settings_that_cannot_work_get_warnings():
 )
 def test_protocol_that_is_off_lists_version_0_and_refuses_it(new_kstore_broker, options, caplog):
     with GroupClient(new_kstore_broker(**options).port) as client, caplog.at_level(logging.WARNING):
-        (listed,) = [each for each in api_versions(client).api_keys if each.api_key == CONSUMER_GROUP_HEARTBEAT]
+        (listed,) = [each for each in api_versions(client).api_keys if each.api_key == Api.CONSUMER_GROUP_HEARTBEAT]
         assert listed.max_version == 0
         assert client.heartbeat("a", 0, version=0, **JOIN)[0] == UnsupportedVersionError.code
 

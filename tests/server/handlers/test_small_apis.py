@@ -11,7 +11,7 @@ from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersion
 from kstore.protocol.messages.describe_cluster import DescribeClusterRequest
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.protocol.messages.offset_for_leader_epoch import OffsetForLeaderEpochRequest
-from kstore.server.metadata.apis import APIS
+from kstore.server.apis import APIS
 from tests.fix_broker import batch, frame
 
 LOADING = 14

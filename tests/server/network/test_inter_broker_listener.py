@@ -7,7 +7,7 @@ import pytest
 
 from kstore.protocol.messages import schema
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
-from kstore.server.metadata.apis import APIS, CLUSTER_APIS
+from kstore.server.apis import APIS, CLUSTER_APIS
 from kstore.server.network.inter_broker_listener import follower_or_consumer
 from tests.fix_broker import Broker, Client, StartBroker, batch, fetch_request
 

@@ -23,9 +23,10 @@ from kstore.errors import BrokerUnreachableError, ConfigError, CoordinatorLoadIn
 from kstore.log.dirs.incarnation import Incarnation, read_boot_id
 from kstore.log.dirs.manager import IsStray, LogManager
 from kstore.model import TopicPartition
-from kstore.protocol import api_keys
+from kstore.protocol.api_keys import Api
 from kstore.protocol.messages.allocate_producer_ids import AllocateProducerIdsRequest
 from kstore.replica.effects import IsrProposed
+from kstore.server.apis import APIS, Apis, Served
 from kstore.server.backends.in_cluster import ClusterBackend
 from kstore.server.backends.kraft.directories import Directories
 from kstore.server.backends.kraft.features import SUPPORTED
@@ -37,7 +38,6 @@ from kstore.server.config.cluster.controllers import Controllers
 from kstore.server.config.dynamic_config import unusable_values
 from kstore.server.config.usable_values import MIN_ISR
 from kstore.server.context import Context
-from kstore.server.metadata.apis import APIS, Apis
 from kstore.server.metadata.backend import Features, Reconfigure, Results, Status, Stores, Targets
 from kstore.server.metadata.catalog import apply_configs
 from kstore.server.metadata.dialect import KRAFT
@@ -50,29 +50,28 @@ from kstore.server.replication.replica_fetchers import ReplicaFetchers
 log = logging.getLogger(__name__)
 
 PRODUCER_IDS_TIMEOUT_MS = 5000
-ADD_RAFT_VOTER, REMOVE_RAFT_VOTER = 80, 81
 # The requests that the controller handles, with the module that forwards each. Delegation tokens are not among them,
 # because no client could log in to kstore with one.
-FORWARDED = dict.fromkeys(
+FORWARDED: dict[int, str] = dict.fromkeys(
     (
-        api_keys.CREATE_TOPICS,
-        api_keys.DELETE_TOPICS,
-        api_keys.CREATE_ACLS,
-        api_keys.DELETE_ACLS,
-        api_keys.CREATE_PARTITIONS,
-        api_keys.ELECT_LEADERS,
-        api_keys.ALTER_PARTITION_REASSIGNMENTS,
-        api_keys.LIST_PARTITION_REASSIGNMENTS,
-        api_keys.ALTER_CLIENT_QUOTAS,
-        api_keys.ALTER_USER_SCRAM_CREDENTIALS,
-        api_keys.DESCRIBE_QUORUM,
-        api_keys.UPDATE_FEATURES,
-        api_keys.UNREGISTER_BROKER,
-        ADD_RAFT_VOTER,
-        REMOVE_RAFT_VOTER,
+        Api.CREATE_TOPICS,
+        Api.DELETE_TOPICS,
+        Api.CREATE_ACLS,
+        Api.DELETE_ACLS,
+        Api.CREATE_PARTITIONS,
+        Api.ELECT_LEADERS,
+        Api.ALTER_PARTITION_REASSIGNMENTS,
+        Api.LIST_PARTITION_REASSIGNMENTS,
+        Api.ALTER_CLIENT_QUOTAS,
+        Api.ALTER_USER_SCRAM_CREDENTIALS,
+        Api.DESCRIBE_QUORUM,
+        Api.UPDATE_FEATURES,
+        Api.UNREGISTER_BROKER,
+        Api.ADD_RAFT_VOTER,
+        Api.REMOVE_RAFT_VOTER,
     ),
     "backends.kraft.forwarding",
-) | dict.fromkeys((api_keys.ALTER_CONFIGS, api_keys.INCREMENTAL_ALTER_CONFIGS), "backends.kraft.forward_configs")
+) | dict.fromkeys((Api.ALTER_CONFIGS, Api.INCREMENTAL_ALTER_CONFIGS), "backends.kraft.forward_configs")
 
 
 class KraftBackend(ClusterBackend):
@@ -242,7 +241,7 @@ class KraftBackend(ClusterBackend):
         for offered in self.member.quorum.versions.api_keys:
             if (key := offered.api_key) in FORWARDED:
                 _, lowest, highest = APIS.get(key, ("", offered.min_version, offered.max_version))
-                apis[key] = FORWARDED[key], max(lowest, offered.min_version), min(highest, offered.max_version)
+                apis[key] = Served(FORWARDED[key], max(lowest, offered.min_version), min(highest, offered.max_version))
         return apis
 
     @property

@@ -7,7 +7,7 @@ does not refuse.
 from kstore._native.network.connection import PENDING, Request
 from kstore.cluster.image import BROKER_RESOURCE
 from kstore.errors import KafkaError
-from kstore.protocol.api_keys import ALTER_CONFIGS
+from kstore.protocol.api_keys import Api
 from kstore.protocol.headers import encode_response_header
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import MessageStruct
@@ -35,7 +35,7 @@ def handle(context: Context, request: Request) -> object:
 
 
 async def alter(context: Context, request: Request, asked: MessageStruct) -> MessageStruct:
-    handler: MessageStruct = alter_configs if request.api_key == ALTER_CONFIGS else incremental_alter_configs
+    handler: MessageStruct = alter_configs if request.api_key == Api.ALTER_CONFIGS else incremental_alter_configs
     kind: MessageStruct = schema(request.api_key)[1]
     refusals = [(each, refusal_of(context, request, handler.wish_for(each))) for each in asked.resources]
     asked.resources = [resource for resource, refusal in refusals if refusal is None]

@@ -15,7 +15,7 @@ from kstore.cluster.metadata_follower import MetadataFollower, Update
 from kstore.cluster.metadata_log import METADATA_PARTITION
 from kstore.error_names import error_codes, error_name
 from kstore.errors import BrokerUnreachableError
-from kstore.protocol.api_keys import FETCH
+from kstore.protocol.api_keys import Api
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.protocol.messages.fetch_snapshot import FetchSnapshotRequest
 from kstore.rate_limited_logger import RateLimitedLogger
@@ -81,7 +81,7 @@ class Observer:
     async def _follow(self, address: ControllerAddress) -> list[ControllerAddress]:
         """Fetches from one controller while it is the leader. Returns the addresses of the leader that it names."""
         await self._quorum.read_versions(address, PURPOSE)
-        offered = [each.max_version for each in self._quorum.versions.api_keys if each.api_key == FETCH]
+        offered = [each.max_version for each in self._quorum.versions.api_keys if each.api_key == Api.FETCH]
         version = min([HIGHEST_FETCH_VERSION, *offered])
         is_first = True
         while True:

@@ -15,13 +15,13 @@ from kstore.log.storage.disk_space import RESERVE_BYTES
 from kstore.model import TopicPartition
 from kstore.protocol.messages.metadata_records import FeatureLevelRecord, ProducerIdsRecord
 from kstore.protocol.schema import Message
+from kstore.server.apis import APIS, Apis
 from kstore.server.backends.standalone.access_stores import MetadataAcls, MetadataUsers
 from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_check
 from kstore.server.backends.standalone.metadata_snapshot import write_snapshot
 from kstore.server.backends.standalone.quota_store import MetadataQuotas
 from kstore.server.backends.standalone.topics import Topics
 from kstore.server.context import Context
-from kstore.server.metadata.apis import APIS, Apis
 from kstore.server.metadata.backend import (
     Features,
     MetadataBackend,

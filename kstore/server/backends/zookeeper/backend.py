@@ -12,14 +12,14 @@ from kstore.cluster.zk.session import Session
 from kstore.errors import SessionLostError
 from kstore.log.dirs.manager import LogManager
 from kstore.model import TopicPartition
-from kstore.protocol.api_keys import UPDATE_FEATURES
+from kstore.protocol.api_keys import Api
+from kstore.server.apis import APIS, CLUSTER_APIS, KRAFT_APIS, Apis
 from kstore.server.backends.in_cluster import ClusterBackend
 from kstore.server.backends.zookeeper.cluster_member import ClusterMember
 from kstore.server.backends.zookeeper.cluster_topics import ClusterTopics
 from kstore.server.backends.zookeeper.stores.access import ZooKeeperAcls, ZooKeeperUsers
 from kstore.server.backends.zookeeper.stores.quotas import ZooKeeperQuotas
 from kstore.server.context import Context
-from kstore.server.metadata.apis import APIS, CLUSTER_APIS, KRAFT_APIS, Apis
 from kstore.server.metadata.backend import Dispatch, Reconfigure, Results, Status, Stores, Targets
 from kstore.server.metadata.dialect import ZOOKEEPER
 from kstore.server.metadata.producer_ids import ProducerIds
@@ -108,8 +108,8 @@ class ZooKeeperBackend(ClusterBackend):
 
     @property
     def apis(self) -> Apis:
-        _, lowest, highest = APIS[UPDATE_FEATURES]
-        own = {**CLUSTER_APIS, UPDATE_FEATURES: ("backends.zookeeper.handlers.update_features", lowest, highest)}
+        features = APIS[Api.UPDATE_FEATURES]._replace(handler="backends.zookeeper.handlers.update_features")
+        own = {**CLUSTER_APIS, Api.UPDATE_FEATURES: features}
         return {key: api for key, api in APIS.items() if key not in KRAFT_APIS} | own
 
     @property

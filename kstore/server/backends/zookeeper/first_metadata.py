@@ -10,17 +10,7 @@ from contextlib import suppress
 from kstore._native.network.connection import PENDING, Request
 from kstore.cluster.image import BROKER_RESOURCE
 from kstore.errors import InvalidRequestError, UnsupportedVersionError
-from kstore.protocol.api_keys import (
-    ALTER_PARTITION,
-    API_VERSIONS,
-    CONTROLLED_SHUTDOWN,
-    DESCRIBE_CONFIGS,
-    LEADER_AND_ISR,
-    SASL_AUTHENTICATE,
-    SASL_HANDSHAKE,
-    STOP_REPLICA,
-    UPDATE_METADATA,
-)
+from kstore.protocol.api_keys import Api
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
 
 # After this time a held request is given up and its connection closed, so that the client asks another broker.
@@ -31,14 +21,14 @@ TOPICS_FOLLOW_S = 20
 
 WITHOUT_METADATA = frozenset(
     (
-        LEADER_AND_ISR,
-        STOP_REPLICA,
-        UPDATE_METADATA,
-        CONTROLLED_SHUTDOWN,
-        ALTER_PARTITION,
-        API_VERSIONS,
-        SASL_HANDSHAKE,
-        SASL_AUTHENTICATE,
+        Api.LEADER_AND_ISR,
+        Api.STOP_REPLICA,
+        Api.UPDATE_METADATA,
+        Api.CONTROLLED_SHUTDOWN,
+        Api.ALTER_PARTITION,
+        Api.API_VERSIONS,
+        Api.SASL_HANDSHAKE,
+        Api.SASL_AUTHENTICATE,
     )
 )
 
@@ -108,7 +98,7 @@ class FirstMetadata:
 
 
 def needs_metadata(request: Request) -> bool:
-    if request.api_key == DESCRIBE_CONFIGS:
+    if request.api_key == Api.DESCRIBE_CONFIGS:
         # Brokers that join the cluster ask for this broker's configuration (peer_check.py).
         with suppress(InvalidRequestError, UnsupportedVersionError):
             asked = DescribeConfigsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
