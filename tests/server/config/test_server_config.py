@@ -1,5 +1,6 @@
 """A configuration starts a broker or stops the start, and says why."""
 
+import re
 import socket
 import sys
 from collections.abc import Callable
@@ -10,8 +11,10 @@ import pytest
 from kstore.errors import ConfigError, InvalidConfigError
 from kstore.log.topic_keys import validate
 from kstore.server.config import server_config as config_module
+from kstore.server.config.config_keys import broker_key
 from kstore.server.config.endpoints import Endpoint
 from kstore.server.config.server_config import ServerConfig
+from tests.judge.home import REPOSITORY
 
 # The stock files of Kafka 3.9 (config/kraft/server.properties) and 4.3 (config/server.properties).
 STOCK_39 = """
@@ -340,3 +343,16 @@ def test_cluster_keys_are_reported_as_unused_on_a_single_broker(tmp_path: Path) 
     assert not any("inter.broker.protocol.version" in note or "unclean" in note for note in joined.notes)
     assert (joined.controlled_shutdown_enable, joined.controlled_shutdown_retry_backoff_ms) == (True, 5000)
     assert joined.topic_defaults["unclean.leader.election.enable"] is True
+
+
+def test_each_annotated_attribute_gets_a_value() -> None:
+    """An annotation loads the key of its name, so a misspelt one would fail only at its first use."""
+    found = ServerConfig.from_arguments("data", 9092)
+    assert [name for name in ServerConfig.__annotations__ if not hasattr(found, name)] == []
+
+
+def test_each_key_that_code_reads_by_name_exists() -> None:
+    sources = (file.read_text() for file in (REPOSITORY / "kstore" / "server").rglob("*.py"))
+    names = {name for source in sources for name in re.findall(r'\.(?:value|is_set)\("([^"]+)"\)', source)}
+    assert len(names) > 20
+    assert [name for name in names if broker_key(name) is None] == []
