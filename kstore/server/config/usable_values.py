@@ -25,18 +25,6 @@ class Stored(NamedTuple):
     cluster: Mapping[str, str]
     broker: Mapping[str, str]
 
-    def without(self, name: str, *, of_cluster: bool, of_broker: bool) -> "Stored":
-        return Stored(
-            _without(self.cluster, name) if of_cluster else self.cluster,
-            _without(self.broker, name) if of_broker else self.broker,
-        )
-
-
-def _without(values: Mapping[str, str], name: str) -> Mapping[str, str]:
-    if name in values and name in KEEPING:
-        return {**values, name: KEEPING[name]}
-    return {key: text for key, text in values.items() if key != name}
-
 
 def with_usable_values(started_with: ServerConfig, stored: Stored) -> ServerConfig:
     """Security keys are never left out, because the file may be more permissive. Neither is MIN_ISR, because the
@@ -45,31 +33,32 @@ def with_usable_values(started_with: ServerConfig, stored: Stored) -> ServerConf
         return started_with
     with suppress(ConfigError):
         return started_with.with_dynamic(*stored)
-    required = ({name: text for name, text in each.items() if not _may_be_left_out(name)} for each in stored)
-    started_with.with_dynamic(*required)
-    while faults := _faults(started_with, stored):
-        names = [name for name in sorted({*stored.cluster, *stored.broker}) if _may_be_left_out(name)]
-        # Keys about retention come last, and a value of this broker after that for all brokers.
-        attempts = [
-            (name, smaller)
-            for of_cluster, of_broker in ((True, False), (False, True), (True, True))
-            for name in sorted(names, key=KEEPING.__contains__)
-            if (smaller := stored.without(name, of_cluster=of_cluster, of_broker=of_broker)) != stored
-        ]
-        helpful = (each for each in attempts if not faults <= _faults(started_with, each[1]))
-        # Two keys may each cause the same fault. Then no single step helps, and any step is taken.
-        name, stored = next(helpful, attempts[0])
-        log.warning("the stored value of %s has no effect: %.300s", name, "; ".join(sorted(faults)))
-    return started_with.with_dynamic(*stored)
+    cluster, broker = (_safe_part(values) for values in stored)
+    config = started_with.with_dynamic(cluster, broker)
+    # The values of this broker come first. A value may need another one, so refused ones are tried again.
+    waiting = [(broker, *each) for each in stored.broker.items()]
+    waiting += [(cluster, *each) for each in stored.cluster.items()]
+    while True:
+        refused, faults = [], {}
+        for layer, name, text in waiting:
+            before = dict(layer)
+            layer[name] = text
+            try:
+                config = started_with.with_dynamic(cluster, broker)
+            except ConfigError as error:
+                layer.clear()
+                layer.update(before)
+                refused.append((layer, name, text))
+                faults[name] = error
+        if len(refused) == len(waiting):
+            break
+        waiting = refused
+    for name, fault in faults.items():
+        log.warning("the stored value of %s has no effect: %.300s", name, fault)
+    return config
 
 
-def _may_be_left_out(name: str) -> bool:
-    return name != MIN_ISR and not is_security_key(name)
-
-
-def _faults(started_with: ServerConfig, stored: Stored) -> set[str]:
-    try:
-        started_with.with_dynamic(*stored)
-    except ConfigError as error:
-        return set(str(error).splitlines())
-    return set()
+def _safe_part(values: Mapping[str, str]) -> dict[str, str]:
+    """The keys that are never left out, and the keys about retention with values that keep all records."""
+    required = {name: text for name, text in values.items() if name == MIN_ISR or is_security_key(name)}
+    return required | {name: text for name, text in KEEPING.items() if name in values}

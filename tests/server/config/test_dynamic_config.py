@@ -235,6 +235,12 @@ def test_only_a_key_at_fault_is_left_out() -> None:
     assert effective.broker == {"log.cleaner.dedupe.buffer.size": "1500000", "log.retention.bytes": "77"}
 
 
+def test_two_keys_with_the_same_fault_cost_no_other_key() -> None:
+    stored = {"compression.type": "lz4", "log.cleaner.threads": "200", "log.cleaner.dedupe.buffer.size": "500000"}
+    effective = effective_config(config(), ClusterImage(configs={(BROKER_RESOURCE, ""): stored}), 1)
+    assert effective.cluster == {"compression.type": "lz4"}
+
+
 @pytest.mark.parametrize(
     ("broker_key", "topic_key"),
     [
