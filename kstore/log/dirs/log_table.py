@@ -15,7 +15,7 @@ from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import CheckpointWork
 from kstore.log.dirs.checkpoints import Checkpoints, logs_in
 from kstore.log.dirs.deleted_partitions import DeletedPartitions, rename_for_delete
-from kstore.log.dirs.load_dirs import LogDirLoader
+from kstore.log.dirs.load_dirs import CLEAN_SHUTDOWN_FILE, LogDirLoader
 from kstore.log.dirs.log_dirs import LogDirs
 from kstore.log.dirs.log_moves import LogMoves
 from kstore.log.dirs.space_check import large_loans
@@ -93,6 +93,11 @@ class LogTable:
 
     def write_owner(self, cluster_id: str, node_id: int, *, version: int = 1) -> None:
         self._log_dirs.write_owner(cluster_id, node_id, version=version)
+
+    @property
+    def has_clean_dir(self) -> bool:
+        """True if a directory has the mark of a clean shutdown, which `load` removes."""
+        return any(os.path.exists(os.path.join(log_dir.path, CLEAN_SHUTDOWN_FILE)) for log_dir in self.live_dirs)
 
     @property
     def unclean_dirs(self) -> list[LogDir]:

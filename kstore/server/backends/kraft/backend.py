@@ -19,7 +19,7 @@ from kstore.cluster.image import (
     PartitionImage,
 )
 from kstore.error_names import error_name
-from kstore.errors import BrokerUnreachableError, ConfigError, CoordinatorLoadInProgressError, NotControllerError
+from kstore.errors import BrokerUnreachableError, CoordinatorLoadInProgressError, NotControllerError
 from kstore.log.dirs.incarnation import Incarnation, read_boot_id
 from kstore.log.dirs.manager import IsStray, LogManager
 from kstore.model import TopicPartition
@@ -31,7 +31,7 @@ from kstore.server.backends.in_cluster import ClusterBackend
 from kstore.server.backends.kraft.directories import Directories
 from kstore.server.backends.kraft.features import SUPPORTED
 from kstore.server.backends.kraft.member import KraftMember
-from kstore.server.backends.kraft.replicas import all_partitions, apply_partitions, stray_check_at_start
+from kstore.server.backends.kraft.replicas import all_partitions, apply_partitions, check_strays, stray_check_at_start
 from kstore.server.backends.kraft.stores import ONLY_CONTROLLERS, FollowedAcls, FollowedQuotas, FollowedUsers
 from kstore.server.backends.kraft.topics import KraftTopics
 from kstore.server.config.cluster.controllers import Controllers
@@ -127,10 +127,7 @@ class KraftBackend(ClusterBackend):
         member, logs = self.member, self._context.replicas.logs
         await member.register(logs, self._incarnation)
         async with member.applying:
-            is_stray = stray_check_at_start(member.image, logs.node_id)
-            for key, topic_id in logs.refused:
-                if not is_stray(key, topic_id):
-                    raise ConfigError(f"{key} became a replica of this broker during the start; start it again")
+            check_strays(logs.refused, member.image, logs.node_id)
             logs.set_aside_strays()
             await self._apply(None)
             member.apply = self._apply

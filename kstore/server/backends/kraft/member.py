@@ -107,18 +107,29 @@ class KraftMember:
         )
         self._keep_running(self.observer.run())
         logs.set_owner(cluster_id, config.node_id)
-        while not 0 < self.observer.follower.high_watermark <= self.image.offset + 1:
-            reason = error_name(self.observer.error_code) if self.observer.error_code else "no metadata"
-            self._check_attempt(reason, deadline_s)
-            await sleep(RETRY_S / 5)
+        await self._catch_up()
         refuse_tiered(self.image, config.node_id)
-        if unformatted := [each.path for each in logs.live_dirs if each.path not in logs.directory_ids]:
-            # Other replicas lead only after the previous process is fenced.
+        unformatted = [each.path for each in logs.live_dirs if each.path not in logs.directory_ids]
+        if unformatted or logs.has_clean_dir:
+            # Other replicas lead only after the previous process is fenced. And if that process lives on, the start
+            # fails before loading has removed the mark of a clean shutdown, which Kafka would need.
+            deadline_s = self._deadline_s()
             while config.node_id in self.image.brokers:
                 self._check_attempt(DUPLICATE, deadline_s)
                 await sleep(RETRY_S)
+        if unformatted:
             refuse_empty_directory(unformatted[0], logs, self.image)
             logs.directory_ids.update((path, random_uuid()) for path in unformatted)
+
+    async def _catch_up(self) -> None:
+        """The timeout begins again with each piece of the log."""
+        follower, offset, deadline_s = self.observer.follower, -1, 0.0
+        while not 0 < follower.high_watermark <= self.image.offset + 1:
+            if follower.fetch_offset != offset:
+                offset, deadline_s = follower.fetch_offset, self._deadline_s()
+            code = self.observer.error_code
+            self._check_attempt(error_name(code) if code else "no metadata", deadline_s)
+            await sleep(RETRY_S / 5)
 
     async def register(self, logs: LogManager, incarnation: Incarnation) -> None:
         """Registers with the loaded logs, and reads the metadata up to that record. Raises ConfigError.

@@ -5,14 +5,16 @@ replicas change without a new leader epoch, and no request says that a replica i
 """
 
 import logging
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 
 from kstore.cluster.image import ClusterImage, PartitionImage
 from kstore.cluster.registrations import UNASSIGNED
+from kstore.errors import ConfigError
 from kstore.isolation import isolated
 from kstore.log.dirs.manager import IsStray
 from kstore.model import TopicPartition
 from kstore.server.context import Context
+from kstore.server.metadata.lost_logs import may_be_elected
 from kstore.server.replication.roles import later_epoch_in_log, take_role
 from kstore.server.time_slices import TimeSlices
 
@@ -39,6 +41,17 @@ def stray_check_at_start(image: ClusterImage, node_id: int) -> IsStray:
         return topic_id is None and len(image.topics[key.topic].partitions[key.partition].replicas) > 1
 
     return is_stray
+
+
+def check_strays(strays: Iterable[tuple[TopicPartition, bytes | None]], image: ClusterImage, node_id: int) -> None:
+    """Raises ConfigError if a log that was not loaded may be elected after all.
+
+    A controller that was just replaced may have sent outdated metadata to the start.
+    """
+    is_stray = stray_check_at_start(image, node_id)
+    for key, topic_id in strays:
+        if (state := image.partition(key)) and not is_stray(key, topic_id) and may_be_elected(state, node_id):
+            raise ConfigError(f"{key} became a replica of this broker during the start; start it again")
 
 
 def all_partitions(context: Context, image: ClusterImage) -> Iterator[TopicPartition]:
