@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterable, Iterator
 from kstore.errors import KafkaError, KafkaStorageError, NotLeaderOrFollowerError, UnknownTopicOrPartitionError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
-from kstore.log.partition.gaps import settle_gap
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.replica.effects import NO_EFFECTS, Effect
 from kstore.replica.leader import LAG_TIME_MAX_MS
@@ -95,7 +94,7 @@ class ReplicaManager:
                 is_new=is_new,
                 now_ms=now_ms,
             )
-            settle_gap(log, is_leader=True, now_ms=now_ms)
+            log.settle_gap(is_leader=True, now_ms=now_ms)
             partition = self.partitions.get(topic_partition) or Partition(log)
             effects = partition.become_leader(
                 broker_id=self.broker_id,
@@ -128,7 +127,7 @@ class ReplicaManager:
                 topic_partition, topic_id=topic_id, config=config, is_new=is_new, now_ms=now_ms
             )
             if leader_id != NO_LEADER:
-                settle_gap(log, is_leader=False, now_ms=now_ms)
+                log.settle_gap(is_leader=False, now_ms=now_ms)
             partition = self.partitions.get(topic_partition) or Partition(log)
             effects = partition.become_follower(leader_id=leader_id, epoch=epoch)
         except (KafkaError, OSError) as error:

@@ -37,6 +37,12 @@ def cut_last_segment(partition: Path) -> None:
     os.truncate(last, last.stat().st_size // 2 + 1)
 
 
+def damage_last_batch(partition: Path) -> None:
+    last = segments(partition)[-1]
+    content = last.read_bytes()
+    last.write_bytes(content[:-1] + bytes([content[-1] ^ 1]))
+
+
 def remove(pattern: str) -> Slip:
     return lambda partition: remove_all(list(partition.glob(pattern)))
 

@@ -9,7 +9,7 @@ import socket
 
 from tests.slips.cases import ALL, CLUSTERS, cases
 from tests.slips.site import ALONE, KRAFT, ZOOKEEPER
-from tests.slips.slips import DOUBTFUL, HARMLESS, LOSSES
+from tests.slips.slips import DOUBTFUL, HARMLESS, LOSSES, damage_last_batch
 from tests.zk.members import partition_of, wait_for_leader
 
 # --- slips with the start, after which the data is complete ---
@@ -160,6 +160,14 @@ def test_killed_replica_that_has_lost_records_does_not_lead(site, name):
     assert_others_repair_it(site)
 
 
+@cases(CLUSTERS, ["last batch damaged"])
+def test_killed_replica_whose_start_cuts_a_damaged_batch_does_not_lead(site, name):
+    site.stop_at_the_worst_moment(is_killed=True)
+    damage_last_batch(site.partition)
+    site.victim.start(90)
+    assert_others_repair_it(site)
+
+
 @cases(CLUSTERS, ["partition removed", "middle segment removed", "last segment cut", "last segment emptied"])
 def test_start_that_is_killed_at_each_step_forgets_no_loss(site, name):
     site.stop_at_the_worst_moment()
@@ -214,4 +222,4 @@ def test_broker_on_its_own_logs_a_loss(site, name):
     LOSING[name](site)
     site.victim.start(90)
     lines = [line for line in site.victim.log_text().splitlines() if f"{site.topic}-0" in line]
-    assert any("lost" in line for line in lines), lines
+    assert any("records are lost" in line for line in lines), lines

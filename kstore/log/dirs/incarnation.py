@@ -9,8 +9,9 @@ in the page cache. A new one starts
 - if a log is missing, or has lost records.
 
 ZooKeeper gets the incarnation (rule last-replica-standing), and KRaft controllers get the epoch of its last
-registration (KIP-966). A start only adds to the proof until it has registered, and a loss ends the proof before it
-leaves no trace. So a start may fail at any step (rule complete-data).
+registration (KIP-966). The epoch in `.kafka_cleanshutdown` counts even in a copy, because the controllers notice an old
+one. A start removes no proof before it has registered, unless it repairs a log: it then removes the proof first. So a
+start may fail at any step (rule complete-data).
 
 Each log directory has `.kstore_incarnation`, which Kafka ignores:
 

@@ -21,7 +21,6 @@ from kstore.log.config import LogConfig
 from kstore.log.dirs.checkpoints import Checkpoints
 from kstore.log.dirs.parallel import run_all
 from kstore.log.dirs.strays import IsStray, Stray, read_topic_id
-from kstore.log.partition.gaps import NO_GAP, mark_gap, removed_segments
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import (
     CLEANER_OFFSET_CHECKPOINT,
@@ -110,7 +109,7 @@ class LogDirLoader:
         An I/O error takes its directory offline. Raises ConfigError for a partition that lies in two directories.
         """
         pending: list[Callable[[], None]] = []
-        for log_dir in log_dirs:
+        for log_dir in [each for each in log_dirs if each.failure is None]:
             try:
                 pending += self._find_partitions(log_dir)
             except OSError as error:
@@ -118,10 +117,13 @@ class LogDirLoader:
         self.loaded = len(pending)
         clean = all(self.clean.values())
         run_all(pending, 1 if clean else recovery_threads, "loaded" if clean else "recovered")
+        is_all_online = all(log_dir.failure is None for log_dir in log_dirs)
         for topic_partition, future in list(self.futures.items()):
             source = self.logs.get(topic_partition)
             if source is not None and source.topic_id != future.topic_id:
                 self._add_stray(self.futures.pop(topic_partition), "it is the copy of another topic's partition")
+            elif source is None and topic_partition not in self.offline and is_all_online:
+                self._add_stray(self.futures.pop(topic_partition), "it is an unfinished copy whose replica is missing")
             else:
                 self._restart_copy_if_compacted(future, source)
 
@@ -189,7 +191,7 @@ class LogDirLoader:
             logger.info("%s: recovering %d partitions after an unclean shutdown", log_dir.path, len(loads))
         return loads
 
-    def _open(self, found: PartitionDir) -> PartitionLog:
+    def _open(self, found: PartitionDir, *, marks_gap: bool = False) -> PartitionLog:
         return PartitionLog.open(
             found.directory,
             found.topic_partition,
@@ -202,24 +204,16 @@ class LogDirLoader:
             now_ms=self._now_ms,
             producer_id_expiration_ms=self._producer_id_expiration_ms,
             is_durable=found.clean_shutdown,
+            marks_gap=marks_gap,
         )
 
     def _open_and_check(self, found: PartitionDir) -> PartitionLog:
-        """Opens a log, and ends the incarnation if records of it are gone."""
-        key, gap_offset = found.topic_partition, NO_GAP
-        if self._has_other_replicas:
-            names = found.directory.names()
-            if removed := removed_segments(names, found.log_start_offset):
-                logger.error("%s: records are lost, segments were removed, base_offsets=%s", key, removed)
-                found.log_dir.record_lost_batches()
-            if (gap_offset := mark_gap(found.directory, names, removed)) != NO_GAP:
-                found.log_dir.record_lost_batches()
-        log = self._open(found)
-        log.gap_offset = gap_offset
+        """Opens a log, and ends the incarnation if it ends before its checkpoints."""
+        log = self._open(found, marks_gap=self._has_other_replicas)
         if log.log_end_offset < max(found.high_watermark, found.recovery_point):
             logger.error(
                 "%s: records are lost, log_end_offset=%d high_watermark=%d recovery_point=%d",
-                key,
+                found.topic_partition,
                 log.log_end_offset,
                 found.high_watermark,
                 found.recovery_point,

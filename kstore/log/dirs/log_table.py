@@ -173,7 +173,7 @@ class LogTable:
         )
         with large_loans(self.live_dirs):
             try:
-                load.run(self.live_dirs, self.recovery_threads)
+                load.run(self.dirs, self.recovery_threads)
             finally:
                 self.logs.update(load.logs)
                 self.offline.update(load.offline)
@@ -238,8 +238,8 @@ class LogTable:
             raise KafkaStorageError(
                 f"{topic_partition} may lie in {gone}, which is offline, so it is not created in another directory"
             )
-        # A copy without its replica may belong to an earlier topic of this name.
-        self.moves.give_up(topic_partition, now_ms=now_ms)
+        if (future := self.moves.futures.get(topic_partition)) is not None and future.topic_id != topic_id:
+            self.moves.give_up(topic_partition, now_ms=now_ms)  # It belongs to an earlier topic of this name.
         for log_dir in self._candidates(live, directory_id, self.moves.preferred.pop(topic_partition, "")):
             try:
                 log = self._create(log_dir, topic_partition, topic_id, config or self.default_config, now_ms)

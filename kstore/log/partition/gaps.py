@@ -7,7 +7,7 @@ log, because no better one was elected (rule complete-data).
 
 import logging
 
-from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.partition.load_options import LoadOptions
 from kstore.log.storage.directory import DELETED_SUFFIX, INDEX_SUFFIXES, LOG_SUFFIX, SWAP_SUFFIX, file_name, offset_of
 from kstore.log.storage.files import Directory
 
@@ -52,19 +52,14 @@ def mark_gap(directory: Directory, names: list[str], removed: list[int]) -> int:
     return min(marked, default=NO_GAP)
 
 
-def settle_gap(log: PartitionLog, *, is_leader: bool, now_ms: int) -> None:
-    """To be called when the partition has a leader, and before this replica takes its role.
+def find_gap(options: LoadOptions, names: list[str]) -> int:
+    """Reports removed segments as a loss, and returns the offset of the first gap if it is to be repaired.
 
-    Raises KafkaError, OSError.
+    Raises OSError.
     """
-    if log.gap_offset == NO_GAP:
-        return
-    if is_leader:
-        logger.error(
-            "%s: leading with a removed segment, its records are lost, offset=%d", log.topic_partition, log.gap_offset
-        )
-    else:
-        log.truncate_to(log.gap_offset, now_ms=now_ms)
-    log.directory.delete(GAP_FILE)
-    log.directory.sync()
-    log.gap_offset = NO_GAP
+    removed = removed_segments(names, options.log_start_offset)
+    if removed:
+        logger.error("%s: records are lost, segments were removed, base_offsets=%s", options.topic_partition, removed)
+    if removed or (options.marks_gap and GAP_FILE in names):
+        options.log_dir.record_lost_batches()
+    return mark_gap(options.directory, names, removed) if options.marks_gap else NO_GAP

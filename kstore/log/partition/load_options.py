@@ -26,3 +26,5 @@ class LoadOptions(NamedTuple):
     producer_id_expiration_ms: int
     # True if the last stop fsynced all files.
     is_durable: bool = False
+    # True if other replicas can replace a segment that was removed (`gaps`).
+    marks_gap: bool = False

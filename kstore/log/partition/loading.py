@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.config import LogConfig
+from kstore.log.partition.gaps import find_gap
 from kstore.log.partition.leader_epoch import LeaderEpochCache
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.recovery import Recovery, SegmentOverflowError
@@ -64,6 +65,7 @@ class LoadedLog(NamedTuple):
     is_new: bool
     is_durable: bool
     has_unsynced_truncation: bool
+    gap_offset: int
 
 
 def load(options: LoadOptions) -> LoadedLog:
@@ -82,6 +84,7 @@ def load(options: LoadOptions) -> LoadedLog:
 def _load_once(options: LoadOptions) -> LoadedLog:
     directory, now_ms = options.directory, options.now_ms
     found = directory.names()
+    gap_offset = find_gap(options, found)
     names = finish_interrupted_work(directory, found)
     segments, damaged = _load_segments(directory, names, options.config, now_ms)
     is_new = not len(segments)
@@ -142,6 +145,7 @@ def _load_once(options: LoadOptions) -> LoadedLog:
         is_new,
         options.is_durable and clean_shutdown and not is_new and not recovery.has_run and names is found,
         TRUNCATION_MARK in (directory.names() if recovery.has_run else names),
+        gap_offset,
     )
 
 
@@ -258,7 +262,7 @@ def _load_segments(
     damaged = []
     for name in names:
         if name.endswith(INDEX_SUFFIXES) and name[: name.rindex(".")] + LOG_SUFFIX not in present:
-            logger.warning("%s: deleting index %s, because its segment is lost or was deleted", directory.path, name)
+            logger.warning("%s: deleting index %s, because its segment is missing", directory.path, name)
             directory.delete(name)
         if not name.endswith(LOG_SUFFIX):
             continue

@@ -85,7 +85,7 @@ class LogState(LogCore):
         # True if the last records may be lost.
         self.recovered_from_crash = loaded.recovered_from_crash
         # The base offset of a segment that was removed by hand, or -1 (`gaps`).
-        self.gap_offset = -1
+        self.gap_offset = loaded.gap_offset
 
         # Sets `config`, and `_rules`, which are derived from it.
         self.update_config(options.config)

@@ -17,6 +17,7 @@ from kstore.log.config import LogConfig
 from kstore.log.partition import flush, log_reader, rolling, wrong_offsets
 from kstore.log.partition.flush import wait_for_disk
 from kstore.log.partition.flush_job import FlushJob
+from kstore.log.partition.gaps import GAP_FILE, NO_GAP
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.loading import load
 from kstore.log.partition.log_state import LogState
@@ -102,6 +103,7 @@ class PartitionLog(LogState):
         topic_id: bytes | None = None,
         producer_id_expiration_ms: int = 24 * 60 * 60 * 1000,
         is_durable: bool = False,
+        marks_gap: bool = False,
     ) -> "PartitionLog":
         """Loads the log in `directory`, with recovery unless `clean_shutdown`. An empty directory becomes an empty log.
 
@@ -124,6 +126,7 @@ class PartitionLog(LogState):
             now_ms,
             producer_id_expiration_ms,
             is_durable,
+            marks_gap,
         )
         loaded = load(options)
         log = cls(options, loaded)
@@ -361,6 +364,21 @@ class PartitionLog(LogState):
                 raise
         self.producer_state.snapshots.delete(offset)
         return None
+
+    def settle_gap(self, *, is_leader: bool, now_ms: int) -> None:
+        """To be called when the partition has a leader, and before this replica takes its role (`gaps`).
+
+        Raises KafkaError, OSError.
+        """
+        if self.gap_offset == NO_GAP:
+            return
+        if is_leader:
+            logger.error("%s: leading without a removed segment, offset=%d", self.topic_partition, self.gap_offset)
+        else:
+            self.truncate_to(self.gap_offset, now_ms=now_ms)
+        self.directory.delete(GAP_FILE)
+        self.directory.sync()
+        self.gap_offset = NO_GAP
 
     def truncate_to(self, offset: int, *, now_ms: int, wait: bool = True) -> bool:
         """Removes all records from `offset` on. False if there were none (rule truncation-point).

@@ -215,7 +215,7 @@ class Recovery:
                 was_durable = self._was_durable(segment, position, next_offset, has_wrong_offsets=error is not None)
                 if was_durable:
                     keep_damaged_end(self.directory, segment, position)
-                if was_durable or count:
+                if was_durable or count or not segment.holds_torn_write(position):
                     self.log_dir.record_lost_batches()
                 segment.truncate_at(position)
         return removed, next_offset

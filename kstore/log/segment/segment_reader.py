@@ -235,6 +235,14 @@ def holds_only_zeros(segment: SegmentFiles, position: int) -> bool:
     )
 
 
+def holds_torn_write(segment: SegmentFiles, position: int) -> bool:
+    """True if the end of a process can explain the bytes from `position` on: zeros, or the beginning of a batch."""
+    left = segment.size - position
+    if left < LOG_OVERHEAD or holds_only_zeros(segment, position):
+        return True
+    return LOG_OVERHEAD + int.from_bytes(_bytes(segment, position, LOG_OVERHEAD)[-4:], signed=True) > left
+
+
 def _bytes(segment: SegmentFiles, position: int, size: int) -> bytes:
     piece = segment.records.slice(position, size)
     return piece if isinstance(piece, bytes) else piece.read()

@@ -191,3 +191,12 @@ def test_log_that_ends_below_its_checkpoint_is_a_loss(tmp_path: Path) -> None:
     with loaded(tmp_path) as manager:
         assert manager.dirs[0].has_lost_batches
         assert log_in(manager).recovered_from_crash
+
+
+def test_unfinished_copy_is_kept_if_its_replica_is_missing(tmp_path: Path) -> None:
+    """It may have the only records that are left."""
+    make(tmp_path, records=3).rename(tmp_path / f"topic-0.{'0' * 32}-future")
+    with loaded(tmp_path) as manager:
+        manager.get_or_create(TP, topic_id=NEW, now_ms=NOW)
+    (segment,) = tmp_path.glob("*-stray/*.log")
+    assert segment.stat().st_size

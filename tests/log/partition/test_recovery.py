@@ -672,6 +672,17 @@ def test_zeros_where_the_recovery_point_is_are_a_torn_tail(tmp_path: Path) -> No
     assert not log.log_dir.has_lost_batches
 
 
+@pytest.mark.parametrize("is_whole", [True, False])
+def test_damaged_last_batch_is_a_loss_unless_it_is_unfinished(tmp_path: Path, is_whole: bool) -> None:
+    directory = tmp_path / "topic-0"
+    crash(write(directory, 3, LogConfig()))
+    path = directory / "00000000000000000000.log"
+    content = path.read_bytes()
+    path.write_bytes(content[:-1] + (bytes([content[-1] ^ 1]) if is_whole else b""))
+    log = open_log(directory, clean_shutdown=False)
+    assert (log.log_end_offset, log.log_dir.has_lost_batches) == (2, is_whole)
+
+
 def test_recovery_logs_the_batches_after_damage(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     directory = tmp_path / "topic-0"
     crash(write(directory, 6, LogConfig()))
