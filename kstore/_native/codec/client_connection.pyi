@@ -1,8 +1,11 @@
 """client_connection.pyx has the documentation."""
 
+from abc import abstractmethod
 from typing import Any
 
 from kstore._native.codec.follower_fetch import FollowerFetchRequest
+from kstore._native.receive_buffer import ReceiveBuffer
+from kstore.client.connection import Response
 from kstore.protocol.schema import Message
 
 MAX_FETCH: int
@@ -16,3 +19,17 @@ class ClientConnectionCore:
     def request(self, request: Message | FollowerFetchRequest, version: int) -> bytes: ...
     def receive_buffer(self) -> memoryview: ...
     def bytes_received(self, count: int) -> list[Any]: ...
+
+    # The steps that `ClientConnection` in `client/connection.py` adds:
+
+    @abstractmethod
+    def request_kind(self, api_key: int, version: int) -> RequestKind:
+        """The header and the response's header size for requests of this API and version."""
+
+    @abstractmethod
+    def refuse_frame(self, prefix: bytes, max_size: int) -> None:
+        """Raises InvalidRequestError for a length that is out of range."""
+
+    @abstractmethod
+    def decode(self, api_key: int, version: int, buffer: ReceiveBuffer, position: int, limit: int) -> Response:
+        """Decodes the body of a response."""

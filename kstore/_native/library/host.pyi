@@ -1,5 +1,6 @@
 """Appends and single reads of the partitions behind one lock. `embedded/host.py` has the subclass."""
 
+from abc import abstractmethod
 from collections.abc import Callable
 
 from kstore._native.batches.record import Record
@@ -30,3 +31,23 @@ class HostCore(Monitor):
 
     def find_record(self, partition: Partition, offset: int) -> Record | None:
         """See `Host.find_record`. The lock is not held while the disk is read."""
+
+    # The steps that `LocalHost` in `embedded/host.py` adds:
+
+    @abstractmethod
+    def check_partition(self, partition: Partition) -> None:
+        """Raises ClosedError, or UnknownTopicOrPartitionError if the partition was deleted."""
+
+    @abstractmethod
+    def _append_rarely(
+        self, partition: Partition, data: bytearray, checked: object, now_ms: int, expected_offset: int | None
+    ) -> LogAppendInfo:
+        """An append that runs Python code, such as a roll."""
+
+    @abstractmethod
+    def flush(self, partition: Partition, end_offset: int | None = None) -> None:
+        """Makes the records below `end_offset` durable."""
+
+    @abstractmethod
+    def _call_watchers(self, partition: Partition, *, all_of_them: bool = False) -> None:
+        """Wakes the readers that wait for records of the partition. The lock is held."""

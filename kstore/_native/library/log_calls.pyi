@@ -21,3 +21,8 @@ class LogCalls:
 
     def __getitem__(self, offset: int) -> Record:
         """The record with this offset. A negative one counts back from the end of the records."""
+
+    # The steps that `Log` inherits from `embedded/reading/readable.py`:
+
+    def _get(self, wanted: int) -> Record:
+        """`log[offset]` in the cases that the native look-up leaves out."""

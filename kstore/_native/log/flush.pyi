@@ -1,5 +1,6 @@
 """flush.pyx has the documentation."""
 
+from abc import abstractmethod
 from collections.abc import Sequence
 
 from kstore.log.partition.durability import Durability
@@ -31,6 +32,20 @@ class FlushJobCore:
 
     def __init__(self, log: LogState, offset: int) -> None: ...
     def run(self) -> None: ...
+
+    # The steps that `FlushJob` in `log/partition/flush_job.py` adds:
+
+    @abstractmethod
+    def _on_error(self, error: OSError) -> None:
+        """Notes the error of a step of the flush."""
+
+    @abstractmethod
+    def _replace_files(self) -> None:
+        """Writes the small files that must be durable with the records."""
+
+    @abstractmethod
+    def _sync_names(self) -> None:
+        """Syncs the directories whose names have changed."""
 
 def begin_flush(
     log: LogState, *, up_to: int | None = None, closing: bool = False, is_awaited: bool = False

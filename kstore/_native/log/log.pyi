@@ -1,13 +1,20 @@
 """log.pyx has the documentation."""
 
+from abc import abstractmethod
 from collections.abc import Callable
+from typing import Any
 
 from typing_extensions import Buffer
 
+from kstore._native.batches.batch import RecordBatch
 from kstore._native.log.recent_records import RecentRecords
 from kstore._native.log.segment import SegmentCore
 from kstore._native.storage.file_records import FileSlice
+from kstore.errors import KafkaError, NotCachedError
 from kstore.log.partition.append import CheckedBatch
+from kstore.log.partition.flush_job import FlushJob
+from kstore.log.partition.leader_epoch import EpochEndOffset
+from kstore.log.segment.segment import Segment
 from kstore.log.segment.transaction_index import AbortedTxn
 
 LOG_END: str
@@ -75,3 +82,63 @@ class LogCore:
         wait: bool = True,
         recent: RecentRecords | None = None,
     ) -> FetchData: ...
+
+    # The steps that `PartitionLog` in `log/partition/partition_log.py` adds. Each names the module of
+    # that package that has its code.
+
+    @abstractmethod
+    def prepare_append(self, leader_epoch: int, first_offset: int, wait: bool = True) -> None:
+        """Records the epoch of the next batch, and waits for the files that must be durable first (`flush.py`)."""
+
+    @abstractmethod
+    def roll_for(self, size: int, first_offset: int, now_ms: int) -> Segment:
+        """Rolls to a new segment for `size` bytes (`rolling.py`)."""
+
+    @abstractmethod
+    def wrong_offset_error(self, batch: RecordBatch, next_offset: int, *, is_first: bool) -> KafkaError:
+        """The error for a follower's batch that does not continue the log (`wrong_offsets.py`)."""
+
+    @abstractmethod
+    def end_transaction(
+        self,
+        segment: Segment,
+        producer_id: int,
+        epoch: int,
+        marker_type: int,
+        coordinator_epoch: int,
+        offset: int,
+        now_ms: int,
+    ) -> None:
+        """Adds a marker that is in the log to the producer state and the transaction index (`log_state.py`)."""
+
+    @abstractmethod
+    def _update_first_unstable_offset(self) -> None:
+        """Finds the first transaction that is open or not replicated (`log_state.py`)."""
+
+    @abstractmethod
+    def aborted_in(self, data: FetchData, wait: bool) -> list[AbortedTxn]:
+        """The aborted transactions that a consumer needs for these records (`log_reader.py`)."""
+
+    @abstractmethod
+    def attach_read_warmup(self, error: NotCachedError, *arguments: Any) -> None:
+        """Tells `error` how a thread can bring this read into the page cache (`log_reader.py`)."""
+
+    @abstractmethod
+    def _add_segments(self, job: FlushJob, *, closing: bool, is_awaited: bool) -> None:
+        """Adds the files that are not durable to a flush. `flush.pyx` calls it (`flush.py`)."""
+
+    @abstractmethod
+    def _snapshot_at_end(self) -> int:
+        """Writes a producer snapshot at the log end. `flush.pyx` calls it (`flush.py`)."""
+
+    @abstractmethod
+    def complete_sync(self, job: FlushJob) -> None:
+        """Takes over the result of a job's syncs. `flush.pyx` calls it (`flush.py`)."""
+
+    @abstractmethod
+    def epoch_end_offset(self, leader_epoch: int) -> EpochEndOffset:
+        """The largest epoch not above `leader_epoch`, and its end. `partition.pyx` calls it (`log_state.py`)."""
+
+    @abstractmethod
+    def maybe_increment_log_start_offset(self, offset: int) -> bool:
+        """Raises the log start. `partition.pyx` calls it (`log_state.py`)."""

@@ -1,5 +1,7 @@
 """producers.pyx has the documentation."""
 
+from abc import abstractmethod
+
 class BatchMetadata:
     def __init__(self, last_sequence: int, last_offset: int, offset_delta: int, timestamp: int) -> None: ...
     @property
@@ -62,3 +64,11 @@ class ProducerStateCore:
         segment_base_offset: int = -1,
         position: int = -1,
     ) -> bool: ...
+
+    # The steps that `ProducerState` in `log/producers/producer_state.py` adds:
+
+    @abstractmethod
+    def begin_transaction(
+        self, entry: ProducerEntry, first_offset: int, segment_base_offset: int, position: int
+    ) -> None:
+        """Notes the first batch of a producer's transaction."""

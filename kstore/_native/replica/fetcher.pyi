@@ -1,5 +1,7 @@
 """fetcher.pyx has the documentation."""
 
+from abc import abstractmethod
+
 from kstore._native.codec.follower_fetch import FetchedPartition, FollowerFetchRequest, FollowerFetchResponse
 from kstore.model import TopicPartition
 from kstore.replica.effects import Effect
@@ -36,3 +38,46 @@ class FetcherCore:
     def apply(
         self, partition: Partition, state: PartitionFetchState, data: FetchedPartition, now_ms: int, monotonic_ms: int
     ) -> tuple[Effect, ...]: ...
+
+    # The steps that `Fetcher` in `replica/fetcher.py` adds:
+
+    @abstractmethod
+    def on_full_disk(self, state: PartitionFetchState, monotonic_ms: int) -> None:
+        """Asks for the leader's log start now and then, because a full disk takes no records."""
+
+    @abstractmethod
+    def is_throttled(self, partition: Partition, monotonic_ms: int) -> bool:
+        """True if the quota for reassigned replicas holds this partition back."""
+
+    @abstractmethod
+    def count_for_throttle(self, partition: Partition, size: int, monotonic_ms: int) -> None:
+        """Counts fetched bytes for that quota."""
+
+    @abstractmethod
+    def end_start_reports(self) -> None:
+        """Ends the reports of the log start for partitions that the response has left out."""
+
+    @abstractmethod
+    def on_fetch_error(self, error_code: int, monotonic_ms: int) -> None:
+        """Handles the error of a whole response."""
+
+    @abstractmethod
+    def on_partition_error(
+        self, partition: Partition, state: PartitionFetchState, error_code: int, monotonic_ms: int
+    ) -> None:
+        """Handles the error of one partition in a response."""
+
+    @abstractmethod
+    def on_append_error(
+        self,
+        partition: Partition,
+        state: PartitionFetchState,
+        data: FetchedPartition,
+        error: Exception,
+        monotonic_ms: int,
+    ) -> None:
+        """Handles records that the log has refused."""
+
+    @abstractmethod
+    def truncate(self, partition: Partition, state: PartitionFetchState, data: FetchedPartition, now_ms: int) -> None:
+        """Truncates a log that has diverged from the leader's (rule truncate-on-fetch)."""

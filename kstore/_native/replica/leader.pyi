@@ -1,5 +1,7 @@
 """leader.pyx has the documentation."""
 
+from abc import abstractmethod
+
 from kstore.replica.effects import Effect
 from kstore.replica.isr import IsrState
 
@@ -37,3 +39,9 @@ class LeaderCore:
         broker_epoch: int,
         monotonic_ms: int,
     ) -> tuple[Effect, ...]: ...
+
+    # The steps that `Leader` in `replica/leader.py` adds:
+
+    @abstractmethod
+    def _maybe_expand_isr(self, replica_id: int) -> tuple[Effect, ...]:
+        """Proposes to add a follower that has caught up (rule isr-expansion)."""

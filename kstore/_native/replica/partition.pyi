@@ -1,8 +1,12 @@
 """partition.pyx has the documentation."""
 
+from abc import abstractmethod
+from contextlib import AbstractContextManager
+
 from typing_extensions import Buffer
 
 from kstore._native.log.log import LogAppendInfo
+from kstore.errors import KafkaError
 from kstore.log.partition.append import CheckedBatch
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.replica.effects import Effect
@@ -36,3 +40,13 @@ class PartitionCore:
     def check_can_read(self, current_leader_epoch: int, *, leader_only: bool) -> None: ...
     def require_leader(self, current_leader_epoch: int) -> Leader: ...
     def diverging_epoch(self, fetch_offset: int, last_fetched_epoch: int) -> EpochEndOffset | None: ...
+
+    # The steps that `Partition` in `replica/partition.py` adds:
+
+    @abstractmethod
+    def restart_log_for(self, error: KafkaError, leader_start_offset: int, now_ms: int, wait: bool) -> bool:
+        """True if the append that has raised `error` can be repeated."""
+
+    @abstractmethod
+    def coordinator_loan(self, size: int) -> AbstractContextManager[object]:
+        """Lends the reserve of a full disk to a write of a coordinator."""

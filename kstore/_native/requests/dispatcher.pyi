@@ -1,5 +1,6 @@
 """Calls the handler of each request. `server/dispatch.py` says which handlers there are."""
 
+from abc import abstractmethod
 from collections.abc import Callable
 from typing import Any
 
@@ -21,11 +22,16 @@ class RequestDispatcher:
 
     def __call__(self, request: Request) -> object: ...
 
-    # For derived classes:
+    # The steps that `Dispatcher` in `server/dispatch.py` adds:
 
+    @abstractmethod
     def load(self, api_key: int) -> tuple[Callable[..., object], int, int]:
         """Returns the handler of an API, its lowest and its highest version. Called with the first request."""
 
-    def unsupported_version(self, request: Request, lowest: int, highest: int) -> InvalidRequestError: ...
+    @abstractmethod
+    def unsupported_version(self, request: Request, lowest: int, highest: int) -> InvalidRequestError:
+        """The error for a version outside this range."""
+
+    @abstractmethod
     def on_failure(self, request: Request, error: Exception) -> bytes:
         """Returns the response after a handler has raised `error`, or raises InvalidRequestError."""

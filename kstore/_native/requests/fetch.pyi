@@ -1,16 +1,74 @@
 """fetch.pyx has the documentation."""
 
+from abc import abstractmethod
+
+from kstore._native.codec.produce_fetch import FetchPayload, FetchResult
 from kstore._native.network.connection import Request
 from kstore._native.requests.fetch_session import FetchPartition
+from kstore.errors import KafkaError, OffsetOutOfRangeError
 from kstore.log.segment.page_cache_warmup import Warmup
 from kstore.replica.partition import Partition
 from kstore.server.context import Context
+from kstore.server.handlers.fetch import ReplicaSelector
+from kstore.server.responses.leader_hints import NodeEndpoint
 
 class FetchHandlerCore:
     def __init__(self, context: Context) -> None: ...
     @property
     def context(self) -> Context: ...
     def __call__(self, context: Context, request: Request) -> object: ...
+
+    # The steps that `FetchHandler` in `server/handlers/fetch.py` adds:
+
+    @abstractmethod
+    def refuse_unless_broker(self, request: Request, payload: FetchPayload) -> object:
+        """The response to a fetch that names a replica but comes from no broker, else None."""
+
+    @abstractmethod
+    def authorize(self, request: Request, wanted: FetchPartition) -> str | None:
+        """Requires Read on the topic, and returns the topic that is allowed."""
+
+    @abstractmethod
+    def missing_error(self, wanted: FetchPartition) -> KafkaError:
+        """The error for a partition that is not on this broker."""
+
+    @abstractmethod
+    def error_result(self, wanted: FetchPartition, error: KafkaError) -> FetchResult:
+        """The result of a partition that could not be read."""
+
+    @abstractmethod
+    def refuse_if_replaced(self, partition: Partition, error: OffsetOutOfRangeError) -> None:
+        """Raises NotLeaderOrFollowerError in place of `error` if another broker may be the leader."""
+
+    @abstractmethod
+    def add_leader_hints(
+        self, request: Request, topics: list[tuple[str | None, bytes | None, list[FetchResult]]]
+    ) -> list[NodeEndpoint]:
+        """Names the current leaders in the results that were sent to a wrong one. Returns their endpoints."""
+
+    @abstractmethod
+    def fail(self, request: Request, error: Exception) -> None:
+        """Ends a waiting request after an unexpected error."""
+
+    @abstractmethod
+    def respond_when_cached(self, fetch: Fetch, max_wait_ms: int) -> object:
+        """Lets a thread read the missing data into the page cache. Returns PENDING."""
+
+    @abstractmethod
+    def is_log_end_query(self, request: Request, results: list[tuple[FetchPartition, FetchResult]]) -> bool:
+        """True if the controller asks for the last epochs of logs, which has no quota."""
+
+    @abstractmethod
+    def is_throttled(self, partition: Partition, replica_id: int) -> bool:
+        """True if the quota for reassigned replicas holds this follower back."""
+
+    @abstractmethod
+    def count_for_throttle(self, partition: Partition, size: int) -> None:
+        """Counts sent bytes for that quota."""
+
+    @abstractmethod
+    def selector_for(self, request: Request, payload: FetchPayload) -> ReplicaSelector | None:
+        """The selector of a replica for a consumer that names its rack, if there is one."""
 
 class Fetch:
     @property

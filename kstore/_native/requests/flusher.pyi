@@ -1,9 +1,11 @@
 """The flushes that responses wait for. `server/requests/flusher.py` has the subclass."""
 
+from abc import abstractmethod
 from collections.abc import Callable, Mapping
 
 from kstore._native.durations import Durations
 from kstore.errors import KafkaError
+from kstore.log.partition.partition_log import PartitionLog
 from kstore.replica.partition import Partition
 
 class FlushRequest: ...
@@ -24,3 +26,13 @@ class FlusherCore:
         """
 
     def _continue(self, waiters: list[tuple[FlushRequest, Partition]], ended: list[FlushRequest]) -> int: ...
+
+    # The steps that `Flusher` in `server/requests/flusher.py` adds:
+
+    @abstractmethod
+    def _exception_of(self, failure: BaseException) -> Exception:
+        """The failure of a disk thread as an ordinary exception."""
+
+    @abstractmethod
+    def _kafka_error(self, log: PartitionLog, error: Exception) -> KafkaError:
+        """The error of a failed flush for the client."""

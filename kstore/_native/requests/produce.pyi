@@ -1,5 +1,6 @@
 """produce.pyx has the documentation."""
 
+from abc import abstractmethod
 from collections.abc import Container
 from typing import Any
 
@@ -7,11 +8,14 @@ from typing_extensions import Buffer
 
 from kstore._native.codec.produce_fetch import ProducePayload, ProduceResult
 from kstore._native.network.connection import Request
-from kstore.errors import KafkaError
+from kstore.errors import KafkaError, KstoreError
 from kstore.log.partition.append import CheckedBatch
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.context import Context
+from kstore.server.handlers.produce import SlowAppend
+from kstore.server.responses.leader_hints import NodeEndpoint
+from kstore.server.transactions.verification import Verification
 
 ADDITION_FROM: int
 
@@ -48,3 +52,62 @@ class ProduceCore:
         checked: CheckedBatch | None = None,
     ) -> ProduceResult: ...
     def respond_or_wait(self, has_waited: bool) -> object: ...
+
+    # The steps that `ProduceOperation` in `server/handlers/produce.py` adds:
+
+    @abstractmethod
+    def refuse(self, topic: str, index: int, position: int, size: int, error: KafkaError) -> ProduceResult:
+        """The result of a batch that is refused before its append."""
+
+    @abstractmethod
+    def check_order(self, partition: Partition, position: int, size: int) -> None:
+        """Raises KafkaError if the batch would overtake a refused one (rule refused-batch-first)."""
+
+    @abstractmethod
+    def on_refusal(
+        self, topic: str, index: int, partition: Partition | None, position: int, size: int, error: KafkaError
+    ) -> ProduceResult:
+        """The result of a batch whose append has failed."""
+
+    @abstractmethod
+    def refuse_all(self) -> object:
+        """The response to a request that may append nothing."""
+
+    @abstractmethod
+    def wait_for_addition(self) -> bool:
+        """Adds the partitions to the transaction. True if the request waits for that."""
+
+    @abstractmethod
+    def verify_transaction(self, partition: Partition, position: int, size: int) -> Verification | None:
+        """Checks that the partition belongs to the producer's transaction (rule transaction-verification)."""
+
+    @abstractmethod
+    def defer(
+        self,
+        partition: Partition,
+        results: list[ProduceResult],
+        position: int,
+        size: int,
+        reason: KstoreError | Verification,
+    ) -> SlowAppend:
+        """Notes an append that has to wait, for `append_later`."""
+
+    @abstractmethod
+    def append_later(self, slow: list[SlowAppend]) -> object:
+        """Makes the deferred appends when they can be made, and responds then."""
+
+    @abstractmethod
+    def flush_first(self) -> object:
+        """Flushes the appended records, as `flush.messages` asks, and responds then."""
+
+    @abstractmethod
+    def fail(self, error: Exception) -> None:
+        """Ends a waiting request after an unexpected error."""
+
+    @abstractmethod
+    def fail_partitions(self, errors: dict[TopicPartition, KafkaError]) -> None:
+        """Sets these errors in the results that had none."""
+
+    @abstractmethod
+    def add_leader_hints(self) -> list[NodeEndpoint]:
+        """Names the current leaders of the partitions that this broker does not lead. Returns their endpoints."""

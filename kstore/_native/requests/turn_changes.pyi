@@ -3,6 +3,7 @@
 At the end of the turn each waiting request is checked once per partition, however many appends there were.
 """
 
+from abc import abstractmethod
 from collections.abc import Callable
 
 from kstore._native.requests.purgatory import FetchPurgatory, Purgatory
@@ -30,3 +31,9 @@ class TurnChanges:
 
     def end_turn(self) -> None:
         """Completes the requests that waited for these changes."""
+
+    # The steps that `EffectDispatcher` in `server/requests/effect_dispatcher.py` adds:
+
+    @abstractmethod
+    def dispatch(self, effect: Effect) -> None:
+        """Acts on an effect other than an append or a new high watermark."""
