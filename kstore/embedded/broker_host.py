@@ -82,17 +82,19 @@ class BrokerHost(Guard):
         self._waiting: set[RecordWait] = set()
         self._calls: set[Future[Any]] = set()
         self._error: BaseException | None = None
-        started = Wakeup()
-        self._thread = threading.Thread(target=self._run, args=(app, started.set), name="kstore-broker", daemon=True)
+        self._started = Wakeup()
+        self._thread = threading.Thread(
+            target=self._run, args=(app, self._started.set), name="kstore-broker", daemon=True
+        )
         try:
-            uninterrupted(self._start, started)
+            uninterrupted(self._start)
         except BaseException:
             self.close()
             raise
 
-    def _start(self, started: Wakeup) -> None:
+    def _start(self) -> None:
         self._thread.start()
-        started.wait()
+        self._started.wait()
         if self._error is not None:
             raise self._error
 
@@ -311,6 +313,8 @@ class BrokerHost(Guard):
             if self.refusal is None:
                 self.closed()
 
+        if self._thread.is_alive():
+            self._started.wait()  # A start that was interrupted has to end before the broker can be stopped.
         self.run_locked(stop)
         if self._thread.is_alive() and threading.current_thread() is not self._thread:
             self.run_unlocked(self._thread.join)

@@ -54,20 +54,21 @@ def close_all(closes: Iterable[Callable[[], object]]) -> None:
 
 def take(undo: ExitStack, create: Callable[[], Resource], release: Callable[[Resource], object]) -> Resource:
     """Creates a resource that `undo` releases. No signal handler runs between the two."""
+    created: list[Resource] = []
+    undo.callback(lambda: [release(resource) for resource in created])
 
-    def create_and_note() -> Resource:
+    def create_and_note() -> None:
         locks = locks_of_this_thread()
         try:
-            resource = create()
-            undo.callback(release, resource)
+            created.append(create())
         except BaseException:
             # A half-built object would keep its directory locked until the next garbage collection.
             for lock in locks_of_this_thread() - locks:
                 lock.release()
             raise
-        return resource
 
-    return uninterrupted(create_and_note)
+    uninterrupted(create_and_note)
+    return created[0]
 
 
 def open_or_undo(open_it: Callable[[ExitStack], Resource]) -> Resource:
