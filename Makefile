@@ -14,7 +14,7 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/*/*.p[xy][dx]) setup.py pyproject.toml
 
 .DEFAULT_GOAL := build
-.PHONY: help build run test judges test-fast test-slow test-long stubs docs kill-test damage fail-calls cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-kraft bench-console bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
+.PHONY: help build run test judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-kraft bench-console bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "make %-18s %s\n", $$1, $$2}' Makefile
@@ -99,6 +99,10 @@ damage: $(VENV)/.test ## flips every byte and cuts every file
 # A process whose N-th open, write, fsync, rename, read, truncate or unlink fails, for every N (some in `make test`).
 fail-calls: $(VENV)/.test ## fails every system call in turn
 	KSTORE_FAIL_CALLS=all $(BIN)/pytest -q -n 2 tests/embedded/test_system_calls.py
+
+# A program that gets a signal or an exception at the N-th line of the library, for every N (some in `make test`).
+interrupts: $(VENV)/.test ## interrupts the library at every line in turn
+	KSTORE_INTERRUPTS=all $(BIN)/pytest -q -n 2 tests/embedded/test_host_program.py
 
 # Clusters on a real ZooKeeper whose sessions end and whose brokers are killed, beside Kafka's too (the short ones are in
 # `make test`).

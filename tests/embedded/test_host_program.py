@@ -1,7 +1,7 @@
 """The library in a program that is interrupted, or whose signal handler calls the log, at every line of Python.
 
 The program goes on, closes the log and opens it again. It finds each record whose append had returned. `make test`
-takes a sample of the lines, and `make test-slow` all of them.
+takes a sample of the lines, `make test-slow` a larger one, and `make interrupts` all of them.
 """
 
 import os
@@ -17,9 +17,11 @@ from kstore.embedded.memory_directory import discard, memory_directory
 from tests.embedded.host_program import Lines, Open, Program, open_broker, open_log, open_store
 from tests.marks import slow
 
-ALL = None
+EXHAUSTIVE = os.environ.get("KSTORE_INTERRUPTS") == "all"
 HANDLERS = ["interrupt", "use", "close", "close_and_leave"]
-PROGRAMS = [(open_log, 30), (open_store, 6), slow(open_log, ALL), slow(open_store, ALL), slow(open_broker, 300)]
+PROGRAMS = [(open_log, 30), (open_store, 6), slow(open_log, 300), slow(open_store, 100), slow(open_broker, 40)]
+if EXHAUSTIVE:
+    PROGRAMS = [(open_log, None), (open_store, None), (open_broker, None)]
 
 
 @pytest.fixture
@@ -62,7 +64,7 @@ def disturbed_runs(
         yield program, lines.place
 
 
-@pytest.mark.timeout(1800)
+@pytest.mark.timeout(3600 if EXHAUSTIVE else 600)
 @pytest.mark.usefixtures("keep_handler")
 @pytest.mark.parametrize("handler", HANDLERS)
 @pytest.mark.parametrize(("open_it", "samples"), PROGRAMS)
@@ -80,7 +82,7 @@ def test_signal_at_any_line_leaves_the_log_usable(
 
 # An exception at the end of a `with` block skips its exit. No signal does that, but this test does.
 @pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
-@pytest.mark.timeout(1800)
+@pytest.mark.timeout(3600 if EXHAUSTIVE else 600)
 @pytest.mark.parametrize("handler", HANDLERS)
 @pytest.mark.parametrize(("open_it", "samples"), PROGRAMS)
 def test_disturbance_that_cannot_be_deferred_loses_no_record(
