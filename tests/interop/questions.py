@@ -55,6 +55,8 @@ class Questioner:
     def __init__(self, seed: int) -> None:
         self.dice = random.Random(seed)
         self.topics: dict[str, int] = {}  # name -> partitions, as far as Kafka agreed
+        # Kafka 3.9 refuses DeleteRecords for these, and kstore accepts it like Kafka 4.
+        self.without_cleanup_policy: set[str] = set()
         self.step = 0
 
     def questions(self, count: int) -> Iterator[Question]:
@@ -240,7 +242,8 @@ class Questioner:
                 {"partition_index": number, "offset": self.dice.choice([0, 1, 5, 20, -1, -2, 100_000])}
                 for number in self.some_partitions(name)
             ]
-            topics.append({"name": name, "partitions": partitions})
+            if name not in self.without_cleanup_policy:
+                topics.append({"name": name, "partitions": partitions})
         return Question(
             "DeleteRecords",
             version,

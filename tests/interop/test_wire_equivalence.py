@@ -115,6 +115,14 @@ def settle_configs(pair: Pair, names: Sequence[str], number: int) -> None:
     )
 
 
+def without_cleanup_policy(side: Side, topics: dict[str, int]) -> set[str]:
+    resources = [
+        {"resource_type": 2, "resource_name": name, "configuration_keys": ["cleanup.policy"]} for name in topics
+    ]
+    results = side.client.ask(message(DescribeConfigsRequest, resources=resources), 4)["results"]
+    return {each["resource_name"] for each in results if not each["configs"][0]["value"]}
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 def test_seeded_requests_get_the_same_answers(pair: Pair, seed: int) -> None:
     questioner = Questioner(seed)
@@ -128,6 +136,8 @@ def test_seeded_requests_get_the_same_answers(pair: Pair, seed: int) -> None:
             settle_topics(pair, questioner.topics)
         if question.alters:
             settle_configs(pair, question.alters, questioner.step)
+        if question.changes or question.alters:
+            questioner.without_cleanup_policy = without_cleanup_policy(pair.kstore, questioner.topics)
     assert min(answered.values()) > 0, f"an API that was only refused: {answered}"
 
 
