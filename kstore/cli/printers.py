@@ -1,6 +1,7 @@
 """The forms in which `kstore consume` prints a record."""
 
 import argparse
+import operator
 import re
 import sys
 from collections.abc import Callable
@@ -94,7 +95,9 @@ class TextPrinter:
 def headers_of(message: "Message") -> list[tuple[str, bytes | None]]:
     """The headers of a record. None of them if a name is not UTF-8, because confluent-kafka cannot return them then."""
     try:
-        return list(message.headers() or ())
+        # confluent-kafka returns a list although it has raised the error. A direct call stops checking for that once
+        # Python has optimized it, and the error then appears somewhere else.
+        return list(operator.call(message.headers) or ())
     except (SystemError, UnicodeDecodeError):
         message.set_headers([])  # The failed call has left an incomplete list.
         place = f"{message.topic()}-{message.partition()}, offset {message.offset()}"

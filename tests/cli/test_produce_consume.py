@@ -44,11 +44,12 @@ def test_lines_round_trip(kstore: Kstore, bootstrap: str, topic: str, type_in: T
 
 
 def test_header_name_that_is_no_text_stops_no_consumer(kstore: Kstore) -> None:
+    before = ["before"] * 100  # enough for Python to optimize the calls
     with Broker() as broker:
-        broker.log("odd").extend(["before", Record(0, 0, None, b"odd", [("größe".encode("latin-1"), b"1")]), "after"])
+        broker.log("odd").extend([*before, Record(0, 0, None, b"odd", [("größe".encode("latin-1"), b"1")]), "after"])
         ran = kstore("consume", "odd", "-e", "--json", "--grep", ".", "-b", broker.bootstrap_servers)
-    assert [json.loads(line)["value"] for line in ran.out.splitlines()] == ["before", "odd", "after"]
-    assert "odd-0, offset 1: the headers are left out" in ran.err
+    assert [json.loads(line)["value"] for line in ran.out.splitlines()] == [*before, "odd", "after"]
+    assert "odd-0, offset 100: the headers are left out" in ran.err
 
 
 def test_keys_round_trip(kstore: Kstore, bootstrap: str, topic: str, type_in: TypeIn) -> None:
