@@ -90,6 +90,11 @@ APIS = served_by(
     },
 )
 
+# The requests that a client sends only for their response.
+QUESTIONS = frozenset(
+    (Api.API_VERSIONS, Api.METADATA, Api.FIND_COORDINATOR, Api.OFFSET_FETCH, Api.OFFSET_FOR_LEADER_EPOCH)
+) | {api for api in Api if api.name.startswith(("DESCRIBE_", "LIST_"))}
+
 # Kafka has these in KRaft mode, but not with ZooKeeper.
 KRAFT_APIS = frozenset((Api.DESCRIBE_QUORUM, Api.UNREGISTER_BROKER, Api.LIST_CONFIG_RESOURCES))
 

@@ -15,7 +15,7 @@ from kstore.errors import ClusterAuthorizationError, InvalidRequestError, Unsupp
 from kstore.protocol.api_keys import Api, api_name
 from kstore.protocol.messages import schema
 from kstore.rate_limited_logger import RateLimitedLogger
-from kstore.server.apis import CLUSTER_APIS
+from kstore.server.apis import CLUSTER_APIS, QUESTIONS
 from kstore.server.context import Context
 from kstore.server.network.inter_broker_listener import require_broker
 from kstore.server.network.old_clients import unsupported_version
@@ -42,6 +42,15 @@ def for_brokers_only(handler: Handler) -> Handler:
     return guarded
 
 
+def only_if_heard(handler: Handler) -> Handler:
+    """Skips a request whose response would be dropped. Clients that send many and leave would keep the broker busy."""
+
+    def skipping(context: Context, request: Request) -> object:
+        return None if request.connection.is_unreachable else handler(context, request)
+
+    return skipping
+
+
 class Dispatcher(RequestDispatcher):
     def load(self, api_key: int) -> tuple[Handler, int, int]:
         apis = self.context.backend.apis
@@ -53,6 +62,8 @@ class Dispatcher(RequestDispatcher):
         handler = handlers.create_handler(self.context) if api_key in (Api.PRODUCE, Api.FETCH) else handlers.handle
         if api_key in CLUSTER_APIS:
             handler = for_brokers_only(handler)
+        if api_key in QUESTIONS:
+            handler = only_if_heard(handler)
         return handler, lowest, highest
 
     def unsupported_version(self, request: Request, lowest: int, highest: int) -> InvalidRequestError:

@@ -83,7 +83,7 @@ cdef class Connection(BufferOwner):
     # The client sends no more bytes.
     cdef bint has_ended
     # The client can get no more bytes, so responses are dropped.
-    cdef bint is_unreachable
+    cdef readonly bint is_unreachable
     # The reason for `close`, if an error has ended the stream.
     cdef object end_reason
     # The turn has taken LONGEST_TURN_NS. The next one is scheduled.

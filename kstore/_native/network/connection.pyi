@@ -122,6 +122,10 @@ class Connection(BufferOwner):
         """True if the client waits for the broker: for a response, or for memory to read its request."""
 
     @property
+    def is_unreachable(self) -> bool:
+        """True if the client gets no more responses."""
+
+    @property
     def has_client_left(self) -> bool:
         """True if the client has ended its stream or gets no more responses. Its requests are still handled."""
 
