@@ -1,5 +1,10 @@
-"""Runs one shard of consumer groups."""
+"""Runs one shard of consumer groups.
 
+A shard takes an offset with an unknown topic id for that of a deleted topic. So its load ends only when the image has
+the election of this coordinator, and with it each topic that an earlier coordinator knew.
+"""
+
+from asyncio.tasks import sleep
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
@@ -14,6 +19,7 @@ if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
 
 MINUTE_MS = 60 * 1000
+METADATA_CHECK_S = 0.01
 
 
 def group_config(config: "ServerConfig") -> GroupConfig:
@@ -42,6 +48,7 @@ class GroupRunner(ShardRunner[GroupShard]):
         shard = GroupShard(topic_partition.partition, group_config(context.config), metadata)
         super().__init__(context, topic_partition, shard, self._log_settings, leader_epoch=leader_epoch)
         self.deleted_topics: list[str] = []  # topics that were deleted while the log was being loaded
+        self._elected_epoch = leader_epoch
 
     def _log_settings(self) -> LogSettings:
         config = self._context.config
@@ -56,10 +63,21 @@ class GroupRunner(ShardRunner[GroupShard]):
         assert isinstance(failed, GroupRunner)
         self.deleted_topics = failed.deleted_topics
 
+    async def on_replayed(self) -> None:
+        """With ZooKeeper, UpdateMetadata arrives after the LeaderAndIsr request that elects this broker."""
+        while not self.is_gone and not self._has_current_metadata():
+            await sleep(METADATA_CHECK_S)
+
+    def _has_current_metadata(self) -> bool:
+        state = self._context.topics.image.partition(self.topic_partition)
+        return state is not None and state.leader_epoch >= self._elected_epoch
+
     async def load(self) -> None:
         await super().load()
-        if self.shard.is_loaded and self.deleted_topics:
-            self.on_topics_deleted(self.deleted_topics)
+        # A name that exists again may have been reused long ago, so its offsets without a topic id may be valid.
+        existing = self._context.topics.image.topics
+        if self.shard.is_loaded and (deleted := [name for name in self.deleted_topics if name not in existing]):
+            self.on_topics_deleted(deleted)
 
     def on_topics_deleted(self, names: Collection[str]) -> None:
         if not self.shard.is_loaded:

@@ -1,0 +1,68 @@
+"""A broker that becomes coordinator before it gets the metadata of its election."""
+
+import pytest
+
+from kstore._native.system_clock import SystemClock
+from kstore.server.app import App
+from kstore.server.config.server_config import ServerConfig
+from kstore.server.groups.group_runner import GroupRunner
+from kstore.testing.znodes.memory_client import MemoryClient
+from kstore.testing.znodes.tree import ZnodeTree
+from tests import fix_broker
+from tests.fix_broker import Broker
+from tests.judge.java import wait_until
+from tests.server.handlers.members import Member
+
+NONE, LOAD_IN_PROGRESS = 0, 14
+OFFSETS, KEY = "__consumer_offsets", ("orders", 0)
+
+
+@pytest.fixture
+def broker(tmp_path, monkeypatch):
+    tree = ZnodeTree(SystemClock().now_ms)
+    overrides = ["zookeeper.connect=memory:2181", "broker.id=1", "controlled.shutdown.enable=false"]
+    overrides += ["offsets.topic.num.partitions=1", "offsets.topic.replication.factor=1"]
+    broker = Broker(ServerConfig.from_arguments(str(tmp_path), 0, overrides))
+    monkeypatch.setattr(fix_broker, "App", lambda config, clock: App(config, zookeeper=MemoryClient(tree)))
+    broker.start()
+    yield broker
+    broker.stop()
+
+
+def before_election(image, earlier_id):
+    """The image has an earlier topic with the name `orders`, or none."""
+    offsets = image.topics[OFFSETS]
+    state = offsets.partitions[0]
+    topics = {OFFSETS: offsets._replace(partitions={0: state._replace(leader_epoch=state.leader_epoch - 1)})}
+    if earlier_id is not None:
+        topics["orders"] = image.topics["orders"]._replace(id=earlier_id)
+    return image._replace(topics=topics)
+
+
+@pytest.mark.parametrize("earlier_id", [None, b"old".ljust(16)], ids=["new topic", "topic created again"])
+@pytest.mark.parametrize("fields", [{}, {"retention_time_ms": 600_000}], ids=["with topic id", "without"])
+def test_stale_image_neither_hides_nor_deletes_an_offset(broker, monkeypatch, earlier_id, fields):
+    client = broker.connect()
+    client.create_topic("orders")
+    member = Member(client, "g", version=4)
+    member.find()
+    wait_until(lambda: member.commit({KEY: 7}, **fields) == {KEY: NONE}, timeout=20, what="the offset is committed")
+    replayed, on_replayed = [], GroupRunner.on_replayed
+    monkeypatch.setattr(GroupRunner, "on_replayed", lambda runner: replayed.append(runner) or on_replayed(runner))
+    current = broker.call(lambda app: app.context.topics.image)
+
+    def elect(app):
+        app.context.backend.member.image = before_election(current, earlier_id)
+        app.context.groups.on_resigned(0)
+        app.context.groups.on_elected(0, current.topics[OFFSETS].partitions[0].leader_epoch)
+
+    def update(app):
+        app.context.backend.member.image = current
+        app.context.groups.on_topics_deleted(["orders"] if earlier_id else [])
+
+    broker.call(elect)
+    broker.wait_for(lambda _: bool(replayed))
+    assert member.fetch(KEY)[0] == LOAD_IN_PROGRESS
+    broker.call(update)
+    wait_until(lambda: member.fetch(KEY)[0] == NONE, timeout=20, what="the offsets are loaded")
+    assert member.fetch(KEY)[1][KEY][0] == 7
