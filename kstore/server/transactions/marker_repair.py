@@ -9,7 +9,6 @@ import logging
 from asyncio.tasks import sleep
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
-from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore._native.batches.batch import RecordBatch, iter_batches
@@ -46,7 +45,48 @@ class OpenRecords(NamedTuple):
     producer_id: int
     epoch: int
     first_offset: int
-    written_ms: int
+    last_offset: int
+
+
+class StoredMarkers:
+    """The `EarlierMarkers` of open records. The methods raise KafkaError and OSError."""
+
+    def __init__(self, context: "CoreContext", records: OpenRecords) -> None:
+        self._context = context
+        self._records = records
+
+    async def has(self, since_ms: int, is_wanted: Callable[[StoredMarker], bool]) -> bool:
+        records = self._records
+        first = offset_for_timestamp(_log_of(self._context, records.key), max(0, since_ms))
+        if first is None:
+            return False
+        async for batch in _batches(self._context, records.key, first.offset, records.first_offset):
+            if batch.is_control and batch.producer_id == records.producer_id and batch.max_timestamp >= since_ms:
+                control = batch.control_record()
+                if control is not None and is_wanted(StoredMarker(batch.max_timestamp, control[0] == COMMIT_MARKER)):
+                    return True
+        return False
+
+    async def are_complete(self, since_ms: int) -> bool:
+        """No offset may be missing between the open records and an older marker of any producer, or offset 0."""
+        stored, end_offset = _log_of(self._context, self._records.key), self._records.first_offset
+        starts = {max(each.base_offset, stored.log_start_offset) for each in stored.segments}
+        for start_offset in sorted((each for each in starts if each < end_offset), reverse=True):
+            if (verdict := await self._judge(start_offset, end_offset, since_ms)) is not None:
+                return verdict
+            end_offset = start_offset
+        return end_offset == 0
+
+    async def _judge(self, offset: int, end_offset: int, since_ms: int) -> bool | None:
+        """True if an older marker follows the last gap of this range. None if the range has neither."""
+        verdict = None
+        async for batch in _batches(self._context, self._records.key, offset, end_offset):
+            if batch.is_control and batch.max_timestamp < since_ms:
+                verdict = True
+            elif batch.base_offset > offset or (batch.is_control and batch.control_record() is None):
+                verdict = False
+            offset = batch.next_offset
+        return verdict if offset >= end_offset else False
 
 
 class MarkerRepair:
@@ -71,17 +111,11 @@ class MarkerRepair:
         for of_one_id in unexplained.values():
             for records, decisions in of_one_id.items():
                 try:
-                    decision = await self._missing_decision(records, decisions)
+                    decision = await decisions.without_marker(records.epoch, StoredMarkers(self._context, records))
                     if decision is not None:
                         await self._write(runner, records, decision)
                 except (KafkaError, OSError) as error:
                     log.error("%s: missing marker not written, producer_id=%d: %s", *records[:2], error)
-
-    async def _missing_decision(self, records: OpenRecords, decisions: Decisions) -> TransactionMetadata | None:
-        stored = self._log_of(records.key)
-        has_all_markers = stored.log_start_offset == 0 and not (stored.config.compact and len(stored.segments) > 1)
-        written_ms = None if has_all_markers else records.written_ms
-        return await decisions.without_marker(records.epoch, partial(self._has_marker, records), written_ms=written_ms)
 
     def _unexplained(self, metadata: TransactionMetadata) -> Iterator[OpenRecords]:
         if self._open is None:
@@ -104,13 +138,13 @@ class MarkerRepair:
         entry = None if stored is None else stored.producer_state.producers.get(producer_id)
         if entry is None or entry.current_txn_first_offset < 0:
             return None
-        return OpenRecords(key, producer_id, entry.epoch, entry.current_txn_first_offset, entry.last_timestamp)
+        return OpenRecords(key, producer_id, entry.epoch, entry.current_txn_first_offset, entry.last_offset)
 
     # --- reading ---
 
     async def _read_decisions(self, own: TopicPartition, wanted: dict[bytes, dict[OpenRecords, Decisions]]) -> None:
-        stored = self._log_of(own)
-        async for batch in self._batches(own, stored.log_start_offset, stored.log_end_offset):
+        stored = _log_of(self._context, own)
+        async for batch in _batches(self._context, own, stored.log_start_offset, stored.log_end_offset):
             for record in batch.records():
                 if record.key not in wanted or record.value is None:
                     continue
@@ -120,35 +154,6 @@ class MarkerRepair:
                         is_about = metadata.producer_id == records.producer_id and records.key in metadata.partitions
                         if is_about and metadata.state in PREPARED:
                             decisions.add(metadata)
-
-    async def _has_marker(self, records: OpenRecords, since_ms: int, is_wanted: Callable[[StoredMarker], bool]) -> bool:
-        first = offset_for_timestamp(self._log_of(records.key), max(0, since_ms))
-        if first is None:
-            return False
-        async for batch in self._batches(records.key, first.offset, records.first_offset):
-            if batch.is_control and batch.producer_id == records.producer_id and batch.max_timestamp >= since_ms:
-                control = batch.control_record()
-                if control is not None and is_wanted(StoredMarker(batch.max_timestamp, control[0] == COMMIT_MARKER)):
-                    return True
-        return False
-
-    async def _batches(self, key: TopicPartition, offset: int, end_offset: int) -> AsyncIterator[RecordBatch]:
-        """The intact batches from `offset` on that begin before `end_offset`."""
-        while offset < end_offset:
-            found, before = self._log_of(key).read(offset, READ_BYTES).records, offset
-            data = found if isinstance(found, bytes) else await self._context.loop.run_in_executor(None, found.read)
-            for batch in iter_batches(data, allow_partial_tail=True):
-                if batch.base_offset < end_offset and batch.is_crc_valid():
-                    yield batch
-                offset = max(offset, batch.next_offset)
-            if offset == before:
-                return
-
-    def _log_of(self, key: TopicPartition) -> PartitionLog:
-        stored = self._context.replicas.logs.logs.get(key)
-        if stored is None:
-            raise KafkaStorageError(f"{key} is deleted or offline")
-        return stored
 
     # --- writing ---
 
@@ -171,3 +176,25 @@ class MarkerRepair:
             if not (retries_left and isinstance(error, RetriableError)):
                 raise error
             await sleep(RETRY_MS / 1000)
+
+
+async def _batches(
+    context: "CoreContext", key: TopicPartition, offset: int, end_offset: int
+) -> AsyncIterator[RecordBatch]:
+    """The intact batches from `offset` on that begin before `end_offset`."""
+    while offset < end_offset:
+        found, before = _log_of(context, key).read(offset, READ_BYTES).records, offset
+        data = found if isinstance(found, bytes) else await context.loop.run_in_executor(None, found.read)
+        for batch in iter_batches(data, allow_partial_tail=True):
+            if batch.base_offset < end_offset and batch.is_crc_valid():
+                yield batch
+            offset = max(offset, batch.next_offset)
+        if offset == before:
+            return
+
+
+def _log_of(context: "CoreContext", key: TopicPartition) -> PartitionLog:
+    stored = context.replicas.logs.logs.get(key)
+    if stored is None:
+        raise KafkaStorageError(f"{key} is deleted or offline")
+    return stored

@@ -10,6 +10,17 @@ from kstore.coordinator.transaction.metadata import PREPARE_ABORT, PREPARE_COMMI
 COMMIT, ABORT = True, False
 
 
+class Markers:
+    def __init__(self, markers, *, is_complete=True):
+        self._markers, self._is_complete = markers, is_complete
+
+    async def has(self, since_ms, is_wanted):
+        return any(is_wanted(StoredMarker(*each)) for each in self._markers if each[0] >= since_ms)
+
+    async def are_complete(self, since_ms):
+        return self._is_complete
+
+
 @pytest.mark.parametrize(
     ("version", "decided", "markers", "open_epoch", "expected"),
     [
@@ -18,6 +29,9 @@ COMMIT, ABORT = True, False
         pytest.param(0, [(10, ABORT)], [], 5, ABORT, id="skipped abort"),
         pytest.param(0, [(10, COMMIT)], [(10, COMMIT)], 5, None, id="later transaction"),
         pytest.param(0, [(10, COMMIT)], [], 6, None, id="later producer"),
+        pytest.param(0, [(10, COMMIT)], [(9, COMMIT)], 5, None, id="time of the decision is rounded up"),
+        pytest.param(0, [(10, COMMIT)], [], 4, None, id="earlier producer"),
+        pytest.param(0, [(10, ABORT)], [], 4, ABORT, id="fenced producer"),
         pytest.param(0, [(10, ABORT), (20, COMMIT)], [(10, ABORT)], 5, COMMIT, id="commit after an abort"),
         pytest.param(0, [(10, ABORT), (20, COMMIT)], [(10, COMMIT)], 5, None, id="marker of the abort is lost too"),
         pytest.param(0, [(10, ABORT), (20, COMMIT)], [(15, COMMIT)], 5, COMMIT, id="marker of the abort is deleted"),
@@ -27,22 +41,15 @@ COMMIT, ABORT = True, False
     ],
 )
 def test_decision_without_marker(version, decided, markers, open_epoch, expected):
-    async def has_marker(since_ms, is_wanted):
-        return any(is_wanted(StoredMarker(*each)) for each in markers if each[0] >= since_ms)
-
     decisions = Decisions()
     for time_ms, is_commit in decided:
         state = PREPARE_COMMIT if is_commit else PREPARE_ABORT
         decisions.add(created(1, 1000, time_ms)._replace(state=state, producer_epoch=5, version=version))
-    found = asyncio.run(decisions.without_marker(open_epoch, has_marker))
+    found = asyncio.run(decisions.without_marker(open_epoch, Markers(markers)))
     assert (found and found.state is PREPARE_COMMIT) == expected
 
 
-@pytest.mark.parametrize(("written_ms", "is_decided"), [(9, True), (11, False)])
-def test_marker_that_retention_has_deleted_is_not_missing(written_ms, is_decided):
-    async def has_marker(since_ms, is_wanted):
-        return False
-
+def test_marker_that_may_be_deleted_is_not_missing():
     decisions = Decisions()
     decisions.add(created(1, 1000, 10)._replace(state=PREPARE_COMMIT, producer_epoch=5))
-    assert (asyncio.run(decisions.without_marker(5, has_marker, written_ms=written_ms)) is not None) == is_decided
+    assert asyncio.run(decisions.without_marker(5, Markers([], is_complete=False))) is None

@@ -9,6 +9,7 @@ from kstore.clock import ManualClock
 from tests.fix_broker import batch
 from tests.judge.java import wait_until
 from tests.server.handlers.members import Member
+from tests.server.handlers.test_delete_records import delete
 from tests.server.handlers.test_update_features import TRANSACTION_VERSION, update
 from tests.server.transactions.test_transactions import NONE, TransactionalProducer, commit_offset, committed_values
 from tests.server.transactions.test_version_2 import Producer, can_initialize
@@ -116,6 +117,36 @@ def test_open_records_are_committed_only_if_their_marker_is_missing(start_broker
     assert client.produce("orders", batch(b"later", timestamp=scene.clock.now_ms())).error_code == NONE
     wait_until(lambda: committed_values(client)[-1:] == [b"later"], timeout=20, what="the transaction has ended")
     assert committed_values(client) == expected
+
+
+@pytest.mark.parametrize(("lost", "log_start_offset", "is_committed"), [("orders-0", 1, True), (STATE, 2, False)])
+def test_time_in_a_producer_snapshot_decides_nothing(start_broker, tmp_path, lost, log_start_offset, is_committed):
+    """The log begins at the first marker, or behind it. Kafka's snapshots have the timestamps of the producer."""
+    scene = Restarts(start_broker, tmp_path, version=0)
+    producer = TransactionalProducer(scene.client)
+    producer.add(0)
+    assert producer.produce(0, b"first") == NONE
+    commit(producer)
+    scene.clock.advance(10)
+    if lost == STATE:
+        scene.keep(producer, lost)
+    producer.add(0)
+    assert producer.produce(0, b"second") == NONE
+    assert delete(scene.client, "orders", log_start_offset) == (NONE, log_start_offset)
+    misleading_ms = scene.clock.now_ms() + (60_000 if is_committed else -60_000)
+
+    def mislead(app):
+        app.context.replicas.get("orders", 0).log.producer_state.producers[producer.id].last_timestamp = misleading_ms
+
+    scene.broker.call(mislead)
+    if lost != STATE:
+        scene.keep(producer, lost)
+        commit(producer)
+    scene.put_back()
+
+    initialized(scene.client)
+    wait_until(lambda: scene.client.fetch("orders", 2).last_stable_offset > 2, timeout=20, what="the records end")
+    assert bool(scene.client.fetch("orders", 2, isolation_level=1).aborted_transactions) != is_committed
 
 
 def test_records_and_offsets_get_their_missing_markers_without_a_producer(start_broker, tmp_path):
