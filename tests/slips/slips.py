@@ -71,6 +71,7 @@ LOSSES: dict[str, Slip] = {
 # The replica has all records afterwards, and can prove it.
 HARMLESS: dict[str, Slip] = {
     "indexes removed": remove("*index"),
+    "producer snapshots removed": remove("*.snapshot"),
     "leader epochs removed": remove("leader-epoch-checkpoint"),
     "leader epochs damaged": overwrite("leader-epoch-checkpoint"),
     "checkpoints removed": lambda partition: remove("*-checkpoint")(partition.parent),

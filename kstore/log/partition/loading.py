@@ -124,10 +124,7 @@ def _load_once(options: LoadOptions) -> LoadedLog:
     epochs.truncate_from_start(log_start_offset)
     state.snapshots.delete_strays(segments.base_offsets)
     if clean_shutdown and not state.snapshots.offsets:
-        # A clean shutdown writes a snapshot unless there were no idempotent producers, or an old version ran. There
-        # is nothing to rebuild.
-        state.map_end_offset = log_end_offset
-        state.snapshot_offset = log_start_offset
+        _rebuild_without_snapshot(state, segments, log_start_offset, log_end_offset, now_ms)
     else:
         rebuild_producer_state(state, segments, log_start_offset, log_end_offset, now_ms=now_ms)
     if needs_snapshot(state, segments):
@@ -147,6 +144,21 @@ def _load_once(options: LoadOptions) -> LoadedLog:
         TRUNCATION_MARK in (directory.names() if recovery.has_run else names),
         gap_offset,
     )
+
+
+def _rebuild_without_snapshot(
+    state: ProducerState, segments: Segments, log_start_offset: int, log_end_offset: int, now_ms: int
+) -> None:
+    """Reads the producers of a cleanly closed log that has no snapshot: it is small, or its snapshots were removed.
+
+    Kafka takes such a log for one without producers, and so serves the records of its open transactions. Damage does
+    not fail the load, because reads report it.
+    """
+    try:
+        rebuild_producer_state(state, segments, log_start_offset, log_end_offset, now_ms=now_ms)
+    except (CorruptRecordError, UnsupportedForMessageFormatError) as error:
+        logger.warning("%s: producers not rebuilt: %s", state.topic_partition, error)
+        state.truncate_fully_and_start_at(log_end_offset)
 
 
 def _recover_segments(options: LoadOptions, recovery: Recovery, damaged: list[Segment], log_start_offset: int) -> int:

@@ -122,8 +122,7 @@ def test_loading_removes_all_stray_snapshots_except_the_largest(tmp_path: Path) 
     assert set(log.producer_state.snapshots.offsets) == bases | {15}
 
 
-def test_closed_log_without_snapshots_is_not_read_for_producers(tmp_path: Path) -> None:
-    directory = tmp_path / "topic-0"
+def close_and_remove_snapshots(directory: Path) -> None:
     log = load(directory)
     for sequence in range(8):
         append(log, batch(producer_id=1, producer_epoch=0, base_sequence=sequence))
@@ -131,13 +130,26 @@ def test_closed_log_without_snapshots_is_not_read_for_producers(tmp_path: Path) 
     log.close()
     for path in directory.glob("*.snapshot"):
         path.unlink()
+
+
+def test_producers_of_a_closed_log_without_snapshots_are_rebuilt(tmp_path: Path) -> None:
+    close_and_remove_snapshots(tmp_path / "topic-0")
+    state = load(tmp_path / "topic-0").producer_state
+    assert (state.producers[1].last_sequence, state.snapshots.offsets) == (7, [8])
+
+
+def test_damaged_log_without_snapshots_is_loaded_without_producers(tmp_path: Path) -> None:
+    directory = tmp_path / "topic-0"
+    close_and_remove_snapshots(directory)
+    with (directory / name(0)).open("r+b") as file:
+        file.seek(2 * SIZE + 8)
+        file.write(b"\xff" * 4)  # the length of the third batch
     log = load(directory)
-    assert log.producer_state.producers == {}
-    assert log.producer_state.snapshots.offsets == []
+    assert (log.log_end_offset, log.producer_state.producers) == (8, {})
 
 
-def test_closed_log_is_read_twice() -> None:
-    """Once for the format and the time of the first batch, and once for the end."""
+def test_small_closed_log_is_read_three_times() -> None:
+    """For the format and the time of the first batch, for the end, and for producers."""
     log = MemoryLog.create(TP, now_ms=NOW)
     fill(log, 3)
     log.flush(now_ms=NOW)
@@ -146,7 +158,7 @@ def test_closed_log_is_read_twice() -> None:
     read: list[str] = []
     log.memory.fault = lambda kind, name: read.append(name) if kind == "read" else None
     MemoryLog.open(log.memory, TP, LogConfig(), now_ms=NOW)
-    assert read.count(name(0)) == 2
+    assert read.count(name(0)) == 3
 
 
 # --- offsets that do not fit ---

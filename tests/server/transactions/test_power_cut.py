@@ -165,3 +165,19 @@ def test_records_and_offsets_get_their_missing_markers_without_a_producer(start_
 
     wait_until(lambda: committed_values(scene.client) == [b"first"], timeout=20, what="the records are committed")
     wait_until(lambda: offset() == 5, timeout=20, what="the offset is committed")
+
+
+def test_transaction_stays_open_without_producer_snapshots(start_broker, tmp_path):
+    scene = Restarts(start_broker, tmp_path, version=0)
+    producer = TransactionalProducer(scene.client)
+    producer.add(0)
+    assert producer.produce(0, b"open") == NONE
+    scene.keep(producer, "orders-0")
+    for snapshot in (tmp_path / "kept" / "orders-0").glob("*.snapshot"):
+        snapshot.unlink()
+    scene.put_back()
+
+    assert committed_values(scene.client) == []
+    initialized(scene.client)
+    assert scene.client.produce("orders", batch(b"later", timestamp=scene.clock.now_ms())).error_code == NONE
+    wait_until(lambda: committed_values(scene.client) == [b"later"], timeout=20, what="the records are aborted")
