@@ -69,7 +69,13 @@ def failed_start_and_reboot(site):
     site.victim.reboot()
 
 
+def move_by_hand(site):
+    (other,) = set(site.victim.disks) - {site.partition.parent}
+    shutil.move(site.partition, other)
+
+
 KEEPING = {
+    "partition moved": move_by_hand,
     "nothing": lambda site: None,
     "reboot": lambda site: site.victim.reboot(),
     "port taken": port_taken,
@@ -88,7 +94,12 @@ def taken_out_of_log_dirs(site):
     shutil.rmtree(site.partition)
 
 
-LOSING = {"taken out of log.dirs": taken_out_of_log_dirs} | {
+def moved_in_part(site):
+    move_by_hand(site)
+    LOSSES["last segment removed with its indexes"](site.partition)
+
+
+LOSING = {"taken out of log.dirs": taken_out_of_log_dirs, "partition moved in part": moved_in_part} | {
     name: lambda site, slip=slip: slip(site.partition) for name, slip in LOSSES.items()
 }
 

@@ -88,6 +88,8 @@ class LogDirLoader:
         self.strays: list[Stray] = []
         self.refused: list[tuple[TopicPartition, bytes | None]] = []
         self._checkpointed: set[TopicPartition] = set()
+        # The checkpointed high watermarks of partitions that are no longer in the directory of that checkpoint.
+        self._left_behind: dict[TopicPartition, int] = {}
         self._has_other_replicas = has_other_replicas
         self.futures: dict[TopicPartition, PartitionLog] = {}
         self.clean: dict[str, bool] = {}
@@ -159,6 +161,7 @@ class LogDirLoader:
         high_watermarks = self._checkpoints.read(log_dir, HIGH_WATERMARK_CHECKPOINT)
         dirty_offsets = self._checkpoints.read(log_dir, CLEANER_OFFSET_CHECKPOINT)
         self._checkpointed.update(high_watermarks)
+        left_behind = dict(high_watermarks)
         loads: list[Callable[[], None]] = []
         for name in sorted(entry.name for entry in os.scandir(log_dir.path) if entry.is_dir()):
             key = parse_partition_dir_name(name)
@@ -186,6 +189,8 @@ class LogDirLoader:
                     dirty_offsets.get(key, -1),
                 )
                 loads.append(partial(self._load, found))
+                left_behind.pop(key, None)
+        self._left_behind |= left_behind
         self.clean[log_dir.path] = clean or not loads
         if loads and not clean:
             logger.info("%s: recovering %d partitions after an unclean shutdown", log_dir.path, len(loads))
@@ -208,14 +213,18 @@ class LogDirLoader:
         )
 
     def _open_and_check(self, found: PartitionDir) -> PartitionLog:
-        """Opens a log, and ends the incarnation if it ends before its checkpoints."""
+        """Opens a log, and ends the incarnation if it ends before its checkpoints.
+
+        A log that was moved by hand has its checkpoints in another directory.
+        """
         log = self._open(found, marks_gap=self._has_other_replicas)
-        if log.log_end_offset < max(found.high_watermark, found.recovery_point):
+        high_watermark = found.high_watermark or self._left_behind.get(found.topic_partition, 0)
+        if log.log_end_offset < max(high_watermark, found.recovery_point):
             logger.error(
                 "%s: records are lost, log_end_offset=%d high_watermark=%d recovery_point=%d",
                 found.topic_partition,
                 log.log_end_offset,
-                found.high_watermark,
+                high_watermark,
                 found.recovery_point,
             )
             found.log_dir.record_lost_batches()
