@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.zk.configs import Resource
 from kstore.errors import CorruptMetadataError, SessionLostError
+from kstore.log.topic_keys import KEEP_EVERYTHING
 from kstore.model import TopicPartition
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
 from kstore.server.config.config_keys import without_secrets
@@ -107,10 +108,16 @@ class ConfigListener:
         except CorruptMetadataError as error:
             if len(wanted) == 1:
                 log.error("%s", error)
+                self._keep_records(wanted[0])
             else:
                 # Read the znodes one by one, so that a damaged one does not keep the others from being read.
                 for resource in wanted:
                     await self._read([resource])
+
+    def _keep_records(self, damaged: Resource) -> None:
+        """A topic without known values deletes nothing, because its znode may have a longer retention."""
+        if damaged[0] == TOPIC_RESOURCE and damaged not in self._broker.image.configs:
+            self._set(damaged, KEEP_EVERYTHING)
 
     async def _read_missing(self) -> None:
         try:

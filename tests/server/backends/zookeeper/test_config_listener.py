@@ -9,6 +9,7 @@ from kstore._native.system_clock import SystemClock
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.zk.configs import ConfigChange, Resource, StoredConfig
 from kstore.errors import CorruptMetadataError, SessionLostError
+from kstore.log.topic_keys import KEEP_EVERYTHING
 from kstore.server.backends.zookeeper.config_listener import ConfigListener
 
 ORDERS, LETTERS = (TOPIC_RESOURCE, "orders"), (TOPIC_RESOURCE, "letters")
@@ -125,6 +126,20 @@ def test_new_session_reads_everything_again_despite_a_damaged_znode() -> None:
         scene.store.damaged.add(damaged)
         scene.configs.on_session_lost()
         await scene.configs.update()
-        assert scene.known == {ORDERS: {"retention.ms": "2"}}
+        assert scene.known == {ORDERS: {"retention.ms": "2"}, damaged: KEEP_EVERYTHING}
+
+    asyncio.run(story())
+
+
+def test_topic_with_a_damaged_znode_keeps_its_records_until_the_repair() -> None:
+    async def story() -> None:
+        scene = Scene()
+        scene.member.image = ClusterImage(configs={LETTERS: {"retention.ms": "1"}})
+        scene.store.damaged = {ORDERS, LETTERS}
+        await scene.configs.read_topics(["orders", "letters"])
+        assert scene.known == {ORDERS: KEEP_EVERYTHING, LETTERS: {"retention.ms": "1"}}
+        scene.store.damaged.clear()
+        await scene.configs.read_topics(["orders", "letters"])
+        assert scene.known == {}
 
     asyncio.run(story())
