@@ -12,12 +12,13 @@ from kstore.cluster.bootstrap import QuorumVoter
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_load import mentions, read_image
 from kstore.cluster.metadata_log import METADATA_PARTITION, MetadataLog
+from kstore.cluster.snapshot import find_snapshots
 from kstore.errors import ConfigError
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.dirs.manager import IsStray, LogManager
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties, write_meta_properties
 from kstore.log.storage.checkpoint_file import fsync_directory
-from kstore.log.storage.directory import parse_partition_dir_name
+from kstore.log.storage.directory import LOG_SUFFIX, parse_partition_dir_name
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import TopicPartition, random_uuid, uuid_to_text
 from kstore.server.config.endpoints import parse_endpoints
@@ -81,7 +82,7 @@ def refuse_lost_metadata(path: str, logs: LogManager) -> None:
     """Raises ConfigError if there are partitions but no metadata log. A new metadata log would not know their topics,
     and they would be deleted as strays."""
     directory = os.path.join(path, str(METADATA_PARTITION))
-    if os.path.isdir(directory) and any(name.endswith((".log", ".checkpoint")) for name in os.listdir(directory)):
+    if os.path.isdir(directory) and has_records(directory):
         return
     for log_dir in logs.live_dirs:
         found = [entry.name for entry in os.scandir(log_dir.path) if entry.is_dir() and entry.path != directory]
@@ -89,8 +90,16 @@ def refuse_lost_metadata(path: str, logs: LogManager) -> None:
         if partitions:
             raise ConfigError(
                 f"{log_dir.path} holds {min(partitions)}, but {path} has no"
-                f" {METADATA_PARTITION} that tells of their topics; is metadata.log.dir or log.dirs another one?"
+                f" {METADATA_PARTITION} that tells of their topics; is metadata.log.dir or log.dirs another one,"
+                " or was its .log file removed?"
             )
+
+
+def has_records(directory: str) -> bool:
+    """False if a metadata log has at most the snapshot of a new cluster, as after the removal of its segment."""
+    if any(snapshot.offset for snapshot in find_snapshots(directory)):
+        return True
+    return any(name.endswith(LOG_SUFFIX) and os.path.getsize(f"{directory}/{name}") for name in os.listdir(directory))
 
 
 def stray_check(image: ClusterImage) -> IsStray:

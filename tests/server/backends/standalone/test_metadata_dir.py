@@ -3,6 +3,7 @@
 import errno
 import re
 import shutil
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -114,6 +115,19 @@ def test_a_directory_of_zookeeper_mode_is_refused_and_not_changed(tmp_path: Path
         start(config(root))
     assert (root / "meta.properties").read_bytes() == before
     assert not (root / "__cluster_metadata-0").exists()
+
+
+@pytest.mark.parametrize("slip", [Path.unlink, lambda file: file.write_bytes(b"")], ids=["removed", "emptied"])
+def test_partitions_without_metadata_records_stop_the_start(tmp_path: Path, slip: Callable[[Path], object]) -> None:
+    start(config(tmp_path))
+    (tmp_path / "orders-0").mkdir()
+    (segment,) = (tmp_path / "__cluster_metadata-0").glob("*.log")
+    content = segment.read_bytes()
+    slip(segment)
+    with pytest.raises(ConfigError, match="holds orders-0"):
+        start(config(tmp_path))
+    segment.write_bytes(content)
+    start(config(tmp_path))
 
 
 def test_partitions_without_a_metadata_log_stop_the_start(tmp_path: Path) -> None:
