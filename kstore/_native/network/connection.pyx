@@ -36,6 +36,7 @@ from kstore._native.system_clock cimport now_ns
 
 import errno as errnos
 from collections import deque
+from os import strerror
 
 from kstore.errors import CorruptRecordError, InvalidRequestError
 
@@ -44,8 +45,10 @@ cdef extern from "<sys/socket.h>" nogil:
         MSG_DONTWAIT
         MSG_NOSIGNAL
         MSG_MORE
+        SHUT_WR
     Py_ssize_t recv(int fd, void *buffer, size_t size, int flags)
     Py_ssize_t send(int fd, const void *buffer, size_t size, int flags)
+    int shutdown(int fd, int how)
 
 
 cdef enum:
@@ -83,7 +86,7 @@ class _Marker:
 
 PENDING = _Marker("PENDING")
 
-# The errors of `sendfile` that come from the socket and not from the file.
+# The errors of a socket whose client has gone. A file on a network file system may give some of them too.
 cdef frozenset SOCKET_ERRORS = frozenset((
     errnos.EPIPE, errnos.ECONNRESET, errnos.ECONNABORTED, errnos.ECONNREFUSED, errnos.ENOTCONN, errnos.ETIMEDOUT,
     errnos.EHOSTUNREACH, errnos.EHOSTDOWN, errnos.ENETUNREACH, errnos.ENETDOWN, errnos.ENETRESET,
@@ -280,7 +283,7 @@ cdef class Connection(BufferOwner):
         self.start = self.end = 0
         self.set_capacity(0)
         self.budget.leave(self)
-        self.on_close(self, reason)
+        self.on_close(self, self.end_reason if reason is None else reason)
 
     def mute(self):
         """Handles no further request until `unmute`, so that the requests of a client are handled in order."""
@@ -529,7 +532,7 @@ cdef class Connection(BufferOwner):
         if self.closed:
             return 0
         if self.is_finished():
-            self.close(self.end_reason)
+            self.close()
             return 0
         if self.has_frame() and not self.is_full():
             self.resume_soon()
@@ -696,7 +699,7 @@ cdef class Connection(BufferOwner):
     cdef int drain(self) except -1:
         """Sends the queued responses. Returns 1 if all are sent, 0 if the socket would block."""
         cdef Py_ssize_t sent, size, window, sent_now = 0
-        cdef int flags
+        cdef int flags, code
         cdef const char *data
         if self.is_unreachable:
             return self.end_output()
@@ -719,7 +722,8 @@ cdef class Connection(BufferOwner):
                     if errno == EAGAIN or errno == EINTR:
                         self.wait_writable()
                         return 0
-                    return self.end_output()
+                    code = errno
+                    return on_send_error(self, f"cannot send: {strerror(code)}")
             else:
                 size = part.size
                 window = min(size - self.out_sent, WARM_WINDOW)
@@ -730,7 +734,7 @@ cdef class Connection(BufferOwner):
                     sent = part.send_to(self.fd, self.out_sent, window) if window else 0
                 except (OSError, CorruptRecordError) as error:
                     if isinstance(error, OSError) and error.errno in SOCKET_ERRORS:
-                        return self.end_output()
+                        return on_send_error(self, f"cannot send from {part!r}: {error}")
                     self.close(f"cannot send from {part!r}: {error}")
                     return 0
                 self.warmed = False
@@ -862,7 +866,7 @@ cdef class Connection(BufferOwner):
                 self.progressed = True
         except (OSError, CorruptRecordError) as error:
             if isinstance(error, OSError) and error.errno in SOCKET_ERRORS:
-                return self.end_output()
+                return on_send_error(self, f"cannot send: {error}")
             self.close(f"cannot send: {error}")
         else:
             self.wait_writable()
@@ -904,6 +908,17 @@ cdef class Connection(BufferOwner):
         if copied < size:
             raise CorruptRecordError(f"{part.path} ends before position {position + size}")
         return 1
+
+
+cdef int on_send_error(Connection connection, str reason) except -1:
+    """Ends the responses. A client that is still there sees the end of the stream, and `reason` is logged.
+
+    An empty send tells the two cases apart, because the error may have come from a file or from a lack of memory.
+    """
+    if send(connection.fd, b"", 0, MSG_DONTWAIT | MSG_NOSIGNAL) == 0 or errno not in SOCKET_ERRORS:
+        connection.end_reason = reason
+    shutdown(connection.fd, SHUT_WR)
+    return connection.end_output()
 
 
 cdef int forget(Request request) except -1:

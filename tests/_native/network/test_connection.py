@@ -1,6 +1,7 @@
 """The socket's hot path, over a socket pair and an event loop that the test turns by hand."""
 
 import asyncio
+import errno
 import socket
 import struct
 import threading
@@ -455,6 +456,24 @@ def test_a_slice_that_cannot_be_read_closes_the_connection(connect, fault):
     while not client.closed:
         client.loop.run_until_complete(asyncio.sleep(0.001))
     assert "Input/output error" in client.closed[0]
+
+
+@pytest.mark.parametrize("fault", ["is_warm", "send_to"])
+@pytest.mark.parametrize("code", [errno.ETIMEDOUT, errno.ENOTCONN, errno.EHOSTDOWN])
+def test_network_error_of_a_file_ends_the_responses_and_is_named(connect, fault, code):
+    def fail(self, *arguments):
+        raise OSError(code, "the file server is away")
+
+    broken = type("Broken", (Slice,), {fault: fail})
+    client = connect(dispatch=lambda request: [b"head", broken(b"x" * 10)])
+    client.send(frame(1))
+    assert client.receive() == b"head"
+    assert client.sock.recv(1) == b""
+    client.send(frame(2))
+    client.sock.close()
+    client.turn(5)
+    assert client.connection.requests == 2
+    assert "the file server is away" in client.closed[0]
 
 
 def test_past_the_budget_one_connection_goes_on_and_the_others_wait():
