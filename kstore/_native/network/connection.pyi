@@ -119,7 +119,7 @@ class Connection(BufferOwner):
 
     @property
     def is_waited_for(self) -> bool:
-        """True if the client waits for the broker: for a response, or for memory to read its request."""
+        """True if the client waits for the broker: for a response, for memory, or for the end of a pause."""
 
     @property
     def is_unreachable(self) -> bool:

@@ -307,11 +307,12 @@ cdef class Connection(BufferOwner):
 
     def end_pause(self):
         self.pause_timer, self.pause_end_ns = None, 0
+        self.progressed = True  # The pause does not count as idle time of the client.
         self.resume_soon()
 
     def release_idle(self):
         """Frees the receive buffer if no bytes arrived since the last call. True if it contains a part of a frame."""
-        stalled = not self.progressed and self.end > self.start and not self.muted
+        stalled = not self.progressed and self.end > self.start and not self.muted and self.pause_timer is None
         if not self.progressed and self.end == self.start and not self.muted:
             self.set_capacity(0)
         self.progressed = False
@@ -324,7 +325,9 @@ cdef class Connection(BufferOwner):
 
     @property
     def is_waited_for(self):
-        """True if the client has to wait for the broker: for a response, or for memory."""
+        """True if the client has to wait for the broker: for a response, for memory, or for the end of a pause."""
+        if self.pause_timer is not None:
+            return True
         if self.has_ended:
             return False  # It may have closed its socket, so the limit for idle connections applies.
         return self.warming or self.waits_for_memory or (bool(self.pending) and not self.writing)

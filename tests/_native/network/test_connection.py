@@ -661,3 +661,13 @@ def test_end_of_a_pause_does_not_unmute(connect):
     assert client.receive() == b""
     client.connection.unmute()
     assert client.receive() == answer(1)
+
+
+def test_paused_connection_is_not_stalled_by_the_requests_in_its_buffer(connect):
+    client = connect(dispatch=lambda request: request.connection.pause(3_600_000) or None)
+    client.send(frame(1) + frame(2) + frame(3))
+    client.turn(2)
+    assert [client.connection.release_idle() for _ in range(2)] == [False, False]
+    assert client.connection.is_waited_for
+    client.connection.end_pause()
+    assert client.connection.release_idle() is False
