@@ -107,8 +107,8 @@ class Ephemeral(TopicHelpers):
     def reset(self) -> None:
         """Removes all faults, topics, groups, transactions, ACLs, quotas and changes of the configuration."""
         self.faults.clear()
-        self._refusals.clear()
         self.restore(self._empty)
+        self._refusals.clear()  # last, because brokers that stop refuse requests too
 
     # --- the end ---
 

@@ -209,6 +209,7 @@ def test_failure_names_an_open_transaction_and_refused_requests(brokers):
     assert "An open transaction hides 1 record of partition 0 from offset 0 on" in str(failed.value)
     assert "The broker refused Produce of client 'large' for topic 't': MESSAGE_TOO_LARGE" in str(failed.value)
     producer.abort_transaction(60)
+    producer.close()  # It would ask the restarted brokers for its topic, and be refused.
     brokers.reset()
     with pytest.raises(AssertionError, match=r"within 0 s$"):
         brokers.read("other", at_least=1, timeout_s=0)
