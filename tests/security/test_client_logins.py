@@ -195,9 +195,15 @@ def test_kafka_python(ports: Ports, pki: Pki, caplog: pytest.LogCaptureFixture) 
     producer = kafka.KafkaProducer(**python_settings(ports, pki, PASSWORD))
     assert producer.send(TOPIC, b"kafka-python").get(60).offset >= 0
     producer.close()
-    with pytest.raises(kafka.errors.KafkaError) as raised:
-        kafka.KafkaProducer(**python_settings(ports, pki, "wrong"))
-    assert re.search(INVALID, f"{raised.value} {caplog.text}")
+
+    def is_told_the_reason() -> bool:
+        """kafka-python drops a response that it reads together with the end of the stream, and logs in again."""
+        quick = {"bootstrap_timeout_ms": 1000, "reconnect_backoff_ms": 10, "reconnect_backoff_max_ms": 10}
+        with pytest.raises(kafka.errors.KafkaError) as raised:
+            kafka.KafkaProducer(**python_settings(ports, pki, "wrong"), **quick)
+        return re.search(INVALID, f"{raised.value} {caplog.text}") is not None
+
+    wait_until(is_told_the_reason, timeout=90, what="kafka-python reports the wrong password")
 
 
 @pytest.mark.slow
