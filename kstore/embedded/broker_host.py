@@ -73,7 +73,7 @@ class BrokerHost(Guard):
         """
         refuse_green_threads()
         super().__init__(name)
-        limit_read_files()
+        limit_read_files(self)
         self.clock = app.clock
         self.truncations: defaultdict[TopicPartition, list[int]] = defaultdict(list)
         self.warnings_given: set[str] = set()
