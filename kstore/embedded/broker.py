@@ -11,7 +11,7 @@ from kstore.clock import Clock
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize, delete_topics
 from kstore.embedded.broker_host import BrokerHost
-from kstore.embedded.closing import Closable, close_all, open_or_undo, take
+from kstore.embedded.closing import Closable, Parts, close_all, open_or_undo, take
 from kstore.embedded.log import Log
 from kstore.embedded.memory_directory import discard, memory_directory, remove_with
 from kstore.embedded.options import OptionValue, codec, topic_configs
@@ -53,7 +53,7 @@ class Broker(Closable):
         retention. Raises DirectoryInUseError, ConfigError, OSError.
         """
         overrides = [f"{key}={value}" for key, value in (config or {}).items()]
-        self._logs: list[Log] = []
+        self._logs: Parts[Log] = Parts(lambda log: log.is_closed)
         self.path: str
 
         def start(undo: ExitStack) -> None:
@@ -129,8 +129,7 @@ class Broker(Closable):
             self._host.run(context.topics.auto_create([topic]))
         found = self._host.do(lambda: context.replicas.get(topic, partition))
         log = Log(self._host, found, compression=own_codec, level=compression_level)
-        self._logs = [each for each in self._logs if not each.is_closed]
-        self._logs.append(log)
+        self._logs.add(log)
         return log
 
     def scan(

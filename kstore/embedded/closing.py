@@ -1,10 +1,10 @@
 """Closes the library's objects: at the end of a `with` block, and several at once."""
 
 from abc import abstractmethod
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Generic, Self, TypeVar
 
 from kstore._native.signals import uninterrupted
 from kstore.log.dirs.dir_lock import locks_of_this_thread
@@ -50,6 +50,26 @@ def close_all(closes: Iterable[Callable[[], object]]) -> None:
                 first.add_note(f"another error: {error!r}")
     if first is not None:
         raise first
+
+
+class Parts(Generic[Resource]):
+    """The objects that their owner closes. Threads and signal handlers share it without a lock.
+
+    Each change is one operation of a dict, so an open object never falls out.
+    """
+
+    def __init__(self, has_ended: Callable[[Resource], bool]) -> None:
+        self._has_ended = has_ended
+        self._parts: dict[Resource, None] = {}
+
+    def __iter__(self) -> Iterator[Resource]:
+        return iter(self._parts.copy())
+
+    def add(self, part: Resource) -> None:
+        """Also forgets the objects that have ended."""
+        for ended in filter(self._has_ended, self):
+            self._parts.pop(ended, None)
+        self._parts[part] = None
 
 
 def take(undo: ExitStack, create: Callable[[], Resource], release: Callable[[Resource], object]) -> Resource:

@@ -69,7 +69,7 @@ class Log(LogCalls, ReadableLog, Closable):
             compression, level = config.target_compression, config.compression_level
         self._encoder = Encoder(compression, level, Message, host.warnings_given, host.clock)
         self._close = close
-        self._batches: list[Batch] = []
+        self._batches: Parts[Batch] = Parts(lambda batch: batch._has_ended)
 
     @overload
     @classmethod
@@ -183,7 +183,6 @@ class Log(LogCalls, ReadableLog, Closable):
         """
         host, partition = self._host, self._partition
         host.check()
-        self._batches = [batch for batch in self._batches if not batch._has_ended]
         config = partition.log.config
         batch = Batch(
             self._encoder,
@@ -195,7 +194,7 @@ class Log(LogCalls, ReadableLog, Closable):
             buffer_bytes=_size_of("buffer_bytes", buffer_bytes),
             largest_batch=min(config.max_message_bytes, config.segment_bytes),
         )
-        self._batches.append(batch)
+        self._batches.add(batch)
         self._host.check()  # A `close` since the first check has not seen this batch.
         return batch
 

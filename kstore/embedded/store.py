@@ -14,7 +14,7 @@ from kstore.clock import Clock
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage, TopicImage
 from kstore.cluster.metadata_log import MetadataLog, SnapshotWrite
 from kstore.cluster.topic_changes import TopicSize, config_records, delete_topics, grow_topic
-from kstore.embedded.closing import Closable, close_all, open_or_undo, take
+from kstore.embedded.closing import Closable, Parts, close_all, open_or_undo, take
 from kstore.embedded.descriptors import limit_read_files
 from kstore.embedded.directories import refuse_foreign_folders, refuse_partition
 from kstore.embedded.host import LocalHost
@@ -156,7 +156,7 @@ class LogStore(Closable):
     def __init__(self, host: StoreHost, path: str) -> None:
         self._host = host
         self.path = path
-        self._logs: list[Log] = []
+        self._logs: Parts[Log] = Parts(lambda log: log.is_closed)
 
     @overload
     @classmethod
@@ -273,8 +273,7 @@ class LogStore(Closable):
         own_codec = codec(compression)
         found = self._host.do(lambda: self._host.replicas.get(topic, partition))
         log = Log(self._host, found, compression=own_codec, level=compression_level)
-        self._logs = [each for each in self._logs if not each.is_closed]
-        self._logs.append(log)
+        self._logs.add(log)
         return log
 
     def scan(
