@@ -60,6 +60,9 @@ class Monitor:
         """Calls `predicate` with the lock, now and after each `notify_all`. False after `timeout_s`."""
 
     def notify_all(self) -> int: ...
+    def postpone(self, function: Callable[[], object]) -> bool:
+        """Calls `function` after the step or change that this thread is in. False, and no call, if it is in none."""
+
     def run_to_end(self, function: Callable[[], object]) -> None:
         """Calls a function that closes the object, without the lock. Signal handlers run afterwards.
 

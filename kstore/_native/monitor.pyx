@@ -12,6 +12,7 @@ Always true:
 from kstore._native.signals cimport Deferral, defer_signals
 
 import threading
+from functools import partial
 from time import monotonic
 
 from kstore.errors import KstoreError, ReentrantCallError
@@ -180,8 +181,7 @@ cdef class Monitor:
     # --- closing ---
 
     def run_to_end(self, function):
-        if self.is_in_step():
-            self.postponed.setdefault(threading.get_ident(), []).append(function)
+        if self.postpone(partial(self.run_to_end, function)):
             return
         cdef Deferral deferral
         try:
@@ -195,10 +195,23 @@ cdef class Monitor:
             if deferral is not None:
                 deferral.end()
 
+    def postpone(self, function):
+        if not self.is_in_step():
+            return False
+        self.postponed.setdefault(threading.get_ident(), []).append(function)
+        return True
+
     cdef int run_postponed(self) except -1:
+        """Makes all calls, and raises the first of their errors."""
+        cdef list errors = []
         if not self.is_in_step():
             for function in self.postponed.pop(threading.get_ident(), ()):
-                self.run_to_end(function)
+                try:
+                    function()
+                except BaseException as error:
+                    errors.append(error)
+        if errors:
+            raise errors[0]
         return 0
 
 

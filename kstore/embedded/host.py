@@ -18,6 +18,7 @@ from kstore._native.batches.record import Record
 from kstore._native.library.host import HostCore
 from kstore.clock import Clock
 from kstore.embedded.descriptors import MAX_UNFLUSHED_SEGMENTS
+from kstore.embedded.late_logging import log_after_steps
 from kstore.embedded.tending import MaintenanceThread, Tending
 from kstore.errors import (
     KafkaStorageError,
@@ -140,6 +141,7 @@ class LocalHost(HostCore, Tending):
         # Called at the end of `close`.
         self.on_closed: Callable[[], object] = lambda: None
         Tending.__init__(self, name, logs, clock)
+        log_after_steps(self)
 
     # --- use ---
 

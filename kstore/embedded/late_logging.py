@@ -1,0 +1,28 @@
+"""Holds back kstore's log records until the step that has logged them is complete.
+
+A logging handler of the program may append to a log, which is refused in the middle of a change. The filter is on each
+of kstore's loggers, because `logging` does not apply the filters of a parent.
+"""
+
+import logging
+from functools import partial
+from weakref import WeakValueDictionary
+
+from kstore._native.monitor import Monitor
+
+_hosts: WeakValueDictionary[int, Monitor] = WeakValueDictionary()
+
+
+def log_after_steps(host: Monitor) -> None:
+    """From now on a record that is logged in a step of `host` reaches the handlers after that step."""
+    _hosts[id(host)] = host
+    for name, logger in logging.root.manager.loggerDict.copy().items():
+        if name.startswith("kstore.") and isinstance(logger, logging.Logger):
+            logger.addFilter(_is_outside_steps)
+
+
+def _is_outside_steps(record: logging.LogRecord) -> bool:
+    handle = partial(logging.getLogger(record.name).handle, record)
+    # `valuerefs` makes a copy, so other threads may open logs meanwhile.
+    hosts = (reference() for reference in _hosts.valuerefs())
+    return not any(host is not None and host.postpone(handle) for host in hosts)
