@@ -47,6 +47,9 @@ class Monitor:
     def run_locked(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result:
         """Calls a function that keeps the object consistent at each of its instructions."""
 
+    def run_if_free(self, function: Callable[[], object]) -> None:
+        """As `run_locked`, but does nothing if another thread holds the lock."""
+
     def run_step(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result:
         """Calls a function that may be left at any point, but that no other call may come between."""
 

@@ -77,6 +77,13 @@ cdef class Monitor:
         finally:
             self.release()
 
+    def run_if_free(self, function):
+        if self.acquire(False):
+            try:
+                self.run_locked(function)
+            finally:
+                self.release()
+
     def run_step(self, function, *arguments):
         return self.step(function, arguments, False)
 

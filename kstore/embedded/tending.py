@@ -59,7 +59,11 @@ class Tending(Guard):
             self._clean_all(is_limited)
 
         self.check()
-        self._as_tender(tend)
+        if is_background:
+            # The tending thread may join this one, when its signal handler closes the host.
+            self._tender.run_if_free(tend)
+        else:
+            self._as_tender(tend)
 
     def run_due_work(self) -> None:
         """Does the work that is due, without compaction, which may take long. This also starts the intervals."""
