@@ -23,8 +23,8 @@ from kstore._native.library.batching import BatchCore, FillingCore, PendingCore
 from kstore._native.library.encoder import Encoder
 from kstore._native.monitor import Monitor
 from kstore._native.signals import uninterrupted
-from kstore.embedded.guard import Guard
-from kstore.errors import KstoreError, MessageTooLargeError
+from kstore.embedded.guard import AwaitedThread, Guard
+from kstore.errors import KstoreError, MessageTooLargeError, ReentrantCallError
 from kstore.times import Duration, seconds_of
 
 # A larger batch compresses little better, and a reader of one record must read the whole batch.
@@ -149,7 +149,7 @@ class Batch(BatchCore):
         return self._guard.run_locked(self._add_when_possible, builder, full)
 
     def _add_when_possible(self, builder: BatchBuilder, full: Filling | None) -> Filling | None:
-        if not self._has_room():
+        if not self._has_room() and threading.current_thread() is not self._writer:
             self._guard.wait_until(self._has_room)
         self._check()
         if self._writer is None:
@@ -212,7 +212,7 @@ class Batch(BatchCore):
 
     def _start_writer(self) -> None:
         """A second writer, after an interrupt, does no harm, because only one batch is `_writing` at a time."""
-        writer = threading.Thread(target=self._run, name="kstore-batch", daemon=True)
+        writer = AwaitedThread(self._host, self._run, "kstore-batch")
         writer.start()
         self._writer = writer
 
@@ -269,6 +269,8 @@ class Batch(BatchCore):
     def _wait_for(self, filling: Filling, timeout_s: float | None) -> None:
         if self._guard.is_forked:
             self._guard.refuse()
+        if threading.current_thread() is self._writer and not filling.done:
+            raise ReentrantCallError(f"the writer of {self._guard.name} cannot wait for its own write")
         if not self._guard.wait_until(lambda: filling.done, timeout_s):
             raise TimeoutError(f"not written within {timeout_s} s")
 

@@ -4,7 +4,10 @@ A forked child has the parent's objects, but not its threads or its directory lo
 the parent. Therefore such objects raise ForkedError in the child, and closing them there only closes the files.
 """
 
+import logging
 import os
+import threading
+from collections.abc import Callable
 from typing import NoReturn
 from weakref import WeakSet
 
@@ -12,6 +15,14 @@ from kstore._native.monitor import Monitor
 from kstore.errors import ClosedError, ForkedError
 
 _guards: "WeakSet[Guard]" = WeakSet()
+
+
+class AwaitedThread(threading.Thread):
+    """A thread whose work the `close` of `owner` waits for."""
+
+    def __init__(self, owner: Monitor, target: Callable[[], object], name: str) -> None:
+        super().__init__(target=target, name=name, daemon=True)
+        self.owner = owner
 
 
 class Guard(Monitor):
@@ -37,6 +48,20 @@ class Guard(Monitor):
         if not self.is_forked:
             self.refusal = f"{self.name} is closed"
         self.notify_all()
+
+    def run_to_end(self, function: Callable[[], object]) -> None:
+        """An AwaitedThread leaves the call to a new thread, because it would wait for itself."""
+        thread = threading.current_thread()
+        if isinstance(thread, AwaitedThread) and thread.owner is self and not self.is_forked:
+            threading.Thread(target=self._run_and_log, args=(function,), name="kstore-close", daemon=False).start()
+        else:
+            super().run_to_end(function)
+
+    def _run_and_log(self, function: Callable[[], object]) -> None:
+        try:
+            self.run_to_end(function)
+        except Exception:
+            logging.getLogger(__name__).exception("%s: close failed", self.name)
 
     def forked(self) -> None:
         """Refuses further use in a forked child."""
