@@ -138,6 +138,8 @@ class LocalHost(HostCore, Tending):
         # True after an append, once the background thread runs or is not wanted.
         self._is_tended = False
         self._is_unlocked = False
+        # True from the last flush on, which is that of `close`.
+        self._is_finishing = False
         # Called at the end of `close`.
         self.on_closed: Callable[[], object] = lambda: None
         Tending.__init__(self, name, logs, clock)
@@ -196,18 +198,29 @@ class LocalHost(HostCore, Tending):
             self.check()
             end_offset = log.log_end_offset
         while log.recovery_point < end_offset:
+            if self._is_past_flushes:
+                self.wait_until(lambda: self.is_idle)
+                if log.recovery_point < end_offset:
+                    self.refuse()
+                return
             if partition in self._flushing:
-                self.wait_until(lambda: self.refusal or partition not in self._flushing)
+                self.wait_until(lambda: self._is_past_flushes or partition not in self._flushing)
             if (interrupt := self.run_change(self._flush_once, partition, end_offset)) is not None:
                 raise interrupt
             end_offset = min(end_offset, log.log_end_offset)  # The log may have been truncated meanwhile.
 
+    @property
+    def _is_past_flushes(self) -> bool:
+        """True if no flush may begin. `close` lets earlier calls end, because their records are stored already."""
+        return self._is_finishing or self._is_unlocked or self.is_interrupted or self.is_forked
+
     def _flush_once(self, partition: Partition, end_offset: int) -> BaseException | None:
         """Returns an interrupt of the wait for the disk, after which the log is as before."""
         log = partition.log
-        if log.recovery_point >= end_offset:
+        if log.recovery_point >= end_offset or self._is_past_flushes:
             return None
-        self.check_partition(partition)
+        if partition.leader is None:
+            self.check_partition(partition)
         if partition in self._flushing or (job := log.begin_flush(is_awaited=log.must_flush)) is None:
             return None
         self._flushing.add(partition)
@@ -324,7 +337,7 @@ class LocalHost(HostCore, Tending):
         if self._maintenance is not None:
             self.run_unlocked(self._maintenance.stop)
         try:
-            self._as_tender(lambda: self.run_change(self._close_logs))
+            self._as_tender(self._close_after_flushes)
         finally:
             if self._is_unlocked:
                 self.on_closed()
@@ -335,6 +348,16 @@ class LocalHost(HostCore, Tending):
         self.logs.cleaner.stop()
         for partition in list(self.partitions.values()):
             self._call_watchers(partition)
+
+    def _close_after_flushes(self) -> None:
+        def close_unless_flushing() -> None:
+            if self.is_interrupted or not self._flushing:
+                self._is_finishing = True
+                self._close_logs()
+
+        while not self._is_unlocked:
+            self.wait_until(lambda: self.is_idle)
+            self.run_change(close_unless_flushing)
 
     def _close_logs(self) -> None:
         if self._is_unlocked:
