@@ -12,11 +12,13 @@ import warnings
 from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Protocol, TypeVar
 
 from kstore._native.batches.record import Record
 from kstore._native.library.host import HostCore
 from kstore.clock import Clock
+from kstore.embedded.closing import close_all
 from kstore.embedded.descriptors import MAX_UNFLUSHED_SEGMENTS
 from kstore.embedded.late_logging import log_after_steps
 from kstore.embedded.tending import MaintenanceThread, Tending
@@ -366,8 +368,7 @@ class LocalHost(HostCore, Tending):
         failure: KstoreError | OSError | None = None
         try:
             if self.is_interrupted:
-                for log in logs:
-                    sync_segments(log)
+                close_all(partial(sync_segments, log) for log in logs)
             else:
                 self._end_cleaning()
                 self.run_unlocked(self.finish)
