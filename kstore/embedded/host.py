@@ -122,6 +122,11 @@ def _has_unflushed_segment(log: PartitionLog) -> bool:
     return bool(log.durability.sealed) and log.recovery_point < log.log_end_offset
 
 
+def has_too_many_rolled(partition: Partition) -> bool:
+    """True if an append to the partition may have to wait for `LocalHost.flush_rolled`."""
+    return len(partition.log.log_dir.unflushed_partitions) >= MAX_UNFLUSHED_SEGMENTS
+
+
 class LocalHost(HostCore, Tending):
     """The partitions of one directory, with one lock for all. `HostCore` appends and reads."""
 
@@ -169,13 +174,13 @@ class LocalHost(HostCore, Tending):
             self._is_tended = not self._background or self._maintenance is not None
             return info
 
-        rolled = partition.log.log_dir.unflushed_partitions
-        if len(rolled) >= MAX_UNFLUSHED_SEGMENTS:
-            self._flush_rolled(rolled)
+        if has_too_many_rolled(partition):
+            self.flush_rolled(partition)
         return self.run_change(append)
 
-    def _flush_rolled(self, rolled: list[TopicPartition]) -> None:
-        """Flushes the partitions with sealed segments, which closes their files."""
+    def flush_rolled(self, appended: Partition) -> None:
+        """Flushes the partitions with sealed segments in the directory of `appended`, which closes their files."""
+        rolled = appended.log.log_dir.unflushed_partitions
         for key in dict.fromkeys(rolled):
             if (partition := self.partitions.get(key)) is not None:
                 with suppress(UnknownTopicOrPartitionError):

@@ -20,8 +20,8 @@ from kstore._native.monitor import Monitor
 from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
-from kstore.embedded.closing import Closable, close_all, open_or_undo
-from kstore.embedded.host import Host, LocalHost, read_with_warmup
+from kstore.embedded.closing import Closable, Parts, close_all, open_or_undo
+from kstore.embedded.host import Host, LocalHost, has_too_many_rolled, read_with_warmup
 from kstore.embedded.message import Data, Message
 from kstore.embedded.options import OptionValue, codec
 from kstore.embedded.reading import reader
@@ -145,6 +145,14 @@ class Log(LogCalls, ReadableLog, Closable):
         """True if an append may wait, for an fsync or for the thread of a broker."""
         config = self._partition.log.config
         return not isinstance(self._host, LocalHost) or config.flush_messages != LONG_MAX
+
+    @property
+    def _has_too_many_rolled(self) -> bool:
+        """True if an append may wait for `_flush_rolled`, even without `_may_wait`."""
+        return has_too_many_rolled(self._partition)
+
+    def _flush_rolled(self) -> None:
+        cast("LocalHost", self._host).flush_rolled(self._partition)
 
     # --- writing ---
 

@@ -179,6 +179,9 @@ class AsyncLog(AsyncReadonlyLog):
         self._log = log
         self._turn_began = perf_counter()
         self._flushing: asyncio.Future[None] | None = None
+        # The tasks in `_write_after_flush`, and the lock that keeps their order.
+        self._held_up = 0
+        self._in_order = asyncio.Lock()
 
     @classmethod
     def open(
@@ -242,12 +245,27 @@ class AsyncLog(AsyncReadonlyLog):
     async def _write(self, write: Callable[[], Result]) -> Result:
         if self._log._may_wait:
             return await in_thread(write)
+        if self._held_up or self._log._has_too_many_rolled:
+            return await self._write_after_flush(write)
         result = write()
         if perf_counter() - self._turn_began >= LONGEST_TURN_S:
             # The pause comes after the write, so that the records of several tasks keep the order of their calls.
             await sleep(0)
             self._turn_began = perf_counter()
         return result
+
+    async def _write_after_flush(self, write: Callable[[], Result]) -> Result:
+        """Flushes the sealed segments in a thread, because `write` would do that on the event loop."""
+        if not self._held_up:
+            self._in_order = asyncio.Lock()  # The last one may belong to another event loop.
+        self._held_up += 1
+        try:
+            async with self._in_order:
+                if self._log._has_too_many_rolled:
+                    await in_thread(self._log._flush_rolled)
+                return write()
+        finally:
+            self._held_up -= 1
 
     def batch(
         self, *, linger_ms: Duration = 5, batch_bytes: int = BATCH_BYTES, buffer_bytes: int = BUFFER_BYTES
