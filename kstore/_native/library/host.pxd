@@ -12,5 +12,7 @@ cdef class HostCore(Monitor):
 
     cdef int check_append(self, PartitionCore partition, expected_offset) except -1
     cdef LogAppendInfo append_batch(self, PartitionCore partition, bytearray data, int64_t now_ms, expected_offset)
+    cdef int wake_watchers(self, PartitionCore partition) except -1
+    cdef int on_error(self, object error) except -1
     cdef LogAppendInfo write(self, PartitionCore partition, bytearray data, checked, int64_t now_ms)
     cdef object record_at(self, PartitionCore partition, int64_t offset)

@@ -124,7 +124,7 @@ cdef class HostCore(Monitor):
                 finally:
                     self.is_busy = False
                 if self._watchers:
-                    self._call_watchers(partition)
+                    self.wake_watchers(partition)
         finally:
             self.release()
             if self.postponed:
@@ -134,6 +134,23 @@ cdef class HostCore(Monitor):
         if partition.log.needs_flush():
             self.flush(partition, info.last_offset + 1)
         return info
+
+    cdef int wake_watchers(self, PartitionCore partition) except -1:
+        """Signal handlers are not deferred here, so the call is repeated after an interrupt."""
+        try:
+            self._call_watchers(partition)
+        except BaseException:
+            self._call_watchers(partition)
+            raise
+        return 0
+
+    cdef int on_error(self, object error) except -1:
+        Monitor.on_error(self, error)
+        if self.is_interrupted:
+            while self._watchers:
+                for _, arrived in self._watchers.popitem()[1]:
+                    arrived()
+        return 0
 
     def _write(self, PartitionCore partition not None, bytearray data, checked, int64_t now_ms, expected_offset):
         self.check_append(partition, expected_offset)
