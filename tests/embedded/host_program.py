@@ -2,7 +2,9 @@
 
 import os
 import sys
+import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from itertools import count
 from types import FrameType
@@ -25,6 +27,11 @@ Open = Callable[[str], Opened]
 
 def open_log(path: str) -> Opened:
     log = kstore.Log.open(path, **OPTIONS)
+    return Opened(log, log.close)
+
+
+def open_compacted_log(path: str) -> Opened:
+    log = kstore.Log.open(path, segment_bytes=800, flush_messages=1, cleanup_policy="compact")
     return Opened(log, log.close)
 
 
@@ -101,6 +108,8 @@ class Program:
         self._returned: dict[bytes, int] = {}
         self._batched: dict[bytes, kstore.Pending] = {}
         self._committed = 0
+        # The values whose append has raised ClosedError after a plain `close`.
+        self._refused: set[bytes] = set()
 
     @property
     def _log(self) -> kstore.Log:
@@ -110,13 +119,16 @@ class Program:
     def run(self) -> None:
         while self._opened is None:
             self._try(self._open)
+        self._use_and_close(self._opened)
+
+    def _use_and_close(self, opened: Opened) -> None:
         appends = [self._append] * 4
         steps = [*appends, self._truncate, self._extend, self._log.flush, self._read_with_cursor, self._begin_batch]
         steps += [*[self._append_to_batch] * 5, self._flush_batch, self._log.tend, *appends, self._follow]
         for step in [*steps, self._append_to_batch]:
             self._try(step)
         self._is_closing = True
-        while not self._try(self._opened.close):
+        while not self._try(opened.close):
             pass
 
     def _try(self, step: Callable[[], object]) -> bool:
@@ -144,11 +156,12 @@ class Program:
 
     def _append(self) -> None:
         value = self._value()
-        self._returned[value] = self._log.append(value)
+        self._returned[value] = self._log.append(value, key=value[-5:])
 
     def _extend(self) -> None:
         values = [self._value(), self._value()]
-        self._returned.update(zip(values, self._log.extend(values), strict=True))
+        messages = [kstore.Message(value, key=value[-5:]) for value in values]
+        self._returned.update(zip(values, self._log.extend(messages), strict=True))
 
     def _truncate(self) -> None:
         try:
@@ -173,7 +186,7 @@ class Program:
     def _append_to_batch(self) -> None:
         if self._batch is not None:
             value = self._value()
-            self._batched[value] = self._batch.append(value)
+            self._batched[value] = self._batch.append(value, key=value[-5:])
 
     def _flush_batch(self) -> None:
         if self._batch is not None:
@@ -212,7 +225,41 @@ class Program:
             assert list(found.values()) == list(range(len(records))), "a gap, or a record twice"
             assert found.keys() <= self._passed
             assert self._returned.items() <= found.items(), "a record is lost"
+            assert self._refused.isdisjoint(found), "a refused record is stored, so a retry would double it"
             assert self._committed <= log.cursor("reader").offset <= len(records)
-            assert log.append(b"after") == len(records)
+            assert log.append(b"after", key=b"after") == len(records)
         finally:
             close()
+
+
+class BusyProgram(Program):
+    """Two more threads append during each step and during `close`. Each key is new, so compaction leaves no gap."""
+
+    APPENDERS = 2
+    APPENDS_A_STEP = 6
+
+    def _use_and_close(self, opened: Opened) -> None:
+        self._turns = threading.Semaphore(0)
+        with ThreadPoolExecutor(self.APPENDERS) as threads:
+            appenders = [threads.submit(self._append_until_closed) for _ in range(self.APPENDERS)]
+            try:
+                for step in [self._append, opened.log.tend, opened.log.flush, self._append, opened.log.tend] * 2:
+                    self._turns.release(self.APPENDS_A_STEP)
+                    self._try(step)
+            finally:
+                self._is_closing = True
+                self._turns.release(self.APPENDS_A_STEP)
+                while not self._try(opened.close):
+                    pass
+                self._turns.release(self.APPENDERS)
+        for appender in appenders:
+            appender.result()
+
+    def _append_until_closed(self) -> None:
+        while self._turns.acquire():
+            value = self._value()
+            try:
+                self._returned[value] = self._log.append(value, key=value[-5:])
+            except kstore.ClosedError:
+                self._refused.add(value)
+                return

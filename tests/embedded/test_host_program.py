@@ -13,8 +13,18 @@ from functools import partial
 import pytest
 
 import kstore
+from kstore.embedded import tending
 from kstore.embedded.memory_directory import discard, memory_directory
-from tests.embedded.host_program import Lines, Open, Program, open_broker, open_log, open_store
+from tests.embedded.host_program import (
+    BusyProgram,
+    Lines,
+    Open,
+    Program,
+    open_broker,
+    open_compacted_log,
+    open_log,
+    open_store,
+)
 from tests.marks import slow
 
 EXHAUSTIVE = os.environ.get("KSTORE_INTERRUPTS") == "all"
@@ -40,12 +50,16 @@ def keep_handler() -> Iterator[None]:
 
 
 def disturbed_runs(
-    directory: str, open_it: Open, samples: int | None, disturbance: Callable[[Program], Callable[[], object]]
+    directory: str,
+    open_it: Open,
+    samples: int | None,
+    disturbance: Callable[[Program], Callable[[], object]],
+    kind: type[Program] = Program,
 ) -> Iterator[tuple[Program, str]]:
     """Runs the program once for each line, compares it with its model, and yields it with the place of the line."""
 
     def run(number: int) -> tuple[Program, Lines]:
-        program = Program(path := os.path.join(directory, str(number)), open_it)
+        program = kind(path := os.path.join(directory, str(number)), open_it)
         lines = Lines(number, disturbance(program))
         try:
             with lines.counted():
@@ -64,6 +78,16 @@ def disturbed_runs(
         yield program, lines.place
 
 
+def check_signals(directory: str, open_it: Open, samples: int | None, handler: str, kind: type[Program]) -> None:
+    def send_signal(program: Program) -> Callable[[], object]:
+        signal.signal(signal.SIGUSR1, lambda *_: getattr(program, handler)())
+        return partial(signal.raise_signal, signal.SIGUSR1)
+
+    allowed = {kstore.ClosedError} if handler.startswith("close") else set()
+    for program, place in disturbed_runs(directory, open_it, samples, send_signal, kind):
+        assert {type(error) for error in program.refusals} <= allowed, (place, program.refusals)
+
+
 @pytest.mark.timeout(3600 if EXHAUSTIVE else 600)
 @pytest.mark.usefixtures("keep_handler")
 @pytest.mark.parametrize("handler", HANDLERS)
@@ -71,13 +95,18 @@ def disturbed_runs(
 def test_signal_at_any_line_leaves_the_log_usable(
     directory: str, open_it: Open, samples: int | None, handler: str
 ) -> None:
-    def send_signal(program: Program) -> Callable[[], object]:
-        signal.signal(signal.SIGUSR1, lambda *_: getattr(program, handler)())
-        return partial(signal.raise_signal, signal.SIGUSR1)
+    check_signals(directory, open_it, samples, handler, Program)
 
-    allowed = {kstore.ClosedError} if handler.startswith("close") else set()
-    for program, place in disturbed_runs(directory, open_it, samples, send_signal):
-        assert {type(error) for error in program.refusals} <= allowed, (place, program.refusals)
+
+@pytest.mark.slow
+@pytest.mark.timeout(3600 if EXHAUSTIVE else 600)
+@pytest.mark.usefixtures("keep_handler")
+@pytest.mark.parametrize("handler", HANDLERS)
+def test_signal_at_any_line_beside_appenders_and_the_background_thread(
+    directory: str, handler: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(tending, "MAINTENANCE_INTERVAL_S", 0.0001)
+    check_signals(directory, open_compacted_log, None if EXHAUSTIVE else 200, handler, BusyProgram)
 
 
 # An exception at the end of a `with` block skips its exit. No signal does that, but this test does.

@@ -1,6 +1,8 @@
 """The library shares its process and its directory with a program: waits, forks, descriptors, folders, odd records."""
 
+import asyncio
 import os
+import resource
 import signal
 import threading
 import warnings
@@ -15,10 +17,11 @@ import pyarrow
 import pytest
 
 import kstore
+from kstore.embedded import descriptors
 from kstore.embedded.descriptors import MAX_READ_FILES, MAX_UNFLUSHED_SEGMENTS
 from kstore.embedded.memory_directory import discard, memory_directory
 from kstore.log.partition.flush_job import FlushJob
-from tests.embedded.logs import NOW, fill, offsets, open_log
+from tests.embedded.logs import NOW, fill, first_segment, offsets, open_log
 
 DAY_MS = 86_400_000
 
@@ -168,6 +171,49 @@ def test_open_files_do_not_grow_with_the_segments(request: pytest.FixtureRequest
             use()
             assert open_files(path) <= most
     assert open_files(path) == 0
+
+
+def test_compaction_leaves_no_rewritten_segment_open(request: pytest.FixtureRequest) -> None:
+    path, clock = memory_directory(), kstore.ManualClock(NOW)
+    request.addfinalizer(lambda: discard(path))
+    with kstore.Log.open(path, clock=clock, background=False, cleanup_policy="compact", segment_bytes=100) as log:
+        for number in range(MAX_READ_FILES + 30):
+            log.append("value", key=str(number))
+        log.flush()
+        inode = first_segment(log).stat().st_ino
+        clock.advance(seconds=20)
+        log.tend()
+        assert first_segment(log).stat().st_ino != inode
+        assert open_files(path) <= MAX_READ_FILES + 5
+
+
+def test_broker_may_keep_an_eighth_of_the_descriptors_open(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    limits: list[int | None] = []
+    monkeypatch.setattr(descriptors, "limit_open_files", limits.append)
+    monkeypatch.setattr(descriptors, "_brokers", type(descriptors._brokers)())
+    with kstore.Broker():
+        open_log(tmp_path).close()
+    open_log(tmp_path).close()
+    eighth = resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 8
+    assert limits == [eighth, eighth, min(eighth, MAX_READ_FILES)]
+
+
+def test_async_append_flushes_rolled_segments_in_a_thread(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    run, threads = FlushJob.run, set()
+
+    def note_thread(job: FlushJob) -> None:
+        if job.sealed:
+            threads.add(threading.current_thread())
+        run(job)
+
+    async def append_all(log: kstore.AsyncLog) -> list[int]:
+        return await asyncio.gather(*(log.append("rolls") for _ in range(MAX_UNFLUSHED_SEGMENTS + 5)))
+
+    monkeypatch.setattr(FlushJob, "run", note_thread)
+    with open_log(tmp_path, segment_bytes=100) as log:
+        assert asyncio.run(append_all(kstore.AsyncLog(log))) == list(range(MAX_UNFLUSHED_SEGMENTS + 5))
+        assert threads
+        assert threading.current_thread() not in threads
 
 
 # --- folders ---
