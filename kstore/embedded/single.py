@@ -43,13 +43,16 @@ def open_single(
     clock: Clock | None,
     background: bool,
 ) -> tuple[LocalHost, Partition]:
-    """Opens or creates the log. `undo` gets the calls that release the directory again."""
+    """Opens or creates the log. `undo` gets the calls that release the directory again.
+
+    The path is resolved once, because the program may change a link in it while the log is open.
+    """
     config = log_config(topic_configs(options))
     own_clock = clock or SystemClock()
     directory = take(undo, memory_directory, discard) if path is None else os.fspath(path)
     check_is_single(directory)
     limit_read_files()
-    logs = take(undo, lambda: LogManager([directory], config), LogManager.close_handles)
+    logs = take(undo, lambda: LogManager([os.path.realpath(directory)], config), LogManager.close_handles)
     logs.load_all(own_clock.now_ms())
     partition = lead_single(logs, directory, own_clock.now_ms())
     name = f"the log in {directory}"

@@ -57,9 +57,9 @@ class StoreHost(LocalHost):
         now_ms = clock.now_ms()
         self.config = config_of(directory, DEFAULTS)
         limit_read_files()
-        logs = take(
-            undo, lambda: LogManager(self.config.log_dirs, log_config(self.config, {})), LogManager.close_handles
-        )
+        # Resolve the path once, because the program may change a link in it while the store is open.
+        paths = [os.path.realpath(directory)]
+        logs = take(undo, lambda: LogManager(paths, log_config(self.config, {})), LogManager.close_handles)
         self.metadata = open_or_create_metadata(directory, self.config, logs, now_ms)
         undo.callback(self.metadata.close_handles)
         image = self.metadata.image

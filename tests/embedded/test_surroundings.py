@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from types import FrameType
+from typing import Any
 
 import duckdb
 import polars
@@ -234,6 +235,29 @@ def test_folder_of_the_user_is_no_partition(
     with pytest.raises(kstore.ConfigError, match=f"{folder} has the name of a partition, but not its files"):
         open_it(tmp_path)
     assert sorted(tmp_path.rglob("*")) == before
+
+
+def log_of(opened: Any) -> Any:
+    return opened.log("log") if hasattr(opened, "topics") else opened
+
+
+@pytest.mark.parametrize("kind", [kstore.Log, kstore.LogStore])
+def test_open_log_stays_in_its_directory_when_a_link_or_the_working_directory_changes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: Any
+) -> None:
+    for name in ("first", "second"):
+        with kstore.Log.open(tmp_path / name) as log:
+            log.append(name)
+    link = tmp_path / "current"
+    link.symlink_to("first")
+    monkeypatch.chdir(tmp_path)
+    with kind.open("current") as writer, kind.open("current", readonly=True) as reader:
+        link.unlink()
+        link.symlink_to("second")
+        monkeypatch.chdir(tmp_path / "second")
+        log_of(writer).append(b"later")
+        assert [record.value for record in log_of(reader)] == [b"first", b"later"]
+        assert Path(log_of(writer).path).parent == tmp_path / "first"
 
 
 def test_folder_in_an_existing_store_keeps_its_name(tmp_path: Path) -> None:

@@ -224,11 +224,11 @@ def open_readonly(path: str) -> ReadonlyLog:
     root, name = os.path.split(path)
     topic_partition = parse_partition_dir_name(name)
     if topic_partition is not None and has_segments(path):
-        return ReadonlyLog(root, topic_partition)
+        return ReadonlyLog(os.path.realpath(root), topic_partition)
     partitions = partitions_in(path)
     if len(partitions) != 1:
         raise ConfigError(f"{path} holds {len(partitions)} logs: LogStore.open({path!r}, readonly=True) opens it")
-    return ReadonlyLog(path, partitions[0])
+    return ReadonlyLog(os.path.realpath(path), partitions[0])
 
 
 def partitions_in(path: str) -> list[TopicPartition]:

@@ -21,6 +21,7 @@ class ReadonlyStore(Closable):
     def __init__(self, path: str) -> None:
         """Raises OSError if the directory cannot be listed, and ConfigError if it is that of a partition."""
         self.path = path
+        self._root = os.path.realpath(path)  # The program may change its working directory, or a link in the path.
         self._logs: WeakSet[ReadonlyLog] = WeakSet()
         self._is_closed = False
         os.listdir(path)
@@ -36,7 +37,7 @@ class ReadonlyStore(Closable):
 
     def _partitions(self) -> list[TopicPartition]:
         self._check()
-        return partitions_in(self.path)
+        return partitions_in(self._root)
 
     def __contains__(self, topic: object) -> bool:
         return topic in self.topics
@@ -51,7 +52,7 @@ class ReadonlyStore(Closable):
     def _log(self, topic_partition: TopicPartition, known: list[TopicPartition]) -> ReadonlyLog:
         if topic_partition != METADATA_PARTITION and topic_partition not in known:
             raise UnknownTopicOrPartitionError(f"{self.path} holds no partition {topic_partition}")
-        log = ReadonlyLog(self.path, topic_partition)
+        log = ReadonlyLog(self._root, topic_partition)
         self._logs.add(log)
         return log
 

@@ -38,7 +38,9 @@ def open_metadata(config: ServerConfig, logs: LogManager, *, now_ms: int) -> Met
     for live in logs.live_dirs:
         refuse_zookeeper_mode(live.path, read_meta_properties(live.path))
     path = os.path.abspath(config.metadata_dir)
-    log_dir = next((known for known in logs.dirs if known.path == path), None)
+    log_dir = next((each for each in logs.dirs if os.path.realpath(each.path) == os.path.realpath(path)), None)
+    if log_dir is not None:
+        path = log_dir.path
     if log_dir is not None and log_dir.failure is not None:
         raise ConfigError(f"{path} holds the metadata log and cannot be used: {log_dir.failure}")
     lock = found = None
