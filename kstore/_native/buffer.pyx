@@ -1,3 +1,9 @@
+"""Reading and writing the primitives of Kafka's wire, one at a time.
+
+`ReadBuffer` never reads past its limit. Missing or malformed data raises InvalidRequestError with the position. The
+message codec (`wire`) uses the same cursors in C. These classes are for structs without a table.
+"""
+
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from cpython.unicode cimport PyUnicode_DecodeUTF8
@@ -91,6 +97,8 @@ cdef bytes writer_bytes(Writer* w):
 
 
 cdef class ReadBuffer:
+    """A reader of [position, limit) of `buffer`, which it keeps alive. `what` is named in refusals."""
+
     def __cinit__(self, buffer, Py_ssize_t position=0, Py_ssize_t limit=-1, *, str what="buffer"):
         self.has_view = False
         PyObject_GetBuffer(buffer, &self.view, PyBUF_SIMPLE)
@@ -137,6 +145,7 @@ cdef class ReadBuffer:
         return read_uvarint(&self.c)
 
     def count(self, Py_ssize_t min_size, *, bint compact=False):
+        """An array's count, or None for a null array; refused when the bytes left cannot hold it."""
         if min_size < 1:
             raise ValueError(f"min_size {min_size} is not positive")
         cdef Py_ssize_t count = read_count(&self.c, compact, min_size)
@@ -158,13 +167,17 @@ cdef class ReadBuffer:
         return PyBytes_FromStringAndSize(<const char*>(self.c.p - size), size)
 
     def skip_tags(self):
+        """Steps over a tagged-field section."""
         skip_tags(&self.c)
 
     def expect_end(self):
+        """Refuses bytes after the last field."""
         expect_end(&self.c)
 
 
 cdef class WriteBuffer:
+    """A growing buffer of wire primitives. A value that does not fit its type raises OverflowError."""
+
     def __cinit__(self):
         writer_init(&self.w, NULL, 0)
 

@@ -13,9 +13,11 @@ cdef extern from *:
 
 @cython.final
 cdef class Durations:
+    """A histogram that costs a few nanoseconds an observation, and 256 bytes."""
 
     @property
     def seconds(self):
+        """The sum of all observed durations, in seconds."""
         return self.sum_ns / 1e9
 
     cpdef void observe(self, long long nanoseconds) noexcept:
@@ -34,6 +36,8 @@ cdef class Durations:
         self.buckets[bucket] += 1
 
     def cumulative(self):
+        """The buckets as (upper bound in seconds, cumulative count), from a microsecond to infinity by powers of
+        two."""
         cdef long long total = 0
         cdef int bucket
         found = []

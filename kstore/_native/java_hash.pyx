@@ -23,10 +23,13 @@ cdef int32_t hash_code(str text) except? -1:
 
 
 def java_hash(str text not None):
+    """Java's String.hashCode of a string, in [-2^31, 2^31)."""
     return hash_code(text)
 
 
 def partition_for(str key not None, int32_t partition_count):
+    """The partition that stores a group or a transactional id: the absolute value of its hash, modulo the number of
+    partitions. The lowest int counts as 0 (Utils.abs)."""
     cdef int32_t code = hash_code(key)
     if partition_count < 1:
         raise ValueError(f"a key has no place among {partition_count} partitions")

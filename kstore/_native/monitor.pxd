@@ -1,7 +1,10 @@
 cdef class Monitor:
     cdef public str name
+    # The reason why the object cannot be used, or None.
     cdef public object refusal
+    # True if a change may be half done.
     cdef readonly bint is_interrupted
+    # Another monitor that each wait releases too, because the awaited thread needs it.
     cdef public Monitor outer
     cdef object mutex, acquire, release
     # The thread with the lock is in the middle of a step.

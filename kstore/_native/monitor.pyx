@@ -1,4 +1,15 @@
-"""The lock of an object that a program's threads and signal handlers share. monitor.pyi has the documentation.
+"""The lock of an object that a program's threads and signal handlers share.
+
+A call is *reentrant* if it comes from within another call of the same thread: from a signal handler, a logging handler,
+a clock or a `__del__`.
+
+| method | signal handlers run | reentrant calls | an unforeseen error |
+|---|---|---|---|
+| `run_locked`, `wait_until` | at once | work | changes nothing |
+| `run_step` | afterwards | raise ReentrantCallError | changes nothing |
+| `run_change` | afterwards | raise ReentrantCallError | sets `refusal` and `is_interrupted` |
+
+Foreseen errors are those of kstore, and an OSError of the system.
 
 It is native code, because Python may raise KeyboardInterrupt between any two instructions: also in a `finally` block,
 and in the middle of `threading.Condition.wait`.
@@ -35,6 +46,7 @@ cdef class Monitor:
         Monitor.reset_lock(self)
 
     def reset_lock(self):
+        """Replaces the lock in a forked child, because a thread of the parent may have held it."""
         self.mutex = threading.RLock()
         # A `with` statement would look up two methods for each record.
         self.acquire, self.release = self.mutex.acquire, self.mutex.release
@@ -56,21 +68,25 @@ cdef class Monitor:
 
     @property
     def is_idle(self):
+        """True if no thread is inside a step or a change. With a `refusal` the end of each notifies all."""
         return not self.working
 
     def check_not_in_step(self):
+        """Raises ReentrantCallError if this thread is inside a step or a change."""
         if self.is_in_step():
             raise self.reentrant_error()
 
     # --- calls with the lock ---
 
     def hold(self):
+        """Takes the lock until `let_go`, for the hooks of a fork. All other callers use the methods below."""
         self.acquire()
 
     def let_go(self):
         self.release()
 
     def run_locked(self, function, *arguments):
+        """Calls a function that keeps the object consistent at each of its instructions."""
         self.enter()
         try:
             return function(*arguments)
@@ -78,6 +94,7 @@ cdef class Monitor:
             self.release()
 
     def run_if_free(self, function):
+        """As `run_locked`, but does nothing if another thread holds the lock."""
         if self.acquire(False):
             try:
                 self.run_locked(function)
@@ -85,9 +102,11 @@ cdef class Monitor:
                 self.release()
 
     def run_step(self, function, *arguments):
+        """Calls a function that may be left at any point, but that no other call may come between."""
         return self.step(function, arguments, False)
 
     def run_change(self, function, *arguments):
+        """Calls a function that has to run to its end."""
         return self.step(function, arguments, True)
 
     cdef object step(self, object function, tuple arguments, bint is_change):
@@ -134,6 +153,7 @@ cdef class Monitor:
     # --- waits ---
 
     def run_unlocked(self, function, *arguments):
+        """Releases the lock during the call, if this thread holds it."""
         return self.call_unlocked(function, arguments)
 
     cdef object call_unlocked(self, object function, tuple arguments):
@@ -153,6 +173,7 @@ cdef class Monitor:
             self.is_busy = was_busy
 
     def wait_until(self, predicate, timeout_s=None):
+        """Calls `predicate` with the lock, now and after each `notify_all`. False after `timeout_s`."""
         cdef double left_s = -1, deadline = 0 if timeout_s is None else <double>monotonic() + float(timeout_s)
         if self.is_in_step():
             raise self.reentrant_error()
@@ -188,6 +209,11 @@ cdef class Monitor:
     # --- closing ---
 
     def run_to_end(self, function):
+        """Calls a function that closes the object, without the lock. Signal handlers run afterwards.
+
+        After an unforeseen error the function is called again, and then the error is raised. Inside a step the call
+        is postponed to the end of that step.
+        """
         if self.postpone(partial(self.run_to_end, function)):
             return
         cdef Deferral deferral
@@ -203,6 +229,7 @@ cdef class Monitor:
                 deferral.end()
 
     def postpone(self, function):
+        """Calls `function` after the step or change that this thread is in. False, and no call, if it is in none."""
         if not self.is_in_step():
             return False
         self.postponed.setdefault(threading.get_ident(), []).append(function)

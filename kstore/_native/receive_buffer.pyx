@@ -1,4 +1,4 @@
-"""A receive buffer that is reused. receive_buffer.pyi documents the API."""
+"""A receive buffer that is reused. It knows whether earlier content is still in use."""
 
 cimport cython
 from cpython.buffer cimport PyBuffer_FillInfo
@@ -9,7 +9,14 @@ from libc.stdlib cimport free, malloc
 @cython.final
 @cython.no_gc
 cdef class ReceiveBuffer:
+    """`size` writable bytes with undefined content.
+
+    New memory costs the kernel as much time as receiving the bytes. Therefore the next large response is received into
+    the same buffer.
+    """
+
     def __cinit__(self, Py_ssize_t size):
+        """Allocates the buffer. Raises MemoryError."""
         if size < 1:
             raise ValueError(f"a buffer of {size} bytes")
         self._data = <uint8_t *> malloc(<size_t> size)
@@ -29,4 +36,5 @@ cdef class ReceiveBuffer:
 
     @property
     def has_views(self):
+        """True if a memoryview of it, or an object with one, still exists."""
         return self._views > 0

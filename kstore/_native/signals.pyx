@@ -1,4 +1,4 @@
-"""Holds back the program's signal handlers while a change is under way. signals.pyi has the documentation for callers.
+"""Holds back the program's signal handlers while a change is under way.
 
 Python calls a handler in the main thread, between any two of its instructions. The handler may raise, as that of Ctrl-C
 does, or call the library. A signal mask does not prevent that, because another thread would get the signal. So a
@@ -144,6 +144,7 @@ cdef Deferral defer_signals():
 
 
 def uninterrupted(function, *arguments):
+    """Calls `function`, and then the handlers of the signals that have arrived meanwhile. Their errors are raised."""
     cdef Deferral deferral = defer_signals()
     try:
         return function(*arguments)

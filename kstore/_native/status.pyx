@@ -8,6 +8,9 @@ from kstore._native.libkstore cimport KS_ECORRUPT, KS_EMAGIC, KS_ENOTCACHED, KS_
 
 
 cpdef int raise_status(int64_t status, object what=None) except -1:
+    """Returns 0 for a status >= 0, else raises: OSError (with `what` as its file name) for -errno,
+    CorruptRecordError, UnsupportedForMessageFormatError, InvalidRecordError or NotCachedError for a
+    KS_E... code."""
     if status >= 0:
         return 0
     of = "" if what is None else f" in {what}"

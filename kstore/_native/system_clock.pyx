@@ -1,3 +1,5 @@
+"""The clocks of the system. Every request reads them, so they cost no Python call."""
+
 from posix.time cimport CLOCK_MONOTONIC, CLOCK_REALTIME
 
 

@@ -3,7 +3,7 @@
 A partition has no lock of its own. The host lets one thread at a time use it. An fsync and reads from the disk run
 without the lock, so that other threads can read and append meanwhile.
 
-The program's signal handlers do not run in the middle of a change (`_native/monitor.pyi`). If a change is left half
+The program's signal handlers do not run in the middle of a change (`_native/monitor.pyx`). If a change is left half
 done all the same, the host refuses further use, and `close` leaves the files as after a crash, for the next recovery.
 """
 

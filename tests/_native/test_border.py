@@ -1,4 +1,8 @@
-"""Each method that Cython calls on its own object or on its handler is declared, so that mypy checks the subclass."""
+"""The border between Cython and Python (docs/internals/architecture.md, "Native code and Python").
+
+Each method that Cython calls on its own object or on its handler is declared, so that mypy checks the subclass. The
+documentation of a native module is in its `.pyx` and `.pxd` files, not in its stub.
+"""
 
 import ast
 import re
@@ -10,6 +14,9 @@ from tests.judge.home import REPOSITORY
 NATIVE = REPOSITORY / "kstore" / "_native"
 CLASS = re.compile(r"^(?:cdef )?class (\w+)(?:\((\w+)\))?:\n((?:(?: .*)?\n)*)", re.MULTILINE)
 MEMBER = re.compile(r"^    (?:c?p?def) (?:[^=(\n]*?[ *])?(\w+(?:, \w+)*)(?:\(|$|  #)", re.MULTILINE)
+# Users of the library see these in their editors.
+PUBLIC = {"Record", "RecordBatch", "LogCalls.append", "LogCalls.__getitem__", "BatchCore.append"}
+SUBCLASS_SECTION = "    # The steps that "
 
 
 def native_classes():
@@ -54,3 +61,49 @@ def test_each_call_of_a_subclass_is_declared(file):
 def test_undeclared_calls_are_found():
     source = "cdef class LogCore:\n    cdef step(self):\n        self.roll_for(self.misspelt(), handler.other())\n"
     assert undeclared_calls(source) == {"LogCore.misspelt", "handler.other"}
+
+
+def has_text(node):
+    """True if the body has a docstring, or a string below a field."""
+    return any(isinstance(each, ast.Expr) and isinstance(each.value.value, str) for each in node.body)
+
+
+def misplaced_texts(stub):
+    """The names in a stub whose text belongs into the `.pyx` or the `.pxd`."""
+    module, lines = ast.parse(stub), stub.splitlines()
+    found = {"module"} if has_text(module) else set()
+    for node in module.body:
+        if not isinstance(node, ast.ClassDef | ast.FunctionDef) or node.name in PUBLIC:
+            continue
+        if isinstance(node, ast.ClassDef) and "Protocol" in map(ast.unparse, node.bases):
+            continue  # only the stub has it
+        if has_text(node):
+            found.add(node.name)
+        for method in node.body:
+            is_of_subclass = any(line.startswith(SUBCLASS_SECTION) for line in lines[node.lineno : method.lineno])
+            if isinstance(method, ast.FunctionDef) and has_text(method) and not is_of_subclass:
+                found.add(f"{node.name}.{method.name}")
+    return found - PUBLIC
+
+
+@pytest.mark.parametrize("file", sorted(NATIVE.rglob("*.pyx")), ids=lambda file: str(file.relative_to(NATIVE)))
+def test_documentation_is_in_the_module_and_not_in_its_stub(file):
+    source = file.read_text()
+    assert source.startswith('"""')
+    assert f"{file.stem}.pyi" not in source
+    assert misplaced_texts(file.with_suffix(".pyi").read_text()) == set()
+
+
+def test_misplaced_texts_are_found():
+    stub = f"""
+"A module."
+class LogCore:
+    size: int
+    "A field."
+    def read(self): "A native method."
+{SUBCLASS_SECTION}`PartitionLog` adds:
+    def roll_for(self): "A contract."
+class Record:
+    "A public class."
+"""
+    assert misplaced_texts(stub) == {"module", "LogCore", "LogCore.read"}

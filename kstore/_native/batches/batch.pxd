@@ -7,10 +7,14 @@ cdef uint32_t crc32c_of(const uint8_t *data, Py_ssize_t size, uint32_t before=*)
 
 cdef class RecordsSummary:
     cdef readonly int32_t count
+    # The smallest timestamp of the records. With LogAppendTime, or without records, the batch's max timestamp.
     cdef readonly int64_t min_timestamp
+    # The largest timestamp of the records, which may differ from the header. Otherwise as min_timestamp.
     cdef readonly int64_t max_timestamp
+    # Offset of the first record with the largest timestamp. With LogAppendTime, the last offset.
     cdef readonly int64_t offset_of_max_timestamp
     cdef readonly bint has_null_key
+    # Size of the records after decompression.
     cdef readonly Py_ssize_t size_in_bytes
 
 cdef class RecordBatch:

@@ -1,11 +1,3 @@
-"""Record batches (message format v2) as views into a buffer, and the records in them.
-
-A batch is never copied: numbering and stamping happen in the buffer that will be written. While a
-RecordBatch, or an iterator over one, lives, its buffer cannot be resized (a bytearray raises BufferError).
-Lengths are checked when the view is made, so no attribute reads outside the batch; the CRC and the records
-are checked only when asked (DefaultRecordBatch.java, DefaultRecord.java, LogValidator.java).
-"""
-
 from collections.abc import Iterator
 from typing import Final, final
 
@@ -26,27 +18,18 @@ LOG_APPEND_TIME: Final = 1
 
 @final
 class RecordsSummary:
-    """Summary of all records of a batch."""
-
     @property
     def count(self) -> int: ...
     @property
-    def min_timestamp(self) -> int:
-        """The smallest timestamp of the records. With LogAppendTime, or without records, the batch's max timestamp."""
-
+    def min_timestamp(self) -> int: ...
     @property
-    def max_timestamp(self) -> int:
-        """The largest timestamp of the records, which may differ from the header. Otherwise as min_timestamp."""
-
+    def max_timestamp(self) -> int: ...
     @property
-    def offset_of_max_timestamp(self) -> int:
-        """Offset of the first record with the largest timestamp. With LogAppendTime, the last offset."""
-
+    def offset_of_max_timestamp(self) -> int: ...
     @property
     def has_null_key(self) -> bool: ...
     @property
-    def size_in_bytes(self) -> int:
-        """Size of the records after decompression."""
+    def size_in_bytes(self) -> int: ...
 
 @final
 class RecordBatch:
@@ -164,6 +147,4 @@ class RecordBatch:
 
 def iter_batches(
     buffer: Buffer, position: int = 0, limit: int = -1, *, allow_partial_tail: bool = False
-) -> Iterator[RecordBatch]:
-    """The batches that lie one after the other in [position, limit). Raises as RecordBatch does; a batch that
-    is cut by `limit` ends the iteration when `allow_partial_tail`, as fetch responses need it."""
+) -> Iterator[RecordBatch]: ...

@@ -1,4 +1,10 @@
-"""Record batches as views into a buffer, and the records in them. batch.pyi documents the API."""
+"""Record batches (message format v2) as views into a buffer, and the records in them.
+
+A batch is never copied: numbering and stamping happen in the buffer that will be written. While a
+RecordBatch, or an iterator over one, lives, its buffer cannot be resized (a bytearray raises BufferError).
+Lengths are checked when the view is made, so no attribute reads outside the batch; the CRC and the records
+are checked only when asked (DefaultRecordBatch.java, DefaultRecord.java, LogValidator.java).
+"""
 
 cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_FillInfo, PyBuffer_Release, PyObject_GetBuffer
@@ -99,6 +105,8 @@ cdef uint32_t crc32c_of(const uint8_t *data, Py_ssize_t size, uint32_t before=0)
 @cython.no_gc
 @cython.freelist(16)
 cdef class RecordsSummary:
+    """Summary of all records of a batch."""
+
     def __repr__(self):
         return (
             f"RecordsSummary(count={self.count}, min_timestamp={self.min_timestamp}, "
@@ -472,6 +480,8 @@ cdef bint is_partial(object buffer, Py_ssize_t position, Py_ssize_t limit) excep
 
 
 def iter_batches(buffer, Py_ssize_t position=0, Py_ssize_t limit=-1, *, bint allow_partial_tail=False):
+    """The batches that lie one after the other in [position, limit). Raises as RecordBatch does; a batch that
+    is cut by `limit` ends the iteration when `allow_partial_tail`, as fetch responses need it."""
     cdef BatchIterator iterator = BatchIterator.__new__(BatchIterator)
     cdef Py_buffer view
     PyObject_GetBuffer(buffer, &view, PyBUF_SIMPLE)

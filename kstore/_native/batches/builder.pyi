@@ -1,8 +1,3 @@
-"""Builds record batches (message format v2) from records.
-
-Except for the output of the codecs, the bytes are the same as those of Java's MemoryRecordsBuilder.
-"""
-
 from collections.abc import Iterable, Sequence
 from typing import final
 
@@ -14,13 +9,6 @@ Headers = Sequence[tuple[str | Buffer, Buffer | None]]
 
 @final
 class BatchBuilder:
-    """Builds one batch. Records lie in it as they will be written, so `build` copies nothing unless it compresses. A
-    record that is refused leaves the batch as it was.
-
-    `level` None is Kafka's default of the codec. With `timestamp_type` 1 the batch's max timestamp is
-    `log_append_time`. With `delete_horizon_ms` the base timestamp is the horizon (KIP-534).
-    """
-
     def __init__(
         self,
         *,
@@ -37,44 +25,23 @@ class BatchBuilder:
         is_control: bool = False,
         delete_horizon_ms: int | None = None,
     ) -> None: ...
-    def append(self, timestamp: int, key: Buffer | None, value: Buffer | None, headers: Headers = ()) -> None:
-        """Appends a record with the next offset.
-
-        Raises MessageTooLargeError if the batch would exceed 2^31 - 1 bytes.
-        """
-
+    def append(self, timestamp: int, key: Buffer | None, value: Buffer | None, headers: Headers = ()) -> None: ...
     def append_with_offset(
         self, offset: int, timestamp: int, key: Buffer | None, value: Buffer | None, headers: Headers = ()
-    ) -> None:
-        """Appends a record with the given offset.
-
-        Raises ValueError unless the offset is above the last one and within 2^31 of the base offset.
-        """
-
-    def extend(self, records: Iterable[Record | tuple[object, ...]]) -> None:
-        """Appends Records, or (timestamp, key, value[, headers]) tuples, with the next offsets."""
-
-    def override_last_offset(self, last_offset: int) -> None:
-        """Sets a last offset beyond the last record, because compaction keeps the last offset of the original batch."""
-
+    ) -> None: ...
+    def extend(self, records: Iterable[Record | tuple[object, ...]]) -> None: ...
+    def override_last_offset(self, last_offset: int) -> None: ...
     @property
     def count(self) -> int: ...
     @property
-    def estimated_size(self) -> int:
-        """The size that the batch would have uncompressed."""
-
+    def estimated_size(self) -> int: ...
     @property
     def next_offset(self) -> int: ...
     @property
-    def max_timestamp(self) -> int:
-        """The largest timestamp so far, -1 without records."""
+    def max_timestamp(self) -> int: ...
+    def build(self) -> bytearray: ...
 
-    def build(self) -> bytearray:
-        """The finished batch; the builder is then used up. ValueError without records: see empty_batch."""
-
-def finish_packed(batch: bytearray, compression: int) -> bytearray:
-    """Makes a batch of another one's header and its records in the codec `compression`: sets size, codec and CRC."""
-
+def finish_packed(batch: bytearray, compression: int) -> bytearray: ...
 def empty_batch(
     *,
     base_offset: int,
@@ -87,9 +54,7 @@ def empty_batch(
     partition_leader_epoch: int = -1,
     is_transactional: bool = False,
     is_control: bool = False,
-) -> bytearray:
-    """A header without records, kept by compaction for the producer's last sequence."""
-
+) -> bytearray: ...
 def control_batch(
     control_type: int,
     *,
@@ -99,5 +64,4 @@ def control_batch(
     producer_epoch: int,
     coordinator_epoch: int = 0,
     partition_leader_epoch: int = -1,
-) -> bytearray:
-    """A transaction marker: `control_type` is ABORT_MARKER or COMMIT_MARKER (EndTransactionMarker.java)."""
+) -> bytearray: ...

@@ -1,4 +1,7 @@
-"""Builds record batches from records. builder.pyi documents the API."""
+"""Builds record batches (message format v2) from records.
+
+Except for the output of the codecs, the bytes are the same as those of Java's MemoryRecordsBuilder.
+"""
 
 cimport cython
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_FromStringAndSize, PyByteArray_Resize
@@ -59,6 +62,13 @@ cdef int16_t attributes_of(
 @cython.no_gc
 @cython.freelist(8)
 cdef class BatchBuilder:
+    """Builds one batch. Records lie in it as they will be written, so `build` copies nothing unless it compresses. A
+    record that is refused leaves the batch as it was.
+
+    `level` None is Kafka's default of the codec. With `timestamp_type` 1 the batch's max timestamp is
+    `log_append_time`. With `delete_horizon_ms` the base timestamp is the horizon (KIP-534).
+    """
+
     def __init__(
         self,
         *,
@@ -113,15 +123,23 @@ cdef class BatchBuilder:
         return 0
 
     cpdef append(self, int64_t timestamp, object key, object value, object headers=()):
+        """Appends a record with the next offset.
+
+        Raises MessageTooLargeError if the batch would exceed 2^31 - 1 bytes.
+        """
         self.add(<int64_t> self._last_offset_delta + 1, timestamp, key, value, headers)
 
     cpdef append_with_offset(
         self, int64_t offset, int64_t timestamp, object key, object value, object headers=()
     ):
+        """Appends a record with the given offset.
+
+        Raises ValueError unless the offset is above the last one and within 2^31 of the base offset.
+        """
         self.add(ks_sub64(offset, self._base_offset), timestamp, key, value, headers)
 
     def extend(self, records):
-        """Appends (timestamp, key, value[, headers]) tuples or Records, which get the next offsets."""
+        """Appends Records, or (timestamp, key, value[, headers]) tuples, with the next offsets."""
         cdef Record record
         cdef int64_t delta
         for item in records:
@@ -200,6 +218,7 @@ cdef class BatchBuilder:
         return 0
 
     def override_last_offset(self, int64_t last_offset):
+        """Sets a last offset beyond the last record, because compaction keeps the last offset of the original batch."""
         cdef int64_t delta = ks_sub64(last_offset, self._base_offset)
         if delta < self._last_offset_delta or delta > INT32_MAX:
             raise ValueError(f"{last_offset} cannot be the last offset of a batch that reaches further")
@@ -211,6 +230,7 @@ cdef class BatchBuilder:
 
     @property
     def estimated_size(self):
+        """The size that the batch would have uncompressed."""
         return self._size
 
     @property
@@ -219,9 +239,11 @@ cdef class BatchBuilder:
 
     @property
     def max_timestamp(self):
+        """The largest timestamp so far, -1 without records."""
         return self._max_timestamp
 
     cpdef bytearray build(self):
+        """The finished batch; the builder is then used up. ValueError without records: see empty_batch."""
         if self._bytes is None:
             raise ValueError("this batch has been built")
         if self._count == 0:
@@ -329,6 +351,7 @@ cdef int finish(bytearray batch, const ks_batch_header *header) except -1:
 
 
 def finish_packed(bytearray batch not None, int compression):
+    """Makes a batch of another one's header and its records in the codec `compression`: sets size, codec and CRC."""
     cdef uint8_t *data = <uint8_t *> PyByteArray_AS_STRING(batch)
     cdef Py_ssize_t size = len(batch)
     if not KS_BATCH_HEADER_SIZE <= size <= INT32_MAX or not 0 <= compression <= 4:
@@ -354,6 +377,7 @@ def empty_batch(
     bint is_transactional=False,
     bint is_control=False,
 ):
+    """A header without records, kept by compaction for the producer's last sequence."""
     cdef ks_batch_header header
     cdef bytearray batch = bytearray(KS_BATCH_HEADER_SIZE)
     cdef int64_t delta = ks_sub64(last_offset, base_offset)
@@ -384,6 +408,7 @@ def control_batch(
     int32_t coordinator_epoch=0,
     int32_t partition_leader_epoch=-1,
 ):
+    """A transaction marker: `control_type` is ABORT_MARKER or COMMIT_MARKER (EndTransactionMarker.java)."""
     builder = BatchBuilder(
         base_offset=base_offset,
         producer_id=producer_id,

@@ -1,9 +1,3 @@
-"""Records (message format v2) as objects, and the iterator that decodes them (DefaultRecord.java).
-
-RecordBatch.records() returns the iterator. It reads the batch itself, or its decompressed pieces, which are joined only
-where a record is split.
-"""
-
 import datetime as dt
 from collections.abc import Sequence
 from typing import Any, Final, final
@@ -45,5 +39,4 @@ class Record:
     @property
     def headers(self) -> Sequence[tuple[str, bytes | None]]: ...
 
-def parse_control_record(record: Record) -> tuple[int, int]:
-    """(type, coordinator epoch or -1) of a record of a control batch (ControlRecordType.java)."""
+def parse_control_record(record: Record) -> tuple[int, int]: ...

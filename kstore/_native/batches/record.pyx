@@ -1,4 +1,8 @@
-"""Records as objects, and the iterator that decodes them. record.pyi documents the API."""
+"""Records (message format v2) as objects, and the iterator that decodes them (DefaultRecord.java).
+
+RecordBatch.records() returns the iterator. It reads the batch itself, or its decompressed pieces, which are joined only
+where a record is split.
+"""
 
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE

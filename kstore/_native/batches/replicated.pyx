@@ -1,4 +1,7 @@
-"""Checks the batches that a follower has fetched. replicated.pyi has the documentation for callers."""
+"""Checks the batches that a follower has fetched, and collects what its log needs to append them.
+
+Most batches have no producer id and the same leader epoch. No Python object is created for them.
+"""
 
 cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
@@ -28,9 +31,16 @@ cdef RecordBatch batch_at(object records, Py_ssize_t position, Py_ssize_t limit)
 
 @cython.final
 cdef class ReplicatedBatches:
+    """The batches in `records`, from `position` on, that a follower with the log end offset `next_offset` may append.
+
+    They end before an incomplete batch, and before the first one with a leader epoch above `max_leader_epoch`.
+    `records` must not change while this object is in use.
+    """
+
     def __init__(
         self, records, Py_ssize_t position=0, Py_ssize_t limit=-1, *, int64_t next_offset, int32_t max_leader_epoch
     ):
+        """Checks the batches. Raises CorruptRecordError for a wrong CRC or length, UnsupportedForMessageFormatError."""
         self.check(records, position, limit, next_offset, max_leader_epoch)
 
     def __dealloc__(self):

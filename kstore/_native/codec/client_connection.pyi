@@ -1,5 +1,3 @@
-"""client_connection.pyx has the documentation."""
-
 from abc import abstractmethod
 from typing import Any
 

@@ -1,5 +1,3 @@
-"""follower_fetch.pyx has the documentation."""
-
 from typing_extensions import Buffer
 
 FOLLOWER_FETCH_VERSION: int

@@ -12,6 +12,7 @@ cdef class RequestHeader:
     cdef readonly int api_version
     cdef readonly int32_t correlation_id
     cdef readonly object client_id
+    # Position of the request body.
     cdef readonly Py_ssize_t body_position
 
 
@@ -19,6 +20,7 @@ cdef class ProducePayload:
     cdef readonly object transactional_id
     cdef readonly int acks
     cdef readonly int32_t timeout_ms
+    # (topic, [(partition, records_position, records_size)]); the size is -1 for null records.
     cdef readonly list topics
 
 
@@ -32,6 +34,8 @@ cdef class FetchPayload:
     cdef readonly int isolation_level
     cdef readonly int32_t session_id
     cdef readonly int32_t session_epoch
+    # (topic or None, topic_id or None, [(partition, current_leader_epoch, fetch_offset, last_fetched_epoch,
+    # log_start_offset, partition_max_bytes)]); ids from version 13 on, names before.
     cdef readonly list topics
     cdef readonly list forgotten
     cdef readonly object rack_id

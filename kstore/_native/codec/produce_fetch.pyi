@@ -1,10 +1,3 @@
-"""Request headers, Produce and Fetch, decoded and encoded by hand: what every produce and fetch needs.
-
-Held equal to the tables of `kstore.protocol` by tests, in all versions; the same refusals, the same bytes.
-Positions are counted from the beginning of the buffer that was given, so records stay where they are. Leader
-hints (KIP-951) and other fields that a version lacks are left out of its answers.
-"""
-
 from collections.abc import Sequence
 from typing import Any, Protocol, TypeAlias
 
@@ -26,8 +19,7 @@ class RequestHeader:
     @property
     def client_id(self) -> str | None: ...
     @property
-    def body_position(self) -> int:
-        """Position of the request body."""
+    def body_position(self) -> int: ...
 
 class ProducePayload:
     @property
@@ -37,8 +29,7 @@ class ProducePayload:
     @property
     def timeout_ms(self) -> int: ...
     @property
-    def topics(self) -> list[tuple[str, list[tuple[int, int, int]]]]:
-        """(topic, [(partition, records_position, records_size)]); the size is -1 for null records."""
+    def topics(self) -> list[tuple[str, list[tuple[int, int, int]]]]: ...
 
 class FetchPayload:
     @property
@@ -60,18 +51,13 @@ class FetchPayload:
     @property
     def session_epoch(self) -> int: ...
     @property
-    def topics(self) -> list[tuple[str | None, bytes | None, list[tuple[int, int, int, int, int, int]]]]:
-        """(topic or None, topic_id or None, [(partition, current_leader_epoch, fetch_offset,
-        last_fetched_epoch, log_start_offset, partition_max_bytes)]); ids from version 13 on, names before."""
-
+    def topics(self) -> list[tuple[str | None, bytes | None, list[tuple[int, int, int, int, int, int]]]]: ...
     @property
     def forgotten(self) -> list[tuple[str | None, bytes | None, list[int]]]: ...
     @property
     def rack_id(self) -> str: ...
 
 class ProduceResult:
-    """The result of one partition in a Produce response. produce_fetch.pxd explains the fields."""
-
     partition: int
     error_code: int
     log_start_offset: int
@@ -89,8 +75,6 @@ class ProduceResult:
     ) -> None: ...
 
 class FetchResult:
-    """The result of one partition in a Fetch response. produce_fetch.pxd explains the fields."""
-
     partition: int
     error_code: int
     current_leader: tuple[int, int] | None
@@ -112,27 +96,17 @@ class FetchResult:
 # (node id, host, port, rack)
 NodeEndpoint: TypeAlias = tuple[int, str, int, str | None]
 
-def set_flexible_versions(versions: dict[int, int]) -> None:
-    """Sets the first flexible request version of each API. `api_keys` calls it on import."""
-
-def decode_request_header(buffer: Buffer, position: int, limit: int) -> RequestHeader:
-    """The header of the request in [position, limit). Raises InvalidRequestError, also for an unknown key."""
-
-def decode_produce(buffer: Buffer, position: int, limit: int, version: int) -> ProducePayload:
-    """Decodes a Produce request. Raises InvalidRequestError, and UnsupportedVersionError outside versions 3 to 12."""
-
+def set_flexible_versions(versions: dict[int, int]) -> None: ...
+def decode_request_header(buffer: Buffer, position: int, limit: int) -> RequestHeader: ...
+def decode_produce(buffer: Buffer, position: int, limit: int, version: int) -> ProducePayload: ...
 def encode_produce_response(
     correlation_id: int,
     version: int,
     topics: Sequence[tuple[str, Sequence[ProduceResult]]],
     throttle_time_ms: int = 0,
     node_endpoints: Sequence[NodeEndpoint] = (),
-) -> bytes:
-    """Encodes a Produce response as a whole frame."""
-
-def decode_fetch(buffer: Buffer, position: int, limit: int, version: int) -> FetchPayload:
-    """Decodes a Fetch request. Raises InvalidRequestError, and UnsupportedVersionError outside versions 4 to 18."""
-
+) -> bytes: ...
+def decode_fetch(buffer: Buffer, position: int, limit: int, version: int) -> FetchPayload: ...
 def encode_fetch_response(
     correlation_id: int,
     version: int,
@@ -141,5 +115,4 @@ def encode_fetch_response(
     session_id: int,
     topics: Sequence[tuple[str | None, bytes | None, Sequence[FetchResult]]],
     node_endpoints: Sequence[NodeEndpoint] = (),
-) -> list[Any]:
-    """Encodes a Fetch response as the parts of a frame: bytes, and between them the records that are not copied."""
+) -> list[Any]: ...

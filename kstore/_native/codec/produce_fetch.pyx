@@ -1,3 +1,10 @@
+"""Request headers, Produce and Fetch, decoded and encoded by hand: what every produce and fetch needs.
+
+Held equal to the tables of `kstore.protocol` by tests, in all versions; the same refusals, the same bytes.
+Positions are counted from the beginning of the buffer that was given, so records stay where they are. Leader
+hints (KIP-951) and other fields that a version lacks are left out of its answers.
+"""
+
 cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -115,6 +122,7 @@ cdef int known_keys = 0
 
 
 def set_flexible_versions(versions):
+    """Sets the first flexible request version of each API. `api_keys` calls it on import."""
     global known_keys
     cdef int key
     for key in range(1024):
@@ -170,6 +178,7 @@ cdef RequestHeader read_request_header(bytes_ptr data, Py_ssize_t position, Py_s
 
 
 def decode_request_header(buffer, Py_ssize_t position, Py_ssize_t limit):
+    """The header of the request in [position, limit). Raises InvalidRequestError, also for an unknown key."""
     cdef Py_buffer view
     PyObject_GetBuffer(buffer, &view, PyBUF_SIMPLE)
     try:
@@ -245,6 +254,7 @@ cdef ProducePayload read_produce(bytes_ptr data, Py_ssize_t position, Py_ssize_t
 
 
 def decode_produce(buffer, Py_ssize_t position, Py_ssize_t limit, int version):
+    """Decodes a Produce request. Raises InvalidRequestError, and UnsupportedVersionError outside versions 3 to 12."""
     cdef Py_buffer view
     PyObject_GetBuffer(buffer, &view, PyBUF_SIMPLE)
     try:
@@ -436,6 +446,7 @@ cdef FetchPayload read_fetch(bytes_ptr data, Py_ssize_t position, Py_ssize_t lim
 
 
 def decode_fetch(buffer, Py_ssize_t position, Py_ssize_t limit, int version):
+    """Decodes a Fetch request. Raises InvalidRequestError, and UnsupportedVersionError outside versions 4 to 18."""
     cdef Py_buffer view
     PyObject_GetBuffer(buffer, &view, PyBUF_SIMPLE)
     try:
@@ -450,6 +461,8 @@ def decode_fetch(buffer, Py_ssize_t position, Py_ssize_t limit, int version):
 @cython.final
 @cython.freelist(64)
 cdef class ProduceResult:
+    """The result of one partition in a Produce response. produce_fetch.pxd explains the fields."""
+
     def __init__(
         self, int32_t partition, int16_t error_code=0, int64_t base_offset=-1, int64_t log_append_time_ms=-1,
         int64_t log_start_offset=-1, record_errors=None, error_message=None, current_leader=None,
@@ -467,6 +480,8 @@ cdef class ProduceResult:
 @cython.final
 @cython.freelist(64)
 cdef class FetchResult:
+    """The result of one partition in a Fetch response. produce_fetch.pxd explains the fields."""
+
     def __init__(
         self, int32_t partition, int16_t error_code=0, int64_t high_watermark=-1, int64_t last_stable_offset=-1,
         int64_t log_start_offset=-1, aborted_transactions=None, int32_t preferred_read_replica=-1, records=None,
@@ -577,6 +592,7 @@ cdef int write_produce_partition(Writer* w, int version, ProduceResult result) e
 cpdef bytes encode_produce_response(
     int32_t correlation_id, int version, topics, int32_t throttle_time_ms=0, node_endpoints=()
 ):
+    """Encodes a Produce response as a whole frame."""
     cdef Writer w
     cdef unsigned char scratch[1024]
     cdef bint compact = version >= PRODUCE_FLEXIBLE
@@ -726,6 +742,7 @@ cpdef list encode_fetch_response(
     int32_t correlation_id, int version, int32_t throttle_time_ms, int16_t error_code, int32_t session_id,
     topics, node_endpoints=()
 ):
+    """Encodes a Fetch response as the parts of a frame: bytes, and between them the records that are not copied."""
     cdef Writer w
     cdef unsigned char scratch[1024]
     cdef bint compact = version >= FETCH_FLEXIBLE

@@ -1,3 +1,14 @@
+"""The table-driven message codec: a Program per struct and version, run over the bytes in both directions.
+
+Only `kstore.protocol.schema` uses this module, to turn a table into Layouts and Programs. Always true:
+
+- A count or size is checked against the remaining bytes before it is used.
+- The recursion is not deeper than the schema.
+- The objects of a request take at most four times its size and 32 MiB (see buffer.pxd). Without the limit, they could
+  take 36 times its size.
+- An error has the message, version and field.
+"""
+
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from cpython.list cimport PyList_GET_ITEM, PyList_GET_SIZE, PyList_New, PyList_SET_ITEM
@@ -69,6 +80,8 @@ cdef inline object new_of(object cls):
 
 
 cdef class Struct:
+    """Base class of messages and their structs. It has one slot for each field, and compares by value."""
+
     def __init__(self, **fields):
         cdef Layout layout = type(self)._layout
         cdef Py_ssize_t i
@@ -107,6 +120,8 @@ cdef class Struct:
 
 
 cdef class Layout:
+    """The fields of a class and their defaults. The defaults `list` and a class mean a new object each time."""
+
     def __cinit__(self, cls, tuple names, tuple defaults):
         if len(defaults) != len(names):
             raise ValueError(f"{len(names)} fields have {len(defaults)} defaults")
@@ -163,6 +178,12 @@ cdef Py_ssize_t smallest(Kind kind, bint flexible, bint nullable, Program progra
 
 
 cdef class Program:
+    """One version of a struct, with its `path` in the message.
+
+    `fields` follow the layout: (present, kind, element kind, nullable, tag or -1, ignorable, path, program of the
+    struct or None).
+    """
+
     def __cinit__(self, Layout layout not None, str message, int version, bint flexible, str path, list fields):
         cdef Py_ssize_t i
         cdef Op* op
@@ -547,6 +568,11 @@ cdef int write_array(Op* op, bint flexible, object value, Writer* w) except -1:
 
 
 def decode(Program program not None, buffer, Py_ssize_t position, Py_ssize_t limit, bint trusted=False):
+    """The struct in [position, limit) of `buffer`. Raises InvalidRequestError.
+
+    `trusted` is for data from a broker or from the disk. It has no memory limit, and bytes after the end raise an
+    error. In a client's request, they are ignored as in Kafka.
+    """
     cdef Cursor c
     cdef Py_buffer view
     PyObject_GetBuffer(buffer, &view, PyBUF_SIMPLE)
@@ -566,6 +592,10 @@ def decode(Program program not None, buffer, Py_ssize_t position, Py_ssize_t lim
 
 
 def encode(Program program not None, message, bytes header=None):
+    """The bytes of `message`, or with a `header` a whole frame: length, header, message.
+
+    Raises UnsupportedVersionError for a value that this version can neither carry nor drop.
+    """
     cdef Writer w
     cdef unsigned char scratch[1024]
     writer_init(&w, scratch, sizeof(scratch))

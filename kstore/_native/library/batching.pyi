@@ -1,5 +1,3 @@
-"""The work of `Batch.append` for each record. `embedded/batch.py` has the subclasses."""
-
 from abc import abstractmethod
 from collections.abc import Sequence
 
@@ -21,13 +19,15 @@ class BatchCore:
     _limit: int
     _pending_type: type[PendingCore]
 
-    def _add(self, filling: FillingCore, full: FillingCore | None) -> bool:
-        """Adds `filling` to `_unwritten`. False if the batch is closed, or another one than `full` is being filled."""
-
+    def _add(self, filling: FillingCore, full: FillingCore | None) -> bool: ...
     def append(
         self, value: Data, *, key: Data = None, headers: Headers = (), timestamp_ms: Time | None = None
     ) -> Pending:
-        """Adds a record to the batch, which is written soon."""
+        """Adds a record to the batch, which is written soon, and returns its Pending.
+
+        Raises KstoreError if an earlier batch could not be written, MessageTooLargeError, RuntimeError if the writer
+        thread cannot be started.
+        """
 
     # The steps that `Batch` in `embedded/batch.py` adds:
 

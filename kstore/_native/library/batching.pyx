@@ -41,7 +41,10 @@ cdef class BatchCore:
     cdef public type _pending_type
 
     def _add(self, FillingCore filling not None, FillingCore full):
-        """Makes `filling` the batch after `full`, in one step that no signal handler comes between."""
+        """Makes `filling` the batch after `full`, in one step that no signal handler comes between.
+
+        Adds it to `_unwritten`. False if the batch is closed, or another one than `full` is being filled.
+        """
         if self._guard.refusal is not None or (self._filling is not None and self._filling is not full):
             return False
         self._unwritten.append(filling)

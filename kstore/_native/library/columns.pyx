@@ -1,4 +1,4 @@
-"""Copies records into buffers with the layout of Apache Arrow. columns.pyi has the documentation for callers.
+"""Copies records into buffers with the layout of Apache Arrow, without a Python object for a record.
 
     binary column   validity: one bit for each row, 1 if it is not null
                     offsets:  int32, one more than rows; row i is data[offsets[i]:offsets[i + 1]]
@@ -102,6 +102,7 @@ cdef class Columns:
     cdef BinaryColumn keys, values, header_names, header_values
 
     def __cinit__(self, Py_ssize_t max_bytes):
+        """The last record may exceed `max_bytes`."""
         self.room = max_bytes
         self.partitions, self.offsets, self.timestamps, self.has_timestamp = Bytes(), Bytes(), Bytes(), Bytes()
         self.keys, self.values = BinaryColumn(), BinaryColumn()
@@ -110,9 +111,11 @@ cdef class Columns:
 
     @property
     def header_count(self):
+        """The length of the arrays `header_name` and `header_value`."""
         return self.header_names.rows
 
     def fill(self, Piece piece not None, int32_t partition):
+        """Adds the remaining records of a piece. False if the columns became full before its end."""
         cdef ks_record raw
         cdef int64_t timestamp
         while self.room > 0:
@@ -145,6 +148,7 @@ cdef class Columns:
         return self.header_offsets.add_int32(<int32_t>self.header_names.rows)
 
     def finish(self):
+        """The buffers of each array, in Arrow's order."""
         self.room = 0
         return {
             "partition": [None, self.partitions.finish()],

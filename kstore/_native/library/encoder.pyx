@@ -1,4 +1,8 @@
-"""Turns the arguments of an append into records. encoder.pyi has the documentation for callers."""
+"""Turns the arguments of an append into records.
+
+A wrong type raises TypeError, which names the argument and what it accepts. A timestamp that looks like seconds,
+microseconds or nanoseconds gives one warning for all encoders that share `warnings_given`.
+"""
 
 cimport cython
 from cpython.buffer cimport PyObject_CheckBuffer
@@ -24,6 +28,7 @@ cdef int64_t FIRST_MICROSECOND = 100_000_000_000_000
 
 
 cpdef bytes bytes_of(str name, object data):
+    """A key or a value as bytes. A str becomes UTF-8."""
     if data is None or type(data) is bytes:
         return data
     if isinstance(data, str):
@@ -109,6 +114,7 @@ cdef int warn_once(set given, str subject, str text) except -1:
 @cython.final
 cdef class Encoder:
     def __init__(self, int compression, level, type message_type, set warnings_given not None, clock):
+        """`message_type` is the named tuple (value, key, headers, timestamp_ms)."""
         self.clock = None if type(clock) is SystemClock else clock
         self.compression = compression
         self.level = level
@@ -156,6 +162,7 @@ cdef class Encoder:
         return builder.build()
 
     def encode_all(self, messages, int64_t now_ms):
+        """A builder with all values, messages and Records of an iterable."""
         cdef BatchBuilder builder = self.new_builder()
         cdef Record record
         cdef bint is_mapping = isinstance(messages, Mapping)

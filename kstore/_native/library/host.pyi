@@ -1,5 +1,3 @@
-"""Appends and single reads of the partitions behind one lock. `embedded/host.py` has the subclass."""
-
 from abc import abstractmethod
 from collections.abc import Callable
 
@@ -9,28 +7,21 @@ from kstore._native.monitor import Monitor
 from kstore.log.partition.append import LogAppendInfo
 from kstore.replica.partition import Partition
 
-def check_next_offset(log: LogCore, expected_offset: int | None) -> int:
-    """Raises OffsetConflictError if the log does not end at `expected_offset`."""
+def check_next_offset(log: LogCore, expected_offset: int | None) -> int: ...
 
 class HostCore(Monitor):
     _watchers: dict[tuple[str, int], list[tuple[Callable[[], bool], Callable[[], object]]]]
     _is_tended: bool
     _index_blocks: dict[int, bytes]
 
-    def append(self, partition: Partition, data: bytearray, now_ms: int, expected_offset: int | None) -> LogAppendInfo:
-        """Calls `_append_rarely` if the append runs Python code or `_is_tended` is false, `_call_watchers`, and `flush`
-        for `flush.messages`."""
-
-    def read(self, partition: Partition, offset: int, max_bytes: int, *, wait: bool) -> FetchData:
-        """See `Host.read`."""
-
+    def append(
+        self, partition: Partition, data: bytearray, now_ms: int, expected_offset: int | None
+    ) -> LogAppendInfo: ...
+    def read(self, partition: Partition, offset: int, max_bytes: int, *, wait: bool) -> FetchData: ...
     def _write(
         self, partition: Partition, data: bytearray, checked: object, now_ms: int, expected_offset: int | None
-    ) -> LogAppendInfo:
-        """Appends the batch that `_append_rarely` has got. The lock is held."""
-
-    def find_record(self, partition: Partition, offset: int) -> Record | None:
-        """See `Host.find_record`. The lock is not held while the disk is read."""
+    ) -> LogAppendInfo: ...
+    def find_record(self, partition: Partition, offset: int) -> Record | None: ...
 
     # The steps that `LocalHost` in `embedded/host.py` adds:
 

@@ -32,6 +32,7 @@ from kstore.errors import KstoreError, OffsetConflictError
 
 
 cpdef int check_next_offset(LogCore log, object expected_offset) except -1:
+    """Raises OffsetConflictError if the log does not end at `expected_offset`."""
     if expected_offset is not None and log.log_end_offset != expected_offset:
         if not hasattr(expected_offset, "__index__"):
             raise TypeError(f"expected_offset must be an int or None, not {expected_offset!r:.80}")
@@ -93,6 +94,8 @@ cdef class HostCore(Monitor):
     """Most appends and reads run no Python code here, so no signal handler can come between their steps."""
 
     def append(self, PartitionCore partition not None, bytearray data not None, int64_t now_ms, expected_offset):
+        """Calls `_append_rarely` if the append runs Python code or `_is_tended` is false, `_call_watchers`, and `flush`
+        for `flush.messages`."""
         return self.append_batch(partition, data, now_ms, expected_offset)
 
     cdef int check_append(self, PartitionCore partition, expected_offset) except -1:
@@ -153,6 +156,7 @@ cdef class HostCore(Monitor):
         return 0
 
     def _write(self, PartitionCore partition not None, bytearray data, checked, int64_t now_ms, expected_offset):
+        """Appends the batch that `_append_rarely` has got. The lock is held."""
         self.check_append(partition, expected_offset)
         return self.write(partition, data, checked, now_ms)
 
@@ -166,6 +170,7 @@ cdef class HostCore(Monitor):
         return info
 
     def read(self, PartitionCore partition not None, int64_t offset, int64_t max_bytes, *, bint wait):
+        """See `Host.read`."""
         self.enter()
         try:
             if is_read_natively(partition.log, offset, max_bytes):
@@ -180,6 +185,7 @@ cdef class HostCore(Monitor):
         return (<object>partition.log).read(offset, max_bytes=max_bytes, upper_bound=HIGH_WATERMARK, wait=wait)
 
     def find_record(self, PartitionCore partition not None, int64_t offset):
+        """See `Host.find_record`. The lock is not held while the disk is read."""
         return self.record_at(partition, offset)
 
     cdef object record_at(self, PartitionCore partition, int64_t offset):

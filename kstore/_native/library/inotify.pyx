@@ -1,4 +1,4 @@
-"""The two calls of inotify(7) that the standard library lacks. inotify.pyi has the documentation for callers."""
+"""The two calls of inotify(7) that the standard library lacks. Both raise OSError."""
 
 import os
 
@@ -13,6 +13,7 @@ cdef extern from "<sys/inotify.h>" nogil:
 
 
 def open_inotify():
+    """A descriptor from which events are read."""
     cdef int fd = inotify_init1(IN_CLOEXEC)
     cdef int error = errno
     if fd < 0:
@@ -21,6 +22,7 @@ def open_inotify():
 
 
 def watch_once(int fd, str directory not None):
+    """Asks for an event at the next write to a file of the directory, or change of a name. Returns the watch's id."""
     cdef bytes path = os.fsencode(directory)
     cdef uint32_t mask = IN_MODIFY | IN_CREATE | IN_MOVED_TO | IN_MOVE_SELF | IN_DELETE_SELF | <uint32_t>IN_ONESHOT
     cdef int watch = inotify_add_watch(fd, path, mask)

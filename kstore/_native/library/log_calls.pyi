@@ -1,5 +1,3 @@
-"""The two methods of `Log` that a program calls for each record. `embedded/log.py` has the subclass."""
-
 from kstore._native.batches.record import Record
 from kstore._native.library.encoder import Encoder
 from kstore.embedded.message import Data, Headers
@@ -17,7 +15,12 @@ class LogCalls:
         timestamp_ms: Time | None = None,
         expected_offset: int | None = None,
     ) -> int:
-        """Appends a record and returns its offset. A str is stored as UTF-8."""
+        """Appends a record and returns its offset.
+
+        A str is stored as UTF-8. `headers` are (name, value) pairs, or a mapping. `timestamp_ms` may be a datetime, and
+        is the current time by default. If the next offset is not `expected_offset`, OffsetConflictError is raised. Also
+        raises MessageTooLargeError, InvalidRecordError, KafkaStorageError. The log is then unchanged.
+        """
 
     def __getitem__(self, offset: int) -> Record:
         """The record with this offset. A negative one counts back from the end of the records."""

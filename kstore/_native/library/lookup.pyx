@@ -1,4 +1,4 @@
-"""Finds single records and positions in a `.log` file. lookup.pyi has the documentation for callers."""
+"""Finds single records and positions in a `.log` file."""
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint8_t
@@ -46,10 +46,15 @@ cdef object record_in(FileHandle handle, str path, int64_t position, int64_t end
 
 
 def find_record(FileRecords records not None, int64_t position, int64_t offset):
+    """The record with `offset`, searched from the batch at `position` on, mostly with one system call.
+
+    None if there is no such record, or after any fault. An ordinary read then finds the reason.
+    """
     return record_in(records.handle(), records.path, position, records.size_in_bytes, offset, 0)
 
 
 def sparse_positions(FileRecords records not None, int64_t position, int64_t interval):
+    """(last offset, position) of batches after `position`, at least `interval` bytes apart. It stops at damage."""
     cdef FileHandle handle = records.handle()
     cdef ks_walk walk
     cdef const uint8_t *header

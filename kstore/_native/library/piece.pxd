@@ -13,10 +13,14 @@ cdef class Piece:
     cdef Py_ssize_t position
     cdef int64_t first_offset
     cdef int64_t until
+    # The end of the batches that were begun, at most `until`.
     cdef readonly int64_t next_offset
+    # Only records with a timestamp in [since_ms, last_ms] are returned.
     cdef public int64_t since_ms
     cdef public int64_t last_ms
+    # Called for transactional batches. The records of a batch are left out if it returns False.
     cdef public object is_visible
+    # Called for each batch.
     cdef public object on_batch
     # Both are used again for each batch, because a log of single appends has a batch for each record.
     cdef RecordBatch batch

@@ -1,4 +1,7 @@
-"""The batches and records of one buffer that was read from a log. piece.pyi has the documentation for callers."""
+"""The batches and records of one buffer that was read from a log.
+
+The CRC of a batch is checked before its records are decoded. Damage raises CorruptRecordError and is never skipped.
+"""
 
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING
@@ -35,6 +38,7 @@ cdef Piece new_piece(bytes buffer, int64_t offset, int64_t until):
 
 
 def piece_of(bytes buffer not None, int64_t offset, int64_t until):
+    """The offsets [offset, until) of a buffer that begins with a batch. Its last batch may be incomplete."""
     return new_piece(buffer, offset, until)
 
 
@@ -46,6 +50,8 @@ cdef object order_error(int64_t base_offset, int64_t last_offset, Py_ssize_t pos
 @cython.final
 @cython.freelist(8)
 cdef class Piece:
+    """An iterator over the records, without control records. The callbacks must not keep the batch that they get."""
+
     cdef bint next_batch(self) except -1:
         """Moves `batch` to the next batch and checks it. False at the end. An error is raised again by each call."""
         if self.next_offset >= self.until:
@@ -123,6 +129,7 @@ cdef class Piece:
         raise StopIteration
 
     def batches(self, bint only_transactional=False):
+        """Iterates over the batches instead, also over those of aborted transactions and control records."""
         cdef RecordBatch batch
         while self.next_batch():
             if not only_transactional or ks_load16(self.batch.data + KS_BATCH_ATTRIBUTES) & KS_TRANSACTIONAL:

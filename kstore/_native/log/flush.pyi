@@ -1,5 +1,3 @@
-"""flush.pyx has the documentation."""
-
 from abc import abstractmethod
 from collections.abc import Sequence
 

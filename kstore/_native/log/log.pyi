@@ -1,5 +1,3 @@
-"""log.pyx has the documentation."""
-
 from abc import abstractmethod
 from collections.abc import Callable
 from typing import Any

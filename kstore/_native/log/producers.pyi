@@ -1,5 +1,3 @@
-"""producers.pyx has the documentation."""
-
 from abc import abstractmethod
 
 class BatchMetadata:

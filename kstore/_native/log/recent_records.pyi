@@ -1,5 +1,3 @@
-"""recent_records.pyx has the documentation."""
-
 class RecentRecords:
     def __init__(self, capacity: int = ...) -> None: ...
     @property

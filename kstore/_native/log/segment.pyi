@@ -1,5 +1,3 @@
-"""segment.pyx has the documentation."""
-
 from abc import abstractmethod
 
 from typing_extensions import Buffer

@@ -9,14 +9,17 @@ cdef class Request:
     cdef readonly int api_version
     cdef readonly int correlation_id
     cdef readonly object client_id
+    # Contains the request only during the loop iteration in which it is dispatched.
     cdef readonly object buffer
+    # Position of the request's body in `buffer`.
     cdef readonly Py_ssize_t position
     cdef readonly Py_ssize_t limit
     # Bytes of header and body.
     cdef Py_ssize_t size
     # Called if the connection closes before the response is sent.
     cdef public object on_gone
-    # Called if the client leaves before the response is sent, by requests that need not wait any longer.
+    # Called if `has_client_left` of the connection becomes true before the response is sent, for requests that need not
+    # wait any longer. It may complete the request.
     cdef public object on_leaving
     # The last result of `with_body`, which waits in place of this request.
     cdef Request copy
@@ -55,6 +58,7 @@ cdef class Connection(BufferOwner):
     cdef readonly object peer
     cdef readonly object client_id
     cdef readonly object listener_name
+    # The client's identity, as ACLs name it. "User:ANONYMOUS" unless a certificate or a login has proven another.
     cdef public object principal
     # Bytes have moved since the last `release_idle`.
     cdef readonly bint progressed
@@ -114,6 +118,7 @@ cdef class Connection(BufferOwner):
     cdef object tls
     # `on_tls_input` is scheduled.
     cdef bint decrypting
+    # If set, frames have no request header (after SaslHandshake 0). It gets each one and returns the response.
     cdef public object on_token
 
     cpdef int pause(self, int delay_ms) except -1

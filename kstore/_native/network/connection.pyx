@@ -1,4 +1,4 @@
-"""The connection of one client. connection.pyi has the documentation for callers.
+"""The connection of one client. Responses are sent in the order of the requests.
 
 A frame is a length (int32, big-endian) and that many bytes: a request header and a body (RequestHeader.json).
 
@@ -96,10 +96,10 @@ cdef frozenset SOCKET_ERRORS = frozenset((
 @cython.final
 @cython.freelist(64)
 cdef class Request:
-    """One request: its header, the position of its body, and its response."""
+    """One request: its header, the position of its body, and `complete` for its response."""
 
     cpdef void complete(self, object answer):
-        """Sends the response if the handler returned PENDING. `answer` is None, bytes, or a list of parts."""
+        """Sends the response if the handler returned PENDING: bytes of a frame, a list of parts, or None."""
         if self.answered:
             return
         self.on_gone = self.on_leaving = self.copy = None
@@ -118,6 +118,10 @@ cdef class Request:
         return <const unsigned char *>PyByteArray_AS_STRING(self.buffer)
 
     def with_body(self, bytes body not None, on_response not None):
+        """A request with the same header and its own buffer, whose `complete` calls `on_response` and sends nothing.
+
+        The connection does not know the copy, so the caller has to call its `on_gone`.
+        """
         cdef Request copy = Request.__new__(Request)
         copy.connection = self.connection
         copy.api_key = self.api_key
@@ -139,6 +143,8 @@ cdef class Turns:
 
     A turn of one connection often completes requests of others: a produce wakes the fetches that wait for its records.
     `end_turn` finds them. Outside of a turn the event loop is asked for a callback.
+
+    With a Poller, connections that are ready together have a common turn: all their requests are handled first.
     """
 
     def __cinit__(self, *, loop, end_turn):
@@ -204,10 +210,22 @@ cdef class Turns:
 
 @cython.final
 cdef class Connection(BufferOwner):
+    """Reads and writes a non-blocking socket in callbacks of the event loop."""
+
     def __cinit__(
         self, *, sock, peer, listener_name, loop, dispatch, end_turn, on_close, MemoryBudget budget not None,
         Py_ssize_t max_frame, readers=None, list durations=None, tls=None,
     ):
+        """Wraps an accepted socket. All connections of an event loop should have the same Turns as `end_turn`.
+
+        `loop` may be a Poller, which then calls the connection instead of the event loop.
+
+        `dispatch` returns the response (bytes of a frame, or a list of bytes and slices), None if the request has
+        none, or PENDING. It raises InvalidRequestError to close the connection.
+
+        `readers` are threads that read files into the page cache; the default is the executor of the loop. `durations`
+        has a histogram of the response times for each API key.
+        """
         self.fd = sock.fileno()
         self.sock = sock
         self.tls = tls
@@ -242,6 +260,7 @@ cdef class Connection(BufferOwner):
         self.update_reading()
 
     def hand_over(self, *, dispatch, MemoryBudget budget not None, Py_ssize_t max_frame):
+        """Replaces the handler and the limits from the next frame on, before and after a login. Clears `on_token`."""
         cdef Pool pool = budget.pool_of(self.capacity)
         self.budget.change(self, self.capacity, 0)
         self.budget.leave(self)
@@ -252,6 +271,7 @@ cdef class Connection(BufferOwner):
         self.on_token = None
 
     def close_with(self, bytes response):
+        """Sends a last frame if the socket takes it at once, and closes the connection."""
         if not self.closed:
             self.queue(response)
             self.drain()
@@ -286,7 +306,10 @@ cdef class Connection(BufferOwner):
         self.on_close(self, self.end_reason if reason is None else reason)
 
     def mute(self):
-        """Handles no further request until `unmute`, so that the requests of a client are handled in order."""
+        """Handles no further request until `unmute`, so that the requests of a client are handled in order.
+
+        The buffer of the current request does not change.
+        """
         self.muted = True
 
     def unmute(self):
@@ -295,7 +318,10 @@ cdef class Connection(BufferOwner):
             self.resume_soon()
 
     cpdef int pause(self, int delay_ms) except -1:
-        """Handles no further request for this time, whether the connection is muted or not. Responses are sent."""
+        """Handles no further request for this time, whether the connection is muted or not. Responses are sent.
+
+        `unmute` and a shorter pause do not end the pause.
+        """
         cdef long long end_ns = now_ns() + delay_ms * 1000000LL
         if self.closed or end_ns <= self.pause_end_ns:
             return 0
@@ -320,7 +346,7 @@ cdef class Connection(BufferOwner):
 
     @property
     def holds_part(self):
-        """True if the buffer contains an incomplete request, or one that is not handled yet."""
+        """True if the buffer has an incomplete request, or one that is not dispatched yet."""
         return self.end > self.start
 
     @property
@@ -334,6 +360,7 @@ cdef class Connection(BufferOwner):
 
     @property
     def has_client_left(self):
+        """True if the client has ended its stream or gets no more responses. Its requests are still handled."""
         return self.is_leaving()
 
     cdef bint is_leaving(self) noexcept:

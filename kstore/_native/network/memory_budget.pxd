@@ -14,6 +14,7 @@ cdef class BufferOwner:
 cdef class Pool:
     cdef readonly Py_ssize_t limit
     cdef readonly Py_ssize_t used
+    # The connection that may take more although the limit is reached.
     cdef readonly BufferOwner privileged
     cdef object waiting
 

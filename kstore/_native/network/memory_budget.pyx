@@ -1,4 +1,4 @@
-"""The memory that connections share for incomplete requests. memory_budget.pyi has the documentation for callers."""
+"""The memory that connections share for incomplete requests."""
 
 cimport cython
 from cpython.pyport cimport PY_SSIZE_T_MAX
@@ -78,6 +78,7 @@ cdef class MemoryBudget:
         return bool(self.small.waiting or self.large.waiting)
 
     def is_privileged(self, BufferOwner connection):
+        """True if the connection may take more although a limit is reached."""
         return connection is self.small.privileged or connection is self.large.privileged
 
     cdef Pool pool_of(self, Py_ssize_t capacity):

@@ -1,8 +1,10 @@
-"""Waits for many sockets with one callback of the event loop. poller.pyi has the documentation for callers.
+"""Waits for the sockets of all clients with one callback of the event loop.
+
+Requests that arrive together are handled together, and only then the responses are sent: fewer system calls wake a
+client that waits for several of them, and each callback of the event loop costs as much as a small request.
 
 The event loop watches a single descriptor: an epoll that contains all sockets. It is readable while one of them is
-ready, and then one callback handles all that are. An event loop by itself needs as much time for each event as a small
-request takes.
+ready, and then one callback handles all that are.
 """
 
 cimport cython
@@ -33,6 +35,11 @@ cdef enum:
 
 @cython.final
 cdef class Poller:
+    """Has the methods of an event loop that a Connection uses.
+
+    Exceptions of a callback go to the exception handler of the loop, as they do for callbacks of the loop itself.
+    """
+
     def __init__(self, loop, Turns turns):
         self.loop = loop
         self.turns = turns

@@ -1,4 +1,4 @@
-"""The encrypted bytes of one connection after its handshake. tls_stream.pyi has the documentation for callers.
+"""The encrypted bytes of one connection after its handshake.
 
     record   [ type: 1 | version: 2 | length: 2 | encrypted bytes: length ]        (RFC 8446, section 5.1)
 
@@ -52,6 +52,7 @@ cdef class TlsStream:
     cdef list unsent
 
     def __cinit__(self, sock, session, incoming, outgoing, bytearray scratch not None):
+        """Creates the stream. The streams of one thread share `scratch`, which should have SCRATCH_BYTES."""
         self.sock = sock
         self.fd = sock.fileno()
         self.session = session
@@ -64,9 +65,14 @@ cdef class TlsStream:
             raise ValueError(f"a scratch buffer of {len(scratch)} bytes is too small")
 
     cpdef bint has_input(self):
+        """True if `receive` has work even if the socket is not readable."""
         return self.has_rest or self.has_ended or record_size(PyBytes_AS_STRING(self.unread), len(self.unread)) > 0
 
     def receive(self, bytearray buffer not None, Py_ssize_t position, Py_ssize_t room):
+        """Decrypts up to `room` bytes into `buffer`. Returns their number, or -1 at the end of the stream.
+
+        Raises OSError if the socket fails, and for an invalid record when all bytes before it were returned.
+        """
         cdef char *records = PyByteArray_AS_STRING(self.scratch)
         cdef Py_ssize_t size = len(self.unread), wanted, received
         if position < 0 or not 0 <= room <= len(buffer) - position:
@@ -132,6 +138,7 @@ cdef class TlsStream:
         self.failure = reason
 
     def encrypt(self, Py_ssize_t size):
+        """Encrypts the first `size` bytes of `scratch` for the next `flush`. Raises OSError."""
         cdef char *data = PyByteArray_AS_STRING(self.scratch)
         cdef Py_ssize_t done = 0, written
         if size > len(self.scratch):
@@ -144,6 +151,7 @@ cdef class TlsStream:
             self.unsent.append(self.outgoing.read())
 
     def flush(self):
+        """Sends the encrypted bytes. False if the socket would block. Raises OSError."""
         cdef Py_ssize_t sent
         if not self.unsent:
             return True
@@ -158,6 +166,7 @@ cdef class TlsStream:
         return not self.unsent
 
     def close(self):
+        """Sends close_notify if the socket takes it at once. The socket stays open."""
         try:
             self.session.unwrap()
         except OSError:

@@ -1,5 +1,3 @@
-"""fetcher.pyx has the documentation."""
-
 from abc import abstractmethod
 
 from kstore._native.codec.follower_fetch import FetchedPartition, FollowerFetchRequest, FollowerFetchResponse

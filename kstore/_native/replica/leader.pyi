@@ -1,5 +1,3 @@
-"""leader.pyx has the documentation."""
-
 from abc import abstractmethod
 
 from kstore.replica.effects import Effect

@@ -1,5 +1,3 @@
-"""partition.pyx has the documentation."""
-
 from abc import abstractmethod
 from contextlib import AbstractContextManager
 

@@ -1,4 +1,4 @@
 cdef class RequestDispatcher:
     cdef readonly object context
-    # API key -> (handler, lowest version, highest version).
+    # API key -> (handler, lowest version, highest version), for the handlers loaded so far.
     cdef readonly dict handlers

@@ -1,5 +1,3 @@
-"""Calls the handler of each request. `server/dispatch.py` says which handlers there are."""
-
 from abc import abstractmethod
 from collections.abc import Callable
 from typing import Any
@@ -8,18 +6,11 @@ from kstore._native.network.connection import Request
 from kstore.errors import InvalidRequestError
 
 class RequestDispatcher:
-    """Passes each request to the handler of its API.
-
-    `__call__` returns what the handler returns. It only raises InvalidRequestError, which closes the connection.
-    """
-
     def __init__(self, context: object) -> None: ...
     @property
     def context(self) -> Any: ...
     @property
-    def handlers(self) -> dict[int, tuple[Callable[..., object], int, int]]:
-        """The handlers loaded so far, with their lowest and highest version, by API key."""
-
+    def handlers(self) -> dict[int, tuple[Callable[..., object], int, int]]: ...
     def __call__(self, request: Request) -> object: ...
 
     # The steps that `Dispatcher` in `server/dispatch.py` adds:

@@ -1,4 +1,4 @@
-"""Calls the handlers of requests. dispatcher.pyi has the documentation for callers."""
+"""Calls the handler of each request. `server/dispatch.py` says which handlers there are."""
 
 from kstore._native.network.connection cimport Request
 from kstore._native.requests.turn_changes cimport TurnChanges
@@ -11,6 +11,11 @@ cdef enum:
 
 
 cdef class RequestDispatcher:
+    """Passes each request to the handler of its API.
+
+    `__call__` returns what the handler returns. It only raises InvalidRequestError, which closes the connection.
+    """
+
     def __init__(self, context):
         self.context = context
         self.handlers = {}

@@ -1,5 +1,3 @@
-"""fetch.pyx has the documentation."""
-
 from abc import abstractmethod
 
 from kstore._native.codec.produce_fetch import FetchPayload, FetchResult

@@ -72,7 +72,7 @@ cdef class FetchContext:
 
 
 cdef class FetchSessions:
-    # The longest unused session comes first.
+    # The sessions by id. The longest unused session comes first.
     cdef readonly dict sessions
     # Topic and partition -> {FetchPartition: Session} to notify of its changes.
     cdef readonly dict subscriptions

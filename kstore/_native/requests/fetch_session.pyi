@@ -1,7 +1,4 @@
-"""fetch_session.pyx has the documentation."""
-
 TOPIC_IDS_FROM: int
-"""From this version of Fetch on, requests name topics by their ids."""
 
 NO_SESSION: int
 INITIAL_EPOCH: int
@@ -54,14 +51,9 @@ class Session:
     ) -> None: ...
 
 class FetchSessions:
-    """The sessions of all clients, and the decision whether a request continues one of them."""
-
     def __init__(self) -> None: ...
     @property
-    def sessions(self) -> dict[int, Session]:
-        """The sessions by id. The longest unused session comes first."""
-
+    def sessions(self) -> dict[int, Session]: ...
     @property
     def subscriptions(self) -> Subscriptions: ...
-    def close(self, session_id: int) -> None:
-        """Closes a session, if it exists."""
+    def close(self, session_id: int) -> None: ...

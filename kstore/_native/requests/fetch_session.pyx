@@ -240,6 +240,8 @@ cdef dict requested_partitions(list topics):
 
 
 cdef class FetchSessions:
+    """The sessions of all clients, and the decision whether a request continues one of them."""
+
     def __init__(self):
         self.sessions = {}
         self.subscriptions = {}
@@ -277,6 +279,7 @@ cdef class FetchSessions:
         return new_context(session.active, session, False)
 
     cpdef close(self, int32_t session_id):
+        """Closes a session, if it exists."""
         cdef Session session = self.sessions.pop(session_id, None)
         if session is not None:
             session.close()

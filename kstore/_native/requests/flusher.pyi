@@ -1,5 +1,3 @@
-"""The flushes that responses wait for. `server/requests/flusher.py` has the subclass."""
-
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
 
@@ -19,12 +17,7 @@ class FlusherCore:
         on_done: Callable[[dict[Partition, KafkaError]], object],
         *,
         is_leader: bool = True,
-    ) -> None:
-        """Calls `on_done` when each log is durable below its offset, or has failed.
-
-        The errors are KafkaStorageError, and NotLeaderOrFollowerError if a leader's log is deleted or truncated.
-        """
-
+    ) -> None: ...
     def _continue(self, waiters: list[tuple[FlushRequest, Partition]], ended: list[FlushRequest]) -> int: ...
 
     # The steps that `Flusher` in `server/requests/flusher.py` adds:

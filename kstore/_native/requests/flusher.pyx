@@ -68,6 +68,10 @@ cdef class FlusherCore:
         self._flush_ns = GROUP_NS
 
     def flush_all(self, end_offsets, on_done, *, bint is_leader=True):
+        """Calls `on_done` when each log is durable below its offset, or has failed.
+
+        The errors are KafkaStorageError, and NotLeaderOrFollowerError if a leader's log is deleted or truncated.
+        """
         cdef FlushRequest request = FlushRequest.__new__(FlushRequest)
         request.end_offsets = end_offsets
         request.on_done = on_done

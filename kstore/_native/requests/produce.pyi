@@ -1,5 +1,3 @@
-"""produce.pyx has the documentation."""
-
 from abc import abstractmethod
 from collections.abc import Container
 from typing import Any

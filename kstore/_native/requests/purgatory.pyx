@@ -1,4 +1,4 @@
-"""Waiting requests by partition, and their timeouts. purgatory.pyi has the documentation for callers."""
+"""Waiting requests by partition, and their timeouts."""
 
 cimport cython
 from libc.stdint cimport int64_t
@@ -15,6 +15,8 @@ cdef enum:
 @cython.final
 @cython.freelist(64)
 cdef class Timer:
+    """One timeout. `cancel` may be called at any time."""
+
     cpdef cancel(self):
         if self.next is not None:
             self.previous.next = self.next
@@ -34,11 +36,17 @@ cdef Timer new_queue():
 
 @cython.final
 cdef class Timers:
+    """Timeouts that nearly always are cancelled, and nearly always are equally long.
+
+    Timers of the same length share one timer of the event loop, because they expire in the order of their start.
+    """
+
     def __init__(self, loop):
         self.loop = loop
         self.queues = {}
 
     cpdef start(self, long long delay_ms, object callback, object argument):
+        """Calls `callback(argument)` after `delay_ms`."""
         cdef Timer timer, queue = self.queues.get(delay_ms)
         if queue is None:
             if len(self.queues) >= MAX_QUEUES:
@@ -78,6 +86,11 @@ cdef class Timers:
 
 
 cdef class Purgatory:
+    """The waiting requests of one kind, by partition.
+
+    A request has the attributes `partitions` (a dictionary) and `timer`, and a method `complete(timed_out)`.
+    """
+
     def __init__(self, timers):
         self.timers = timers
         self.watched = {}
@@ -102,6 +115,7 @@ cdef class Purgatory:
         request.complete(timed_out)
 
     cpdef forget(self, request):
+        """Removes the request without a response."""
         timer = request.timer
         if timer is not None:
             timer.cancel()
@@ -136,10 +150,12 @@ cdef class Purgatory:
         del request.partitions[topic_partition]
 
     def on_leader_change(self, topic_partition):
+        """Completes all requests that wait for the partition. Their responses report the new state."""
         for request in list(self.watched.get(topic_partition, ())):
             self.complete(request)
 
     cpdef on_offset_reached(self, object topic_partition, int64_t offset):
+        """Completes the requests whose partitions have all reached their offsets."""
         for request in list(self.watched.get(topic_partition, ())):
             if offset >= <int64_t>request.partitions[topic_partition]:
                 self.stop_waiting_for(topic_partition, request)
@@ -149,6 +165,11 @@ cdef class Purgatory:
 
 @cython.final
 cdef class FetchPurgatory(Purgatory):
+    """The fetches that wait for records. `subscriptions` are the sessions to notify of each partition.
+
+    A request also has the method `on_new_data(topic_partition)`.
+    """
+
     def __init__(self, timers, dict subscriptions=None):
         Purgatory.__init__(self, timers)
         self.subscriptions = {} if subscriptions is None else subscriptions
@@ -172,6 +193,7 @@ cdef class FetchPurgatory(Purgatory):
         Purgatory.forget(self, request)
 
     cpdef list activate(self, topic_partition):
+        """Makes the next fetch of each session read the partition."""
         cdef FetchPartition partition
         cdef Session session
         cdef list waiting = [], unused = None
@@ -196,6 +218,7 @@ cdef class FetchPurgatory(Purgatory):
         return len(self.activate(topic_partition)) > 0 or (len(self.watched) > 0 and topic_partition in self.watched)
 
     cpdef on_new_data(self, object topic_partition):
+        """Lets the fetches that wait for the partition look again."""
         cdef Session session
         for session, partition in self.activate(topic_partition):
             if session.delayed_fetch is not None:

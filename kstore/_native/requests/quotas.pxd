@@ -20,6 +20,7 @@ cdef class Limit:
 cdef class ByteCounter:
     # The limit of the last request.
     cdef readonly Limit limit
+    # The sum of all delays.
     cdef readonly int64_t throttled_ms
     cdef int64_t windows
     cdef int64_t window_ms
@@ -44,6 +45,7 @@ cdef class ByteCounter:
 
 
 cdef class ByteQuotas:
+    # True if any entity has a quota.
     cdef readonly bint is_enabled
     cdef object clock
     cdef int64_t windows

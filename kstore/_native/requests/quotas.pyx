@@ -135,6 +135,10 @@ cdef class ByteQuotas:
         self.counters = OrderedDict()
 
     def set_limit(self, principal, client_id, double bytes_per_second):
+        """Sets the quota of an entity. None is the default, and "" a part that the entity does not have.
+
+        A rate that is not above 0 limits nothing. Kafka with ZooKeeper stores such rates, and treats them so.
+        """
         cdef dict by_client_id = self.limits.setdefault(principal, {})
         cdef Limit limit = by_client_id.setdefault(client_id, Limit())
         limit.bytes_per_second = bytes_per_second
@@ -220,5 +224,6 @@ cdef class ByteQuotas:
         return delay_ms
 
     def active_counters(self):
+        """The counters whose quota still exists, by principal and client id. A part is "" if all its names share it."""
         self.expire(self.clock.monotonic_ms())
         return {key: counter for key, counter in self.counters.items() if counter.limit.bytes_per_second > 0}

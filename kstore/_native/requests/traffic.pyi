@@ -1,5 +1,3 @@
-"""traffic.pxd explains the counters."""
-
 class TopicTraffic:
     messages_in: int
     bytes_in: int

@@ -1,4 +1,8 @@
-"""Wakes the requests that wait for the changes of a turn. turn_changes.pyi has the documentation for callers."""
+"""Wakes the requests that wait for the changes of a turn.
+
+Appends and new high watermarks are collected. At the end of the turn each waiting request is checked once per
+partition, however many appends there were.
+"""
 
 from kstore._native.requests.purgatory cimport FetchPurgatory, Purgatory
 
@@ -7,6 +11,11 @@ from kstore._native.replica.offset_effects import HighWatermarkAdvanced, Records
 
 cdef class TurnChanges:
     def __init__(self, Purgatory produces, FetchPurgatory fetches, call_soon):
+        """Creates an empty set of changes.
+
+        `call_soon` schedules the end of the turn for changes outside of requests. Without it the owner has to call
+        `end_turn`.
+        """
         self.produces = produces
         self.fetches = fetches
         self.call_soon = call_soon
@@ -15,6 +24,7 @@ cdef class TurnChanges:
         self.high_watermarks = {}
 
     def __call__(self, tuple effects not None):
+        """Notes appends and new high watermarks, and passes all other effects to `dispatch` of the subclass."""
         self.deliver(effects)
 
     cdef int deliver(self, tuple effects) except -1:
@@ -50,6 +60,7 @@ cdef class TurnChanges:
         self.end_turn()
 
     cpdef end_turn(self):
+        """Completes the requests that waited for these changes."""
         cdef dict appended = self.appended, high_watermarks = self.high_watermarks
         if not high_watermarks and not appended:
             return

@@ -1,4 +1,10 @@
-"""The inner loops of compaction. compaction.pyi documents the API."""
+"""The inner loops of compaction: the offset map of the keys, and the choice of the records to keep.
+
+Plain batches are processed by the chunk, without the GIL. They are uncompressed and no markers, and their transaction,
+if any, is known. The loop stops at any other batch, which the caller handles. `check_chunk` checks the CRCs before, and
+`Compactor.finish` writes the new ones (ks_offset_map.h, ks_compact.h; LogCleaner.scala, SkimpyOffsetMap.java,
+MemoryRecords.filterTo).
+"""
 
 cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
@@ -94,6 +100,12 @@ cdef class Chunk:
 @cython.final
 @cython.no_gc
 cdef class OpenTransactions:
+    """The transactions that are open at the current position, so that the caller handles only the first batch of each.
+
+    They are valid for batches that end below `known_until`, where the next aborted transaction begins. If there are
+    more than 32, the caller handles every batch of the others.
+    """
+
     def __init__(self):
         self._open.count = 0
         self._open.known_until = 0
@@ -123,7 +135,10 @@ cdef class OpenTransactions:
 @cython.final
 @cython.no_gc
 cdef class OffsetMap:
+    """The offset of the last record of each key. Keys are compared by their hash of 128 bits."""
+
     def __cinit__(self, int64_t slots, *, double load_factor=0.9):
+        """Reserves 24 bytes for each slot; unused ones take no memory. Raises MemoryError."""
         cdef bytes key = os.urandom(KS_HASH_KEY_SIZE)
         if slots < 2:
             raise ValueError("an offset map has two slots or more")
@@ -142,6 +157,7 @@ cdef class OffsetMap:
 
     @property
     def limit(self):
+        """Maximum number of keys. At least one slot stays free."""
         return self._map.limit
 
     def __len__(self):
@@ -149,6 +165,7 @@ cdef class OffsetMap:
 
     @property
     def latest_offset(self):
+        """The map has all keys up to this offset. -1 if it is empty."""
         return self._map.latest_offset
 
     @latest_offset.setter
@@ -156,14 +173,21 @@ cdef class OffsetMap:
         self._map.latest_offset = offset
 
     def put(self, bytes key, int64_t offset):
+        """Stores the offset of a key. Returns False, and changes nothing, if the map is full."""
         return ks_offset_map_put(&self._map, key, len(key), offset) != 0
 
     def get(self, bytes key):
+        """The offset of a key, or -1 for an unknown key."""
         return ks_offset_map_get(&self._map, key, len(key))
 
     def index_chunk(
         self, data, Py_ssize_t position, int64_t start_offset, OpenTransactions transactions=None
     ):
+        """Adds the keys of the records from `start_offset` on, in the plain batches from `position` on.
+
+        Returns the position where it stopped, and the reason: END after the last whole batch, OTHER at a batch that is
+        not plain, FULL. Raises InvalidRecordError, CorruptRecordError, UnsupportedForMessageFormatError.
+        """
         cdef Chunk chunk = Chunk(data)
         cdef const uint8_t *p = <const uint8_t *> chunk.view.buf
         cdef const uint8_t *limit = p + chunk.view.len
@@ -179,6 +203,7 @@ cdef class OffsetMap:
         return stopped - p, status
 
     def index_batch(self, RecordBatch batch not None, int64_t start_offset):
+        """Adds the keys of one batch, which may be compressed. False if the map is full before its end."""
         cdef Run run
         cdef const uint8_t *header = batch.data
         cdef int64_t status
@@ -198,7 +223,10 @@ cdef class OffsetMap:
 
 
 def check_chunk(data, Py_ssize_t position):
-    """Checks the CRC of all batches that lie whole in `data` from `position` on; returns how many bytes they are."""
+    """Checks the CRC of all whole batches in `data` from `position` on, and returns their total size.
+
+    Raises CorruptRecordError, with `position` and `offset`, for a damaged batch.
+    """
     cdef Chunk chunk = Chunk(data)
     cdef const uint8_t *start = <const uint8_t *> chunk.view.buf
     cdef const uint8_t *p = start + position
@@ -304,6 +332,8 @@ cdef Run run_of(object data, int64_t *missing):
 @cython.final
 @cython.no_gc
 cdef class Compactor:
+    """Collects the remaining records in an output buffer, until `clear`."""
+
     def __cinit__(
         self,
         OffsetMap offset_map not None,
@@ -315,6 +345,11 @@ cdef class Compactor:
         OpenTransactions transactions=None,
         Py_ssize_t room=256 * 1024,
     ):
+        """Creates a compactor with an empty output.
+
+        `last_batches` has (producer id, last offset or -1, epoch) of all producers that may continue. Their headers
+        stay, and so does that of the batch which ends at `round_last_offset`.
+        """
         self.map = offset_map
         self._transactions = transactions
         self._c.transactions = NULL if transactions is None else &transactions._open
@@ -381,6 +416,7 @@ cdef class Compactor:
 
     @property
     def next_horizon(self):
+        """The earliest delete horizon from `now_ms` on of a tombstone or marker that stays; 2**63 - 1 if none."""
         return self._c.next_horizon
 
     @property
@@ -389,9 +425,15 @@ cdef class Compactor:
 
     @property
     def size(self):
+        """Bytes in the output."""
         return self._c.out_size
 
     def compact_chunk(self, data, Py_ssize_t position):
+        """Compacts the plain batches from `position` on.
+
+        Returns the position where it stopped, and the reason: END after the last whole batch, OTHER at a batch that is
+        not plain, FULL if the output must be written first.
+        """
         cdef Chunk chunk = Chunk(data)
         cdef const uint8_t *p = <const uint8_t *> chunk.view.buf
         cdef const uint8_t *limit = p + chunk.view.len
@@ -409,6 +451,11 @@ cdef class Compactor:
     def compact_batch(
         self, RecordBatch batch not None, *, bint discard=False, bint marker_is_free=False
     ):
+        """Compacts one batch of any kind. False if the output must be written first; then nothing has changed.
+
+        `discard` removes all its records. `marker_is_free` means that the transaction of this marker has no records
+        left. Such a marker is removed after its delete horizon, which is set now if it has none.
+        """
         cdef const uint8_t *header = batch.data
         cdef int64_t status
         if self._c.kept_count == self._c.kept_room:
@@ -478,7 +525,7 @@ cdef class Compactor:
             yield memoryview(records)[: end - data]
 
     def finish(self):
-        """Writes the CRC of each new batch, which completes the output."""
+        """Writes the CRC of each new batch, and returns the completed output. Its first `size` bytes are valid."""
         cdef size_t i
         cdef uint8_t *p
         check_output(self)
@@ -493,6 +540,12 @@ cdef class Compactor:
     def index_points(
         self, int64_t position, int64_t since, int64_t interval, int64_t max_timestamp, int64_t max_timestamp_offset
     ):
+        """The index entries of an output that is written at `position` of a segment, `since` bytes after the last
+        entry.
+
+        Returns (last offset, position, largest timestamp, its offset) of each entry; then the new values of `since`,
+        `max_timestamp` and `max_timestamp_offset`.
+        """
         cdef size_t i
         points = []
         for i in range(self._c.kept_count):

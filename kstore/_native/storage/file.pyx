@@ -1,4 +1,7 @@
-"""Reference-counted file descriptors. file.pyi has the documentation for callers."""
+"""Reference-counted file descriptors, and functions for all kinds of files.
+
+Files are opened close-on-exec, and symbolic links are refused.
+"""
 
 import os
 
@@ -62,6 +65,10 @@ cdef bytes read_bytes(FileHandle handle, str path, int64_t position, int64_t siz
 
 
 def check_page_cache(directory, name):
+    """True if reads in `directory` use the page cache. `name` is a file there that is not empty.
+
+    If not, calls with `wait=False` read files below `directory` from the disk from now on.
+    """
     global uncached_directories
     cdef FileHandle handle = open_handle(os.path.join(directory, name), READ_FLAGS)
     cdef int64_t status

@@ -1,5 +1,12 @@
-"""Files of record batches, and slices of them on their way to a socket. See file_records.pyi for what callers
-read."""
+"""Files of record batches, and slices of them that are sent to a socket.
+
+A FileRecords appends at its size, and never reads beyond it. The file is opened at the first use, so that a start opens
+no sealed segments. The descriptor stays open while a slice of it is in use, even if the segment is closed, renamed or
+deleted. Symbolic links are refused. The GIL is released during all file operations (FileRecords.java,
+FileLogInputStream.java).
+
+Calls with `wait=False` raise NotCachedError if they would have to wait for the disk.
+"""
 
 import os
 import stat
@@ -75,6 +82,8 @@ cdef object find_in_batch(object path, RecordBatch batch, int64_t timestamp, int
 
 cdef class FileRecords:
     def __init__(self, path, *, bint writable, bint create=False, int64_t preallocate=0):
+        """Opens a file, and with `create` creates a missing one. `preallocate` reserves blocks without changing the
+        size; trim() and close() release unused ones."""
         self.path = os.fspath(path)
         self.writable = writable
         self._preallocated = 0
@@ -121,6 +130,10 @@ cdef class FileRecords:
         return position
 
     cpdef int64_t append(self, object buffer, Py_ssize_t position=0, Py_ssize_t size=-1) except -1:
+        """Appends `size` bytes of `buffer` (-1: all from `position` on) and returns their position in the file.
+
+        Raises OSError if not all bytes could be written. The file is then unchanged.
+        """
         cdef Py_buffer view
         PyObject_GetBuffer(buffer, &view, PyBUF_SIMPLE)
         try:
@@ -133,6 +146,7 @@ cdef class FileRecords:
             PyBuffer_Release(&view)
 
     cpdef FileSlice slice(self, int64_t position, int64_t size):
+        """At most `size` bytes from `position`, up to the current end."""
         cdef FileSlice piece = FileSlice.__new__(FileSlice)
         self.check_range(position, size)
         piece._handle = self.handle()
@@ -147,6 +161,7 @@ cdef class FileRecords:
         return 0
 
     def read(self, int64_t position, int64_t size):
+        """At most `size` bytes from `position`."""
         self.check_range(position, size)
         return read_bytes(self.handle(), self.path, position, min(size, self.size_in_bytes - position))
 
@@ -158,6 +173,8 @@ cdef class FileRecords:
         return 0
 
     def search_for_offset(self, int64_t target, int64_t start_position=0, *, bint wait=True):
+        """(base offset, last offset, position, size) of the first batch from `start_position` on whose last offset is
+        >= target. Raises CorruptRecordError, with `position`, for an invalid batch before it."""
         cdef FileHandle handle = self.handle(wait)
         cdef ks_walk walk
         cdef ks_found found
@@ -174,6 +191,8 @@ cdef class FileRecords:
     def search_for_timestamp(
         self, int64_t timestamp, int64_t start_position=0, int64_t start_offset=0, *, bint wait=True
     ):
+        """(timestamp, offset, leader epoch) of the first record from `start_position` and `start_offset` on
+        whose timestamp is >= `timestamp`; the epoch is None if the batch has none."""
         cdef FileHandle handle = self.handle(wait)
         cdef RecordBatch batch
         cdef ks_walk walk
@@ -197,6 +216,7 @@ cdef class FileRecords:
                 return *record, None if epoch < 0 else epoch
 
     def largest_timestamp(self, int64_t start_position=0):
+        """(max timestamp, last offset) of the first batch with the largest timestamp. (-1, -1) if there is none."""
         cdef FileHandle handle = self.handle()
         cdef ks_walk walk
         cdef ks_found found
@@ -211,12 +231,17 @@ cdef class FileRecords:
         return found.max_timestamp, found.last_offset
 
     def read_batch(self, int64_t position):
-        """The whole batch that begins at `position`, in memory of its own."""
+        """A copy of the batch at `position`. None at the end, or if the batch is incomplete."""
         for header in self.batch_headers(position):
             return read_batch(self.handle(), self.path, position, header.size_in_bytes, True)
         return None
 
     def batch_headers(self, int64_t start_position=0, int64_t end_position=-1, *, bint wait=True):
+        """The headers of the batches in the range, read without their records.
+
+        It ends at an incomplete batch. Invalid bytes raise CorruptRecordError or UnsupportedForMessageFormatError, with
+        `position`.
+        """
         cdef HeaderIterator iterator = HeaderIterator.__new__(HeaderIterator)
         iterator._handle = self.handle(wait)
         iterator._path = self.path
@@ -226,6 +251,7 @@ cdef class FileRecords:
     def scan(
         self, int64_t start_position=0, *, bint check_crc=True, Py_ssize_t chunk_size=DEFAULT_CHUNK_SIZE
     ):
+        """All batches from a position on, with their records."""
         cdef SegmentScan scan = SegmentScan.__new__(SegmentScan)
         self.check_range(start_position, 0)
         scan._handle = self.handle()
@@ -237,6 +263,7 @@ cdef class FileRecords:
         return scan
 
     def check(self, int64_t start_position=0, *, Py_ssize_t chunk_size=DEFAULT_CHUNK_SIZE):
+        """The headers of all batches with a valid CRC from a position on. Only one chunk is in memory at a time."""
         cdef CheckedHeaders headers = CheckedHeaders.__new__(CheckedHeaders)
         self.check_range(start_position, 0)
         headers._handle = self.handle()
@@ -247,6 +274,7 @@ cdef class FileRecords:
         return headers
 
     def truncate_to(self, int64_t size):
+        """Truncates the file, and returns the number of bytes removed."""
         cdef FileHandle handle = self.handle()
         cdef int64_t status
         if not self.writable:
@@ -264,11 +292,15 @@ cdef class FileRecords:
         return removed
 
     def trim(self):
-        """Gives preallocated blocks beyond the last batch back."""
+        """Releases preallocated blocks after the last byte."""
         if self._preallocated > 0:
             self.truncate_to(self.size_in_bytes)
 
     def flush(self):
+        """Makes the file durable with fdatasync.
+
+        After an OSError, written data may be lost, and the call must not be repeated.
+        """
         cdef FileHandle handle = self.handle()
         cdef int64_t status
         with nogil:
@@ -276,7 +308,7 @@ cdef class FileRecords:
         raise_status(status, self.path)
 
     def release(self):
-        """Closes the descriptor until the next use."""
+        """Closes the descriptor until the next use. For sealed segments."""
         self._handle = None
         self._is_written = False
 
@@ -298,6 +330,7 @@ cdef class FileRecords:
 
     @property
     def is_open(self):
+        """True if the descriptor is open."""
         return self._handle is not None
 
     def fileno(self):
@@ -309,7 +342,7 @@ cdef class FileRecords:
         self.path = path
 
     def delete(self):
-        """Closes, and removes the file if it is there. Slices that are being sent stay readable."""
+        """Closes and deletes the file. False if it did not exist. Slices that are being sent stay readable."""
         self._closed = True
         self._handle = None
         try:
@@ -326,10 +359,16 @@ cdef class FileRecords:
 @cython.no_gc
 @cython.freelist(32)
 cdef class FileSlice:
+    """A range of a file, which can be sent to a socket."""
+
     def read(self):
         return read_bytes(self._handle, self.path, self.position, self.size)
 
     cpdef int64_t send_to(self, int socket_fd, int64_t already_sent, int64_t most=-1) except -1:
+        """Sends the bytes after `already_sent`, at most `most`, until the socket would block. Returns their number.
+
+        Raises OSError of the socket, CorruptRecordError if the file is now shorter than the slice.
+        """
         cdef int64_t position = self.position + already_sent
         cdef int64_t left = self.size - already_sent
         cdef int64_t sent
@@ -353,9 +392,11 @@ cdef class FileSlice:
         return data if copied == self.size else None
 
     def is_cached(self):
+        """True if the bytes are in the page cache, or if the file system does not support this question."""
         return self.is_warm(0, self.size)
 
     cpdef bint is_warm(self, int64_t already_sent, int64_t most) except -1:
+        """`is_cached` for the next `most` bytes after `already_sent`."""
         cdef int64_t cached
         cdef int64_t size = min(self.size - already_sent, most)
         if size <= 0:
@@ -368,6 +409,7 @@ cdef class FileSlice:
         return cached == 1
 
     def warm(self, int64_t already_sent, int64_t most):
+        """Reads these bytes into the page cache. For a thread that may wait. Raises OSError."""
         cdef int64_t position = self.position + already_sent
         cdef int64_t end = position + min(self.size - already_sent, most)
         while position < end:
@@ -375,6 +417,7 @@ cdef class FileSlice:
             position += WARM_STEP
 
     def batch_headers(self, *, bint wait=True):
+        """The headers of its batches, without an incomplete one at the end."""
         cdef HeaderIterator iterator = HeaderIterator.__new__(HeaderIterator)
         iterator._handle = self._handle
         iterator._path = self.path
@@ -382,6 +425,10 @@ cdef class FileSlice:
         return iterator
 
     def whole_batches(self, *, bint wait=True):
+        """The slice without an incomplete batch at its end. A slice with unreadable headers stays as it is.
+
+        Without `wait` it raises NotCachedError.
+        """
         cdef const uint8_t *header
         cdef ks_walk walk
         cdef int64_t status = 1

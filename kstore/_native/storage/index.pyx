@@ -1,4 +1,17 @@
-"""Offset and time indexes of a segment. index.pyi documents the API."""
+"""The sparse indexes of a segment: offset -> position and timestamp -> offset (OffsetIndex.java,
+TimeIndex.java).
+
+    offset index, 8 bytes an entry:  | offset - base offset i32 | position i32 |
+    time index,  12 bytes an entry:  | timestamp i64 | offset - base offset i32 |
+
+Entries rise strictly in every field. The last few thousand are kept in memory and written behind by plain writes (no
+mmap: on a full disk a sparse mapping kills the process); older ones are read when asked for. An append never fails on a
+full disk: the write is retried, and flush() and close() raise the error. The file is opened, and read, when first
+needed. Zeros at the end, which Kafka's preallocation leaves after a crash, are no entries and are cut by the next
+write.
+
+Calls with `wait=False` do not wait for the disk: they raise NotCachedError where they would.
+"""
 
 cimport cython
 from libc.stdint cimport INT32_MAX, int64_t, uint8_t
@@ -37,6 +50,7 @@ cdef class OffsetIndex(Index):
 
     @property
     def last_offset(self):
+        """Offset of the last entry, or the base offset if there is none."""
         self.load()
         return self._last_offset
 
@@ -46,6 +60,11 @@ cdef class OffsetIndex(Index):
         return not self.has_room(1)
 
     cpdef int append(self, int64_t offset, int64_t position) except -1:
+        """Appends an entry.
+
+        Raises ValueError if the index is full, or if the offset is not above the last one or is out of the segment's
+        range.
+        """
         cdef uint8_t *p
         self.load()
         if not self.writable or not 0 <= position <= INT32_MAX:
@@ -67,6 +86,7 @@ cdef class OffsetIndex(Index):
         return offset, ks_load32(entry + 4)
 
     cpdef tuple lookup(self, int64_t target, bint wait=True):
+        """(offset, position) of the last entry with offset <= target, or (base offset, 0)."""
         cdef uint8_t floor[12]
         self.load(wait)
         if self.upper_bound(KS_OFFSET_KEY, target - self.base_offset, floor, wait) == 0:
@@ -96,6 +116,7 @@ cdef class OffsetIndex(Index):
         return self.pair(entry)
 
     def fetch_upper_bound(self, int64_t position, int64_t fetch_size, *, bint wait=True):
+        """The first entry at or behind `position + fetch_size`."""
         cdef uint8_t entry[12]
         cdef size_t n
         self.load(wait)
@@ -107,6 +128,7 @@ cdef class OffsetIndex(Index):
         return self.pair(entry)
 
     def sanity_check(self, log_size=None, *, bint wait=True):
+        """Raises CorruptIndexError if the last entry or the size of the file is invalid."""
         self.load(wait)
         self.check_size()
         if self._tail_count == 0:
@@ -141,11 +163,13 @@ cdef class TimeIndex(Index):
 
     @property
     def last_entry(self):
+        """(timestamp, offset) of the last entry; (-1, base offset) if the index is empty."""
         self.load()
         return self._last_timestamp, self._last_offset
 
     @property
     def last_offset(self):
+        """Offset of the last entry, or the base offset if there is none."""
         self.load()
         return self._last_offset
 
@@ -156,6 +180,8 @@ cdef class TimeIndex(Index):
         return not self.has_room(2)
 
     cpdef bint maybe_append(self, int64_t timestamp, int64_t offset, bint skip_full_check=False) except -1:
+        """Appends unless the timestamp is that of the last entry. ValueError when the index is full, or when
+        timestamp or offset lie below the last entry."""
         cdef uint8_t *p
         self.load()
         if not self.writable:
@@ -185,6 +211,7 @@ cdef class TimeIndex(Index):
         return ks_load64(entry), offset
 
     cpdef tuple lookup(self, int64_t target, bint wait=True):
+        """(timestamp, offset) of the last entry with timestamp <= target, or (-1, base offset)."""
         cdef uint8_t floor[12]
         self.load(wait)
         if self.upper_bound(KS_TIME_KEY, target, floor, wait) == 0:
@@ -199,6 +226,7 @@ cdef class TimeIndex(Index):
         return self.pair(entry)
 
     def sanity_check(self, *, bint wait=True):
+        """Raises CorruptIndexError if the last entry or the size of the file is invalid."""
         cdef uint8_t first[12]
         self.load(wait)
         self.check_size()

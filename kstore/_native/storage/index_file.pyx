@@ -1,4 +1,6 @@
-"""Caching, searching and truncation of an offset or time index file. index_file.pyi documents the API.
+"""Caching, searching and truncation of an offset or time index file.
+
+The file is opened at the first use, and new entries stay in memory until a flush.
 
     file    | block 0 | block 1 | ... | block k | entries not yet written
     memory  | fence 0 | fence 1 | ... | the tail ........................|
@@ -53,6 +55,7 @@ cdef class Index:
     """Base class of both indexes: the file, the tail in memory, and the search."""
 
     def __init__(self, path, int64_t base_offset, int64_t max_bytes, bint writable=True):
+        """Creates the index object for a file. With `writable`, a missing file is created."""
         if self.path is not None:
             raise TypeError("an index is opened once")
         self.path = os.fspath(path)
@@ -369,6 +372,7 @@ cdef class Index:
         return 0
 
     def truncate_to(self, int64_t offset):
+        """Removes the entries with an offset >= `offset`, also from the file."""
         cdef uint8_t floor[12]
         cdef size_t n
         self.load()
@@ -378,11 +382,12 @@ cdef class Index:
         self.truncate_to_entries(n)
 
     def truncate(self):
+        """Removes all entries."""
         self.load()
         self.truncate_to_entries(0)
 
     def reset(self):
-        """Removes all entries without reading the file."""
+        """Removes all entries without reading the file, so that the index can be rebuilt. Reopens a closed index."""
         if not self.writable:
             raise ValueError(f"{self.path} is read-only")
         cdef FileHandle handle = open_handle(self.path, WRITE_FLAGS) if self._handle is None else self._handle
@@ -425,6 +430,7 @@ cdef class Index:
         self.max_bytes = max_bytes
 
     def flush(self, bint sync=True):
+        """Writes new entries to the file, and with `sync` calls fdatasync. Raises OSError."""
         cdef FileHandle handle
         cdef int64_t status
         if not self.writable or not self._loaded:
@@ -438,13 +444,14 @@ cdef class Index:
             self._handle = None
 
     def release_descriptor(self):
+        """Closes the descriptor until the next use. Entries in memory are kept."""
         self._handle = None
 
     def release_unwritten(self):
         self._handle = None  # It is never kept after a write.
 
     def release(self):
-        """Writes pending entries, then closes the descriptor and frees the memory until the next use."""
+        """Writes pending entries without fsync, then closes the descriptor and frees the memory until the next use."""
         if self._loaded and self.writable and not self._closed:
             self.write_pending()
         self.forget()
@@ -471,6 +478,7 @@ cdef class Index:
         self.path = path
 
     def delete(self):
+        """Closes the index without writing, and deletes the file. False if it did not exist."""
         self.forget()
         self._closed = True
         try:

@@ -1,4 +1,4 @@
-"""Limits the number of files that stay open after they were read. open_files.pyi has the documentation for callers."""
+"""Limits the number of files that stay open after they were read."""
 
 from collections import deque
 from weakref import ref
@@ -9,6 +9,10 @@ cdef Py_ssize_t limit = -1
 
 
 def limit_open_files(count):
+    """From now on only the last `count` segment and index files that were opened stay open, in the whole process.
+
+    None is no limit. A file that was written stays open until its log releases it.
+    """
     global limit
     limit = -1 if count is None else count
 

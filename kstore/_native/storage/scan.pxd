@@ -30,7 +30,9 @@ cdef class CheckedHeaders:
     cdef FileHandle _handle
     cdef str _path
     cdef int64_t _end
+    # End position of the last valid batch.
     cdef readonly int64_t valid_bytes
+    # The reason, with `position`, if the iteration ended before the end of the file.
     cdef readonly object error
     cdef int64_t _chunk_size
     cdef bytearray _chunk
@@ -49,7 +51,9 @@ cdef class SegmentScan:
     cdef str _path
     cdef bint _check_crc
     cdef int64_t _end
+    # End position of the last batch returned.
     cdef readonly int64_t valid_bytes
+    # The reason, with `position`, if the scan ended before the end of the file.
     cdef readonly object error
     cdef Py_ssize_t _chunk_size
     cdef bytearray _chunk

@@ -1,8 +1,3 @@
-"""Iterates over a file of batches: only their headers, or with their records (FileLogInputStream.java).
-
-Nothing is read beyond the size that the file had at the start. FileRecords creates these iterators.
-"""
-
 from collections.abc import Iterator
 from typing import final
 
@@ -11,8 +6,6 @@ from kstore.errors import CorruptRecordError
 
 @final
 class BatchHeader:
-    """The header of a batch in a file."""
-
     @property
     def position(self) -> int: ...
     @property
@@ -42,34 +35,16 @@ class BatchHeader:
 
 @final
 class CheckedHeaders(Iterator[BatchHeader]):
-    """The headers of the batches with a valid CRC, up to the first incomplete or damaged one.
-
-    Large batches are read in pieces of 1 MiB. Raises UnsupportedForMessageFormatError and OSError like SegmentScan.
-    """
-
     @property
-    def valid_bytes(self) -> int:
-        """End position of the last valid batch."""
-
+    def valid_bytes(self) -> int: ...
     @property
-    def error(self) -> CorruptRecordError | None:
-        """The reason, with `position`, if the iteration ended before the end of the file."""
-
+    def error(self) -> CorruptRecordError | None: ...
     def __next__(self) -> BatchHeader: ...
 
 @final
 class SegmentScan(Iterator[RecordBatch]):
-    """The batches up to the first incomplete or damaged one, which raises no error.
-
-    Raises UnsupportedForMessageFormatError, with `position`, for message formats 0 and 1, and OSError.
-    """
-
     @property
-    def valid_bytes(self) -> int:
-        """End position of the last batch returned."""
-
+    def valid_bytes(self) -> int: ...
     @property
-    def error(self) -> CorruptRecordError | None:
-        """The reason, with `position`, if the scan ended before the end of the file."""
-
+    def error(self) -> CorruptRecordError | None: ...
     def __next__(self) -> RecordBatch: ...

@@ -1,4 +1,7 @@
-"""Iterates over a file of batches: only their headers, or with their records. scan.pyi documents the API."""
+"""Iterates over a file of batches: only their headers, or with their records (FileLogInputStream.java).
+
+Nothing is read beyond the size that the file had at the start. FileRecords creates these iterators.
+"""
 
 cimport cython
 from cpython.bytearray cimport PyByteArray_AS_STRING
@@ -84,6 +87,8 @@ cdef object walk_error(int64_t status, str path, int64_t position):
 @cython.no_gc
 @cython.freelist(32)
 cdef class BatchHeader:
+    """The header of a batch in a file."""
+
     @property
     def next_offset(self):
         return self.last_offset + 1
@@ -114,9 +119,10 @@ cdef class HeaderIterator:
 
 @cython.final
 cdef class CheckedHeaders:
-    """Iterates over the headers of batches with a valid CRC.
+    """Iterates over the headers of the batches with a valid CRC, up to the first incomplete or damaged one.
 
-    It computes the CRC chunk by chunk, so it holds only one chunk, whatever size a batch claims.
+    It computes the CRC in chunks of 1 MiB, so it holds only one chunk, whatever size a batch claims. Raises
+    UnsupportedForMessageFormatError and OSError like SegmentScan.
     """
 
     def __iter__(self):
@@ -205,7 +211,11 @@ cdef object end_error(int64_t status, str path, int64_t position):
 
 @cython.final
 cdef class SegmentScan:
-    """Iterates over batches chunk by chunk. They are views of the chunk, which is reused when no view is left."""
+    """Iterates over batches chunk by chunk. They are views of the chunk, which is reused when no view is left.
+
+    It stops at the first incomplete or damaged batch, which raises no error. Raises UnsupportedForMessageFormatError,
+    with `position`, for message formats 0 and 1, and OSError.
+    """
 
     def __iter__(self):
         return self

@@ -12,6 +12,8 @@ cdef extern from "<fcntl.h>" nogil:
 
 
 def start_writeback(list files):
+    """Starts to write the changed pages of each open FileRecords, and skips other objects. Makes nothing durable, and
+    raises no error. Any thread may call it."""
     cdef FileHandle handle
     for file in files:
         if not isinstance(file, FileRecords):
