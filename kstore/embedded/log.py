@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Literal, NoReturn, cast, overload
 
 from kstore._native.batches.record import Record
 from kstore._native.library.encoder import Encoder
-from kstore._native.library.log_calls import LogCalls
+from kstore._native.library.log_calls import LogCallsCore
 from kstore._native.monitor import Monitor
 from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
@@ -44,10 +44,10 @@ if TYPE_CHECKING:
     from kstore.embedded.options import LogOptions
 
 
-class Log(LogCalls, ReadableLog, Closable):
+class Log(LogCallsCore, ReadableLog, Closable):
     """A log that any thread can append to and read. Created by `Log.open`, `LogStore.log` and `Broker.log`.
 
-    `LogCalls` has `append` and `log[offset]`.
+    `LogCallsCore` has `append` and `log[offset]`.
     """
 
     def __init__(

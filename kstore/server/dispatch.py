@@ -10,7 +10,7 @@ from collections.abc import Callable
 from importlib import import_module
 
 from kstore._native.network.connection import Request
-from kstore._native.requests.dispatcher import RequestDispatcher
+from kstore._native.requests.dispatcher import DispatcherCore
 from kstore.errors import ClusterAuthorizationError, InvalidRequestError, UnsupportedVersionError
 from kstore.protocol.api_keys import Api, api_name
 from kstore.protocol.messages import schema
@@ -51,7 +51,7 @@ def only_if_heard(handler: Handler) -> Handler:
     return skipping
 
 
-class Dispatcher(RequestDispatcher):
+class Dispatcher(DispatcherCore):
     def load(self, api_key: int) -> tuple[Handler, int, int]:
         apis = self.context.backend.apis
         if api_key not in apis:

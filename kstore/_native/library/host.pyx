@@ -163,7 +163,7 @@ cdef class HostCore(Monitor):
     cdef LogAppendInfo write(self, PartitionCore partition, bytearray data, checked, int64_t now_ms):
         """The steps of `append_as_leader` without its effects, for which no request waits here."""
         cdef LeaderCore leader = partition.leader_for_append(CLIENT)
-        info = leader.write(data, 0, len(data), now_ms, True, checked, CLIENT)
+        info = leader.write(data, 0, len(data), now_ms, wait=True, checked=checked, origin=CLIENT)
         leader.raise_high_watermark(leader.own_end())
         if self.waiters:
             self.notify_all()

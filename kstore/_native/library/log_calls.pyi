@@ -3,7 +3,7 @@ from kstore._native.library.encoder import Encoder
 from kstore.embedded.message import Data, Headers
 from kstore.times import Time
 
-class LogCalls:
+class LogCallsCore:
     _encoder: Encoder
 
     def append(

@@ -9,7 +9,7 @@ from kstore._native.replica.partition cimport PartitionCore
 cdef object MAX_OFFSET = INT64_MAX
 
 
-cdef class LogCalls:
+cdef class LogCallsCore:
     cdef public object _host
     cdef public PartitionCore _partition
     cdef public Encoder _encoder

@@ -111,7 +111,8 @@ cdef class LeaderCore:
         self, object buffer, Py_ssize_t position, Py_ssize_t size, int64_t now_ms, bint wait, object checked, str origin
     ):
         return self.log.append_as_leader(
-            buffer, position, size, self.epoch, now_ms, origin, self.previous_leader_may_hold_batches(), wait, checked
+            buffer, position, size, self.epoch, now_ms, origin=origin,
+            previous_leader_may_hold_batches=self.previous_leader_may_hold_batches(), wait=wait, checked=checked,
         )
 
     cpdef bint previous_leader_may_hold_batches(self) except -1:

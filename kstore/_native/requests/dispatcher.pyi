@@ -5,7 +5,7 @@ from typing import Any
 from kstore._native.network.connection import Request
 from kstore.errors import InvalidRequestError
 
-class RequestDispatcher:
+class DispatcherCore:
     def __init__(self, context: object) -> None: ...
     @property
     def context(self) -> Any: ...

@@ -1,7 +1,7 @@
 """Calls the handler of each request. `server/dispatch.py` says which handlers there are."""
 
 from kstore._native.network.connection cimport Request
-from kstore._native.requests.turn_changes cimport TurnChanges
+from kstore._native.requests.turn_changes cimport TurnChangesCore
 
 from kstore.errors import InvalidRequestError
 
@@ -10,7 +10,7 @@ cdef enum:
     API_VERSIONS = 18
 
 
-cdef class RequestDispatcher:
+cdef class DispatcherCore:
     """Passes each request to the handler of its API.
 
     `__call__` returns what the handler returns. It only raises InvalidRequestError, which closes the connection.
@@ -21,7 +21,7 @@ cdef class RequestDispatcher:
         self.handlers = {}
 
     def __call__(self, Request request):
-        cdef TurnChanges changes = self.context.deliver
+        cdef TurnChangesCore changes = self.context.deliver
         cdef tuple entry = self.handlers.get(request.api_key)
         cdef int lowest, highest
         if entry is None:

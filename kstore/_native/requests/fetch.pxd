@@ -5,10 +5,10 @@ from kstore._native.log.log cimport FetchData
 from kstore._native.log.recent_records cimport RecentRecords
 from kstore._native.network.connection cimport Request
 from kstore._native.replica.partition cimport PartitionCore
-from kstore._native.requests.fetch_session cimport FetchContext, FetchPartition, FetchSessions, Session
+from kstore._native.requests.fetch_session cimport FetchContext, FetchPartition, FetchSessionCacheCore, Session
 from kstore._native.requests.purgatory cimport FetchPurgatory
 from kstore._native.requests.quotas cimport ByteCounter, ByteQuotas
-from kstore._native.requests.turn_changes cimport TurnChanges
+from kstore._native.requests.turn_changes cimport TurnChangesCore
 
 
 cdef class FetchHandlerCore:
@@ -16,8 +16,8 @@ cdef class FetchHandlerCore:
     cdef object replicas
     cdef dict partitions
     cdef object clock
-    cdef FetchSessions sessions
-    cdef TurnChanges changes
+    cdef FetchSessionCacheCore sessions
+    cdef TurnChangesCore changes
     cdef ByteQuotas quotas
     cdef RecentRecords recent
     cdef bint has_authorizer

@@ -120,7 +120,7 @@ cdef class Fetch:
         # A fetch does not wait for more than it may return.
         self.min_bytes = min(<int64_t>payload.min_bytes, self.max_bytes)
         self.is_first_read = True
-        self.read(False)
+        self.read(wait=False)
         if self.uncached:
             return handler.respond_when_cached(self, payload.max_wait_ms)
         return self.respond_or_wait(payload.max_wait_ms)
@@ -242,7 +242,7 @@ cdef class Fetch:
                 self.session.subscribe(wanted)
         self.results = None
         self.handler.changes.fetches.add_fetch(self, self.session, max_wait_ms)
-        self.request.on_gone = self
+        self.request.on_gone = self.on_gone
         self.request.on_leaving = self.stop_waiting
         if self.session is not None and self.session.is_closed:
             self.on_session_closed()
@@ -255,14 +255,14 @@ cdef class Fetch:
             self.partitions[wanted.topic_partition] = wanted
         self.handler.changes.fetches.add(self, self.partitions)
 
-    def __call__(self):
+    def on_gone(self):
         """Called when the connection closes while the fetch waits."""
         self.handler.changes.fetches.forget(self)
 
     def stop_waiting(self):
         """Responds now, because a client that has closed its socket must not hold the connection for `max_wait_ms`."""
         if self.timer is not None:
-            self.handler.changes.fetches.complete(self, True)
+            self.handler.changes.fetches.complete(self, timed_out=True)
 
     def on_new_data(self, topic_partition):
         self.on_change(self.partitions[topic_partition])
@@ -275,7 +275,7 @@ cdef class Fetch:
         self.size += available - wanted.available
         wanted.available = available
         if self.size >= self.min_bytes:
-            self.handler.changes.fetches.complete(self, False)
+            self.handler.changes.fetches.complete(self, timed_out=False)
 
     cdef int64_t available(self, FetchPartition wanted) except -1:
         """How much can be read now; `min_bytes` if the fetch should respond for another reason."""
@@ -289,7 +289,9 @@ cdef class Fetch:
             return 1  # enough, without a read
         try:
             self.check_reader(partition, wanted)
-            data = partition.log.read(wanted.fetch_offset, wanted.max_bytes, self.upper_bound, True, False)
+            data = partition.log.read(
+                wanted.fetch_offset, wanted.max_bytes, self.upper_bound, min_one_message=True, wait=False
+            )
         except (NotCachedError, KafkaError):
             # Stop waiting, so that a thread reads the records or the response reports the error.
             return self.min_bytes
@@ -302,7 +304,7 @@ cdef class Fetch:
             self.monotonic_ms = self.handler.clock.monotonic_ms()
             if timed_out:
                 self.on_timeout()
-            self.read(False)
+            self.read(wait=False)
             if self.uncached:
                 self.handler.respond_when_cached(self, 0)
             else:
@@ -336,7 +338,8 @@ cdef class Fetch:
         in_order = list(topics.values())
         endpoints = self.handler.add_leader_hints(self.request, in_order) if has_errors else ()
         return encode_fetch_response(
-            self.request.correlation_id, self.request.api_version, 0, 0, session_id, in_order, endpoints
+            self.request.correlation_id, self.request.api_version, throttle_time_ms=0, error_code=0,
+            session_id=session_id, topics=in_order, node_endpoints=endpoints,
         )
 
     cdef int32_t session_id(self) except -1:

@@ -71,7 +71,7 @@ cdef class FetchContext:
     cpdef list in_order(self)
 
 
-cdef class FetchSessions:
+cdef class FetchSessionCacheCore:
     # The sessions by id. The longest unused session comes first.
     cdef readonly dict sessions
     # Topic and partition -> {FetchPartition: Session} to notify of its changes.

@@ -239,7 +239,7 @@ cdef dict requested_partitions(list topics):
     return partitions
 
 
-cdef class FetchSessions:
+cdef class FetchSessionCacheCore:
     """The sessions of all clients, and the decision whether a request continues one of them."""
 
     def __init__(self):

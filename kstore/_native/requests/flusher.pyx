@@ -7,7 +7,7 @@ from kstore._native.durations cimport Durations
 from kstore._native.log.flush cimport FlushJobCore
 from kstore._native.log.log cimport LogCore
 from kstore._native.replica.partition cimport PartitionCore
-from kstore._native.requests.turn_changes cimport TurnChanges
+from kstore._native.requests.turn_changes cimport TurnChangesCore
 from kstore._native.system_clock cimport now_ns
 
 import time
@@ -58,7 +58,7 @@ cdef class FlushGroup:
 
 cdef class FlusherCore:
     cdef public object _loop, _clock, _threads
-    cdef public TurnChanges _deliver
+    cdef public TurnChangesCore _deliver
     cdef public Durations durations
     cdef public dict _running, _held, _idle
     # Moving average of the time that a thread needs for one flush.

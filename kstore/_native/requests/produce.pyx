@@ -124,7 +124,7 @@ cdef class ProduceCore:
         self.buffer = None
         if self.unflushed is not None:
             return self.flush_first()
-        return self.respond_or_wait(False)
+        return self.respond_or_wait(has_waited=False)
 
     # --- appending ---
 
@@ -190,7 +190,9 @@ cdef class ProduceCore:
         cdef ProduceResult result = ProduceResult.__new__(ProduceResult)
         cdef LogCore log = partition.log
         topic, result.partition = partition.topic_partition
-        info, effects = partition.append_as_leader(buffer, position, size, self.payload.acks, now_ms, False, checked)
+        info, effects = partition.append_as_leader(
+            buffer, position, size, required_acks=self.payload.acks, now_ms=now_ms, wait=False, checked=checked
+        )
         self.handler.changes.deliver(effects)
         if not info.is_duplicate:
             traffic = self.handler.traffic[topic]
@@ -230,10 +232,10 @@ cdef class ProduceCore:
         if not self.partitions:
             return self.respond()
         self.handler.changes.produces.watch(self, max(self.payload.timeout_ms, 0))
-        self.request.on_gone = self
+        self.request.on_gone = self.on_gone
         return PENDING
 
-    def __call__(self):
+    def on_gone(self):
         """Called when the connection closes while the request waits."""
         self.handler.changes.produces.forget(self)
 

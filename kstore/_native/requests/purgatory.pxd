@@ -40,7 +40,7 @@ cdef class Purgatory:
 
 
 cdef class FetchPurgatory(Purgatory):
-    # Those of `FetchSessions`.
+    # Those of `FetchSessionCacheCore`.
     cdef readonly dict subscriptions
     # The fetches that wait in a session -> their session.
     cdef dict sessions

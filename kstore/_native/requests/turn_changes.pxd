@@ -1,7 +1,7 @@
 from kstore._native.requests.purgatory cimport FetchPurgatory, Purgatory
 
 
-cdef class TurnChanges:
+cdef class TurnChangesCore:
     # True while a handler runs. The connection then ends the turn, and no callback is needed.
     cdef public bint is_in_request
     cdef readonly Purgatory produces

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from kstore._native.requests.purgatory import FetchPurgatory, Purgatory
 from kstore.replica.effects import Effect
 
-class TurnChanges:
+class TurnChangesCore:
     is_in_request: bool
 
     def __init__(

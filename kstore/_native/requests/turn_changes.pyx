@@ -9,7 +9,7 @@ from kstore._native.requests.purgatory cimport FetchPurgatory, Purgatory
 from kstore._native.replica.offset_effects import HighWatermarkAdvanced, RecordsAppended
 
 
-cdef class TurnChanges:
+cdef class TurnChangesCore:
     def __init__(self, Purgatory produces, FetchPurgatory fetches, call_soon):
         """Creates an empty set of changes.
 

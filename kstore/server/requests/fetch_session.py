@@ -8,7 +8,7 @@ from kstore._native.requests.fetch_session import (
     NO_REPLICA,
     NO_SESSION,
     FetchPartition,
-    FetchSessions,
+    FetchSessionCacheCore,
     Session,
 )
 
@@ -25,7 +25,7 @@ SEARCH_PAUSE_MS = 1_000
 FOLLOWER_SESSION_TIMEOUT_MS = 30_000
 
 
-class FetchSessionCache(FetchSessions):
+class FetchSessionCache(FetchSessionCacheCore):
     def __init__(self, max_sessions: int) -> None:
         super().__init__()
         self.max_sessions = max_sessions
