@@ -122,7 +122,7 @@ class BrokerHost(Guard):
         await app.stopping.wait()
         self._stopped(app.failure)
         for waiting in list(self._waiting):
-            app.context.deliver.fetches.complete(waiting)
+            app.context.effects.fetches.complete(waiting)
         await self._end_calls()
         await app.stop()
 
@@ -209,9 +209,8 @@ class BrokerHost(Guard):
                 raise _gone(partition)
             check_next_offset(partition.log, expected_offset)
             info, effects = partition.append_as_leader(data, 0, len(data), required_acks=1, now_ms=now_ms)
-            deliver = self.app.context.deliver
-            deliver(effects)
-            deliver.end_turn()
+            self.app.context.effects.deliver(effects)
+            self.app.context.effects.end_turn()
             return info, partition.log.must_flush or len(partition.log.durability.sealed) >= MAX_UNFLUSHED_SEGMENTS
 
         info, must_flush = self.do(do)
@@ -264,7 +263,7 @@ class BrokerHost(Guard):
         self, partition: Partition, is_visible: Callable[[], bool], arrived: Callable[[], object]
     ) -> Callable[[], None]:
         """Waits in the purgatory, like a fetch request without enough records."""
-        fetches = self.app.context.deliver.fetches
+        fetches = self.app.context.effects.fetches
 
         def complete() -> None:
             self._waiting.discard(waiting)
@@ -295,7 +294,7 @@ class BrokerHost(Guard):
 
         def finish() -> None:
             for waiting in [each for each in self._waiting if key in each.partitions]:
-                self.app.context.deliver.fetches.complete(waiting)
+                self.app.context.effects.fetches.complete(waiting)
 
         self._call_soon(finish)
 

@@ -35,7 +35,7 @@ from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_
 from kstore.server.backends.standalone.topics import Topics
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.metadata.catalog import Decision, log_config
-from kstore.server.requests.effect_dispatcher import EffectDispatcher
+from kstore.server.requests.effects import Effects
 from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
 from kstore.times import Time
 
@@ -68,7 +68,7 @@ class StoreHost(LocalHost):
         self.topics = Topics(
             metadata=self.metadata,
             replicas=self.replicas,
-            deliver=EffectDispatcher(
+            effects=Effects(
                 ProducePurgatory(_NoTimers()),
                 FetchPurgatory(_NoTimers()),
                 DeletePurgatory(_NoTimers(), lambda key: self.replicas.get(*key).low_watermark),

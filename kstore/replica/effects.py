@@ -1,6 +1,6 @@
 """Events of the replica layer. Its functions return them; they never call back.
 
-`server/requests/effect_dispatcher.py` is the one place that reacts to them.
+`server/requests/effects.py` is the one place that reacts to them.
 """
 
 from typing import NamedTuple

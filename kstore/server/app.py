@@ -49,7 +49,7 @@ from kstore.server.network.listener import Listeners
 from kstore.server.quotas.client_quotas import ClientQuotas
 from kstore.server.requests.cold_reads import ColdReads
 from kstore.server.requests.disk_threads import DiskThreads
-from kstore.server.requests.effect_dispatcher import EffectDispatcher
+from kstore.server.requests.effects import Effects
 from kstore.server.requests.fetch_session import FetchSessionCache
 from kstore.server.requests.flusher import Flusher
 from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
@@ -120,7 +120,7 @@ class App:
                 context.config,
                 loop=loop,
                 dispatch=context.backend.guard(self._new_dispatcher(context)),
-                end_turn=context.deliver.end_turn,
+                end_turn=context.effects.end_turn,
                 readers=context.cold_reads,
             )
             undo.callback(self.listeners.close)
@@ -172,14 +172,14 @@ class App:
         context.groups = GroupCoordinator(context)
         context.transactions = TransactionCoordinator(context, context.groups)
         context.fetch_sessions = FetchSessionCache(self.config.max_incremental_fetch_session_cache_slots)
-        context.deliver = EffectDispatcher(
+        context.effects = Effects(
             ProducePurgatory(timers),
             FetchPurgatory(timers, context.fetch_sessions.subscriptions),
             DeletePurgatory(timers, lambda key: context.replicas.get(*key).low_watermark),
             {GROUPS_TOPIC: context.groups, TRANSACTIONS_TOPIC: context.transactions},
             call_soon=loop.call_soon,
         )
-        context.flusher = Flusher(loop, self.clock, context.deliver, context.disk_threads)
+        context.flusher = Flusher(loop, self.clock, context.effects, context.disk_threads)
         context.log_dir_moves = LogDirMoves(context)
         context.traffic = Traffic()
         context.backend.attach(self._reconfigure)

@@ -87,7 +87,7 @@ class Tasks:
         directories offline."""
         replicas, clock = self._context.replicas, self._context.clock
         due = replicas.logs.tick(clock.now_ms(), clock.monotonic_ms())
-        slices = TimeSlices(self._context.deliver.end_turn)
+        slices = TimeSlices(self._context.effects.end_turn)
         # Flushes and syncs run at the same time. Other work keeps its order, because the checkpoints have one.
         syncs: list[Work] = [work for work in due if isinstance(work, FlushWork | SyncWork)]
         others = [work for work in due if not isinstance(work, FlushWork | SyncWork | RetentionWork)]
@@ -104,10 +104,10 @@ class Tasks:
         if self._stopping:
             return
         for path, topic_partitions in replicas.logs.take_failed_dirs().items():
-            self._context.deliver(replicas.take_offline(topic_partitions, f"log directory {path} has failed"))
+            self._context.effects.deliver(replicas.take_offline(topic_partitions, f"log directory {path} has failed"))
             self._context.backend.on_log_dir_failure()
         self._context.log_dir_moves.resume()
-        self._context.deliver.end_turn()
+        self._context.effects.end_turn()
         if not replicas.logs.live_dirs:
             self._stop("every log directory has failed")
 
@@ -174,7 +174,7 @@ class Tasks:
         try:
             while logs.has_pending_flushes and not self._stopping:
                 await self._start_work([[work] for work in logs.continue_flushes()])
-                self._context.deliver.end_turn()
+                self._context.effects.end_turn()
         finally:
             self._flushing = None
 
@@ -187,7 +187,7 @@ class Tasks:
         """Advances the high watermark after a background flush, because `flush.messages` may have held it back."""
         partition = self._context.replicas.partitions.get(work.log.topic_partition)
         if partition is not None:
-            self._context.deliver(partition.on_flush())
+            self._context.effects.deliver(partition.on_flush())
 
     async def do_all_that_is_due(self) -> None:
         """Runs all due work on logs and waits for its end. For callers that have moved the clock."""

@@ -14,7 +14,7 @@ from kstore.server.metadata.catalog import Catalog
 from kstore.server.metadata.producer_ids import ProducerIds
 from kstore.server.requests.cold_reads import ColdReads
 from kstore.server.requests.disk_threads import DiskThreads
-from kstore.server.requests.effect_dispatcher import EffectDispatcher
+from kstore.server.requests.effects import Effects
 from kstore.server.requests.fetch_session import FetchSessionCache
 from kstore.server.requests.flusher import Flusher
 from kstore.server.topic_stats import Traffic
@@ -35,8 +35,8 @@ class CoreContext:
         "cluster_id",
         "cold_reads",
         "config",
-        "deliver",
         "disk_threads",
+        "effects",
         "fetch_sessions",
         "flusher",
         "loop",
@@ -58,7 +58,7 @@ class CoreContext:
     cluster_id: str
     cold_reads: ColdReads
     config: ServerConfig
-    deliver: EffectDispatcher
+    effects: Effects
     disk_threads: DiskThreads
     fetch_sessions: FetchSessionCache
     flusher: Flusher

@@ -68,7 +68,7 @@ class ShardAccess(Generic[ShardType]):
 
         def run() -> Value:
             result = call(runner)
-            node.context.deliver.end_turn()
+            node.context.effects.end_turn()
             return result
 
         return node.host.do(run)

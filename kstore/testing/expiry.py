@@ -49,7 +49,7 @@ class Expiry:
 
         def delete() -> None:
             log.delete_old_segments(node.host.clock.now_ms() + passed_ms)
-            node.context.deliver.fetches.activate(key)  # tells the followers of the new log start
+            node.context.effects.fetches.activate(key)  # tells the followers of the new log start
 
         node.host.do(delete)
         replicas = [each.context.replicas.partitions.get(key) for each in self._nodes.running]

@@ -119,7 +119,7 @@ def test_error_reaches_a_partition_that_only_the_fetch_session_has(kstore_broker
 def test_waiting_fetch_carries_no_records_past_a_new_fault(kstore_broker, raw):
     kstore_broker.create_topic("t")
     raw.put(*fetch([0], max_wait_ms=100_000))
-    purgatory = kstore_broker._node.context.deliver.fetches
+    purgatory = kstore_broker._node.context.effects.fetches
     wait_until(lambda: purgatory.watched, timeout=60, what="the fetch waits")
     kstore_broker.faults.error(CODE, api="Fetch")
     kstore_broker.fill("t", ["v"])

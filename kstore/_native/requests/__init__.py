@@ -2,5 +2,5 @@
 
 A type whose name ends with Core has the work of every request. Its subclass in `kstore/server` has the rare steps.
 
-In dependency order: traffic, quotas, fetch_session, purgatory, turn_changes, flusher, dispatcher, fetch, produce.
+In dependency order: traffic, quotas, fetch_session, purgatory, effects, flusher, dispatcher, fetch, produce.
 """

@@ -1,7 +1,7 @@
 """Calls the handler of each request. `server/dispatch.py` says which handlers there are."""
 
 from kstore._native.network.connection cimport Request
-from kstore._native.requests.turn_changes cimport TurnChangesCore
+from kstore._native.requests.effects cimport EffectsCore
 
 from kstore.errors import InvalidRequestError
 
@@ -21,7 +21,7 @@ cdef class DispatcherCore:
         self.handlers = {}
 
     def __call__(self, Request request):
-        cdef TurnChangesCore changes = self.context.deliver
+        cdef EffectsCore effects = self.context.effects
         cdef tuple entry = self.handlers.get(request.api_key)
         cdef int lowest, highest
         if entry is None:
@@ -29,7 +29,7 @@ cdef class DispatcherCore:
         handler, lowest, highest = entry
         if not lowest <= request.api_version <= highest and request.api_key != API_VERSIONS:
             raise self.unsupported_version(request, lowest, highest)
-        changes.is_in_request = True
+        effects.is_in_request = True
         try:
             return handler(self.context, request)
         except InvalidRequestError:
@@ -37,4 +37,4 @@ cdef class DispatcherCore:
         except Exception as error:
             return self.on_failure(request, error)
         finally:
-            changes.is_in_request = False
+            effects.is_in_request = False

@@ -8,7 +8,7 @@ from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.requests.fetch_session cimport FetchContext, FetchPartition, FetchSessionCacheCore, Session
 from kstore._native.requests.purgatory cimport FetchPurgatory
 from kstore._native.requests.quotas cimport ByteCounter, ByteQuotas
-from kstore._native.requests.turn_changes cimport TurnChangesCore
+from kstore._native.requests.effects cimport EffectsCore
 
 
 cdef class FetchHandlerCore:
@@ -17,7 +17,7 @@ cdef class FetchHandlerCore:
     cdef dict partitions
     cdef object clock
     cdef FetchSessionCacheCore sessions
-    cdef TurnChangesCore changes
+    cdef EffectsCore effects
     cdef ByteQuotas quotas
     cdef RecentRecords recent
     cdef bint has_authorizer

@@ -52,7 +52,7 @@ cdef class FetchHandlerCore:
         self.partitions = context.replicas.partitions
         self.clock = context.clock
         self.sessions = context.fetch_sessions
-        self.changes = context.deliver
+        self.effects = context.effects
         self.quotas = context.quotas.fetch
         self.recent = RecentRecords()
         self.has_authorizer = context.authorizer.is_enabled
@@ -241,7 +241,7 @@ cdef class Fetch:
             else:
                 self.session.subscribe(wanted)
         self.results = None
-        self.handler.changes.fetches.add_fetch(self, self.session, max_wait_ms)
+        self.handler.effects.fetches.add_fetch(self, self.session, max_wait_ms)
         self.request.on_gone = self.on_gone
         self.request.on_leaving = self.stop_waiting
         if self.session is not None and self.session.is_closed:
@@ -253,16 +253,16 @@ cdef class Fetch:
         cdef FetchPartition wanted
         for wanted in self.session.partitions.values():
             self.partitions[wanted.topic_partition] = wanted
-        self.handler.changes.fetches.add(self, self.partitions)
+        self.handler.effects.fetches.add(self, self.partitions)
 
     def on_gone(self):
         """Called when the connection closes while the fetch waits."""
-        self.handler.changes.fetches.forget(self)
+        self.handler.effects.fetches.forget(self)
 
     def stop_waiting(self):
         """Responds now, because a client that has closed its socket must not hold the connection for `max_wait_ms`."""
         if self.timer is not None:
-            self.handler.changes.fetches.complete(self, timed_out=True)
+            self.handler.effects.fetches.complete(self, timed_out=True)
 
     def on_new_data(self, topic_partition):
         self.on_change(self.partitions[topic_partition])
@@ -275,7 +275,7 @@ cdef class Fetch:
         self.size += available - wanted.available
         wanted.available = available
         if self.size >= self.min_bytes:
-            self.handler.changes.fetches.complete(self, timed_out=False)
+            self.handler.effects.fetches.complete(self, timed_out=False)
 
     cdef int64_t available(self, FetchPartition wanted) except -1:
         """How much can be read now; `min_bytes` if the fetch should respond for another reason."""
@@ -523,7 +523,8 @@ cdef class FollowerFetch(Fetch):
             self.payload.replica_id, wanted.fetch_offset, wanted.log_start_offset, log.log_end_offset,
             self.payload.replica_epoch, self.monotonic_ms,
         )
-        return self.handler.changes.deliver(effects)
+        self.handler.effects.deliver(effects)
+        return 0
 
     cdef bint is_throttled(self, PartitionCore partition) except -1:
         return partition.log.has_leader_throttle and self.handler.is_throttled(partition, self.payload.replica_id)

@@ -7,7 +7,7 @@ from kstore._native.durations cimport Durations
 from kstore._native.log.flush cimport FlushJobCore
 from kstore._native.log.log cimport LogCore
 from kstore._native.replica.partition cimport PartitionCore
-from kstore._native.requests.turn_changes cimport TurnChangesCore
+from kstore._native.requests.effects cimport EffectsCore
 from kstore._native.system_clock cimport now_ns
 
 import time
@@ -58,7 +58,7 @@ cdef class FlushGroup:
 
 cdef class FlusherCore:
     cdef public object _loop, _clock, _threads
-    cdef public TurnChangesCore _deliver
+    cdef public EffectsCore _effects
     cdef public Durations durations
     cdef public dict _running, _held, _idle
     # Moving average of the time that a thread needs for one flush.
@@ -92,7 +92,7 @@ cdef class FlusherCore:
         cdef int64_t end_offset = request.end_offsets[partition]
         try:
             if log.recovery_point >= (end_offset if request.is_leader else min(end_offset, log.log_end_offset)):
-                self._deliver.deliver(partition.on_flush())
+                self._effects.deliver(partition.on_flush())
                 request.remaining -= 1
                 return 0
             if request.is_leader and (partition.leader is None or log.log_end_offset < end_offset):
@@ -153,5 +153,5 @@ cdef class FlusherCore:
                 request.on_done(request.errors)
             except Exception as error:
                 log_failure(error, "responding after a flush")
-        self._deliver.end_turn()
+        self._effects.end_turn()
         return 0

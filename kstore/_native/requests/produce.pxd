@@ -5,7 +5,7 @@ from kstore._native.log.log cimport LogAppendInfo
 from kstore._native.network.connection cimport Request
 from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.requests.quotas cimport ByteQuotas
-from kstore._native.requests.turn_changes cimport TurnChangesCore
+from kstore._native.requests.effects cimport EffectsCore
 
 
 cdef class ProduceHandler:
@@ -13,7 +13,7 @@ cdef class ProduceHandler:
     cdef dict partitions
     cdef object clock
     cdef object traffic
-    cdef TurnChangesCore changes
+    cdef EffectsCore effects
     cdef ByteQuotas quotas
     # The refused batches that later ones have to wait for (rule refused-batch-first).
     cdef object refused

@@ -72,7 +72,7 @@ cdef class ProduceHandler:
         self.partitions = context.replicas.partitions
         self.clock = context.clock
         self.traffic = context.traffic
-        self.changes = context.deliver
+        self.effects = context.effects
         self.quotas = context.quotas.produce
         self.refused = context.replicas.refused_batches.waiting
         self.has_authorizer = context.authorizer.is_enabled
@@ -193,7 +193,7 @@ cdef class ProduceCore:
         info, effects = partition.append_as_leader(
             buffer, position, size, required_acks=self.payload.acks, now_ms=now_ms, wait=False, checked=checked
         )
-        self.handler.changes.deliver(effects)
+        self.handler.effects.deliver(effects)
         if not info.is_duplicate:
             traffic = self.handler.traffic[topic]
             traffic.produces += 1
@@ -231,13 +231,13 @@ cdef class ProduceCore:
                     self.partitions[topic_partition] = append.end_offset
         if not self.partitions:
             return self.respond()
-        self.handler.changes.produces.watch(self, max(self.payload.timeout_ms, 0))
+        self.handler.effects.produces.watch(self, max(self.payload.timeout_ms, 0))
         self.request.on_gone = self.on_gone
         return PENDING
 
     def on_gone(self):
         """Called when the connection closes while the request waits."""
-        self.handler.changes.produces.forget(self)
+        self.handler.effects.produces.forget(self)
 
     def complete(self, timed_out):
         """Responds after the wait. Never raises, because other requests are completed after this one."""

@@ -11,7 +11,7 @@ from kstore.server.context import Context
 from kstore.server.metadata.backend import FollowerLag, MetadataBackend, Periodic, Status
 from kstore.server.replication.member import Member
 from kstore.server.replication.replica_fetchers import ReplicaFetchers
-from kstore.server.requests.effect_dispatcher import Replication
+from kstore.server.requests.effects import Replication
 from kstore.server.transactions.other_brokers import OtherBrokers
 
 
@@ -27,7 +27,7 @@ class ClusterBackend(MetadataBackend, ABC):
         context = self._context
         context.replicas.alive = set()
         context.replicas.is_elsewhere = self._is_known
-        context.deliver.replication = replication
+        context.effects.replication = replication
         context.transactions.other_brokers = OtherBrokers(self._member, context.node_id, context.client_security)
         return context.transactions.other_brokers
 
@@ -51,9 +51,9 @@ class ClusterBackend(MetadataBackend, ABC):
         context = self._context
         for partition in list(context.replicas):
             with isolated("%s: checking the ISR", partition.topic_partition):
-                context.deliver(partition.maybe_shrink_isr(context.clock.monotonic_ms()))
+                context.effects.deliver(partition.maybe_shrink_isr(context.clock.monotonic_ms()))
         self._fetchers.match_config()
-        context.deliver.end_turn()
+        context.effects.end_turn()
 
     def status(self) -> Status:
         fetchers = self._fetchers

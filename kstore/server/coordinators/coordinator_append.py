@@ -97,7 +97,7 @@ class CoordinatorAppend:
             self.is_done = True
             self._on_refusal()
             return
-        context.deliver(effects)
+        context.effects.deliver(effects)
         assert partition.leader is not None
         self._since_epoch = partition.leader.since_epoch
         if partition.log.must_flush:
@@ -168,7 +168,7 @@ class CoordinatorAppend:
             self._context.loop.call_soon(self._finish)
 
         waiting = DelayedRequest({key: self._end_offset}, on_event)
-        self._context.deliver.produces.watch(waiting, timeout_ms=self._timeout_ms)
+        self._context.effects.produces.watch(waiting, timeout_ms=self._timeout_ms)
 
     def _has_same_leader(self, key: TopicPartition) -> bool:
         partition = self._context.replicas.partitions.get(key)
@@ -178,4 +178,4 @@ class CoordinatorAppend:
     def _finish(self) -> None:
         self.is_done = True
         self._on_done()
-        self._context.deliver.end_turn()
+        self._context.effects.end_turn()

@@ -140,7 +140,7 @@ class ShardRunner(Generic[ShardType]):
         """The shard begins to act on the loaded state, and to accept requests."""
         self._set_clock()
         self._apply(self.shard.finish_loading(self._monotonic_ms()))
-        self._context.deliver.end_turn()
+        self._context.effects.end_turn()
 
     def replace(self, failed: "ShardRunner[ShardType]") -> None:
         """Takes over from a runner whose load has failed."""
@@ -267,7 +267,7 @@ class ShardRunner(Generic[ShardType]):
         with isolated("%s: a timer of the coordinator", self.topic_partition):
             self.tick()
         self._set_timer()
-        self._context.deliver.end_turn()
+        self._context.effects.end_turn()
 
     def tick(self) -> None:
         """Lets the shard handle the deadlines that have passed."""

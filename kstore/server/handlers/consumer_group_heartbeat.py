@@ -105,7 +105,7 @@ async def decide_after(
         pending.complete(coordinator_error(error))
         return
     decide(context, heartbeat, pending)
-    context.deliver.end_turn()
+    context.effects.end_turn()
 
 
 def answer(result: HeartbeatResult | KafkaError) -> ConsumerGroupHeartbeatResponse:

@@ -46,10 +46,10 @@ def handle(context: Context, request: Request) -> object:
     }
     if not waits or asked.timeout_ms <= 0:
         return answer(context, request, deletions)
-    assert context.deliver.deletes is not None
+    assert context.effects.deletes is not None
     waiting = DelayedRequest(waits, completion(request, lambda: answer(context, request, deletions)))
-    context.deliver.deletes.watch(waiting, timeout_ms=asked.timeout_ms)
-    request.on_gone = lambda: context.deliver.deletes.forget(waiting)
+    context.effects.deletes.watch(waiting, timeout_ms=asked.timeout_ms)
+    request.on_gone = lambda: context.effects.deletes.forget(waiting)
     return PENDING
 
 
@@ -65,7 +65,7 @@ def begin(context: Context, request: Request, key: TopicPartition, offset: int) 
         start, effects = context.replicas.get(*key).delete_records(offset)
     except KafkaError as error:
         return Deletion(offset, error)
-    context.deliver(effects)
+    context.effects.deliver(effects)
     return Deletion(start)
 
 

@@ -110,7 +110,7 @@ class TransactionalCommit:
             self._pending.complete(commit_append_error(error))
         else:
             self._verify_and_write()
-            self._context.deliver.end_turn()
+            self._context.effects.end_turn()
 
     def _verify_and_write(self) -> None:
         try:
@@ -131,7 +131,7 @@ class TransactionalCommit:
             self._pending.complete(commit_append_error(error))
         else:
             self._write()
-            self._context.deliver.end_turn()
+            self._context.effects.end_turn()
 
     def _partition(self) -> Partition:
         index = self._context.groups.partition_for(self._commit.group_id)

@@ -25,7 +25,7 @@ from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.manager import ReplicaManager
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.metadata import tiered
-from kstore.server.requests.effect_dispatcher import EffectDispatcher
+from kstore.server.requests.effects import Effects
 
 log = logging.getLogger(__name__)
 refusals = RateLimitedLogger(log)
@@ -69,7 +69,7 @@ def apply_configs(
     before: ClusterImage,
     after: ClusterImage,
     replicas: ReplicaManager,
-    deliver: EffectDispatcher,
+    effects: Effects,
     config: Callable[[], ServerConfig],
     reconfigure_broker: Callable[[ClusterImage], None],
 ) -> None:
@@ -83,7 +83,7 @@ def apply_configs(
     for name, topic in after.topics.items():
         if brokers_changed or after.topic_config(name) != before.topic_config(name):
             keys = [TopicPartition(name, index) for index in topic.partitions]
-            configure_logs(name, keys, after, config(), replicas, deliver)
+            configure_logs(name, keys, after, config(), replicas, effects)
 
 
 def configure_logs(
@@ -92,19 +92,19 @@ def configure_logs(
     image: ClusterImage,
     config: ServerConfig,
     replicas: ReplicaManager,
-    deliver: EffectDispatcher,
+    effects: Effects,
 ) -> None:
     """Applies the configuration of a topic to its logs, also if a log has no role yet."""
     wanted = log_config(config, image.topic_config(topic))
     for key in keys:
         stored, partition = replicas.logs.logs.get(key), replicas.partitions.get(key)
         if stored is not None and wanted.remote_storage_enable:
-            deliver(replicas.refuse(key, tiered.REASON))
+            effects.deliver(replicas.refuse(key, tiered.REASON))
         elif stored is not None and stored.config != wanted:
             stored.update_config(wanted)
             if partition is not None:
                 # Advance the high watermark, which no longer waits for a flush if flush.messages was removed.
-                deliver(partition.on_flush())
+                effects.deliver(partition.on_flush())
 
 
 class Catalog(ABC):

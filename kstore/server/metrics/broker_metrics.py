@@ -176,8 +176,8 @@ def purgatories(context: Context) -> Iterator[Metric]:
         "Requests that wait",
         labels=["delayedoperation"],
     )
-    family.add_metric(["Produce"], len(context.deliver.produces))
-    family.add_metric(["Fetch"], len(context.deliver.fetches))
+    family.add_metric(["Produce"], len(context.effects.produces))
+    family.add_metric(["Fetch"], len(context.effects.fetches))
     yield family
 
 

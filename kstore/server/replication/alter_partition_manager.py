@@ -124,7 +124,7 @@ class AlterPartitionManager:
             log.warning("%s: ISR change refused, isr=%s error=%s", proposal.topic_partition, isr, error)
             effects = partition.on_isr_refused(result.error_code, proposal)
             self._has_undecided |= any(isinstance(effect, IsrProposed) for effect in effects)
-            self._context.deliver(effects)
+            self._context.effects.deliver(effects)
         elif partition.leader is None or partition.leader.partition_epoch <= proposal.partition_epoch:
             # Otherwise the metadata log has brought this change, and another proposal may be pending.
             log.info("%s: ISR changed, isr=%s", proposal.topic_partition, result.isr)
@@ -134,7 +134,7 @@ class AlterPartitionManager:
             effects = partition.on_isr_confirmed(
                 frozenset(result.isr), leader_epoch=result.leader_epoch, partition_epoch=result.partition_epoch
             )
-            self._context.deliver(effects)
+            self._context.effects.deliver(effects)
 
 
 def _topics(proposals: list[IsrProposed]) -> list[AlterPartitionRequest.TopicData]:

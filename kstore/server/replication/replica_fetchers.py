@@ -228,7 +228,7 @@ class FetchTask:
     def _on_sync(self, partition: Partition, error: KafkaError | None) -> None:
         context = self._context
         now_ms, monotonic_ms = context.clock.now_ms(), context.clock.monotonic_ms()
-        context.deliver(self.fetcher.on_sync_ended(partition, error, now_ms=now_ms, monotonic_ms=monotonic_ms))
+        context.effects.deliver(self.fetcher.on_sync_ended(partition, error, now_ms=now_ms, monotonic_ms=monotonic_ms))
         self._has_work.set()
 
     async def _flush(self) -> None:
@@ -276,7 +276,9 @@ class FetchTask:
         context, fetcher = self._context, self.fetcher
         monotonic_ms = context.clock.monotonic_ms()
         self._logged_error = ""
-        context.deliver(fetcher.on_fetch_response(response, now_ms=context.clock.now_ms(), monotonic_ms=monotonic_ms))
+        context.effects.deliver(
+            fetcher.on_fetch_response(response, now_ms=context.clock.now_ms(), monotonic_ms=monotonic_ms)
+        )
         if fetcher.has_other_work or self._broker.image is not self._image:
             return None
         return self._next_request(monotonic_ms)

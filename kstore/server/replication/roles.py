@@ -52,7 +52,7 @@ def take_role(
             is_new=is_new,
             now_ms=now_ms,
         )
-    context.deliver(effects)
+    context.effects.deliver(effects)
     if key not in replicas.offline:
         isr = list(state.isr)
         log.info("%s: new state, leader=%d leader_epoch=%d isr=%s", key, state.leader, state.leader_epoch, isr)

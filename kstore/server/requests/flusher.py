@@ -21,7 +21,7 @@ from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.replica.partition import Partition
 from kstore.server.requests.disk_threads import DiskThreads, DiskWork, resolve
-from kstore.server.requests.effect_dispatcher import EffectDispatcher
+from kstore.server.requests.effects import Effects
 
 # Gets the error of each partition that was not flushed.
 OnFlushed = Callable[[dict[Partition, KafkaError]], object]
@@ -33,12 +33,10 @@ Waiters = list[tuple[FlushRequest, Partition]]
 class Flusher(FlusherCore):
     """`FlusherCore` starts, runs and completes the flushes."""
 
-    def __init__(
-        self, loop: asyncio.AbstractEventLoop, clock: Clock, deliver: EffectDispatcher, threads: DiskThreads
-    ) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, clock: Clock, effects: Effects, threads: DiskThreads) -> None:
         self._loop = loop
         self._clock = clock
-        self._deliver = deliver
+        self._effects = effects
         self._threads = threads
         # Durations of all flushes, including those of background tasks.
         self.durations = Durations()
@@ -125,7 +123,7 @@ class Flusher(FlusherCore):
         for on_done in self._syncing.pop(log):
             with isolated("%s: appending after a sync", log.topic_partition):
                 on_done(result)
-        self._deliver.end_turn()
+        self._effects.end_turn()
 
     # --- errors ---
 

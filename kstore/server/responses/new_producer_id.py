@@ -33,6 +33,6 @@ async def _claim_and_answer(context: Context, request: Request, answer: Callable
         request.complete(respond(request, refusal))
         return
     response = answer()
-    context.deliver.end_turn()
+    context.effects.end_turn()
     if response is not PENDING:
         request.complete(response)

@@ -111,7 +111,7 @@ class MarkerWriter:
             self._write_to_others(others, by_leader)
         if self._ended:
             self._schedule()
-        self._context.deliver.end_turn()
+        self._context.effects.end_turn()
 
     def _guard(self, ended: EndedTransaction, write: Callable[[EndedTransaction], None]) -> None:
         """Calls `write`.
@@ -201,7 +201,7 @@ class MarkerWriter:
 
         for each in parts:
             self._guard(each, report)
-        self._context.deliver.end_turn()
+        self._context.effects.end_turn()
 
     async def _skip_deleted(self, others: "OtherBrokers", parts: list[EndedTransaction]) -> None:
         """Handles partitions without a known leader: skips the deleted ones, and retries the others, which this broker
@@ -214,7 +214,7 @@ class MarkerWriter:
         for each in parts:
             self._on_marked(each, deleted.intersection(each.partitions))
             self._repeat(each, [key for key in each.partitions if key not in deleted])
-        self._context.deliver.end_turn()
+        self._context.effects.end_turn()
 
     def _on_result(self, ended: EndedTransaction, codes: dict[TopicPartition, int]) -> None:
         self._on_marked(ended, {key for key, code in codes.items() if code == NONE})

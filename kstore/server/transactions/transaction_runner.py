@@ -89,7 +89,7 @@ class TransactionRunner(ShardRunner[TransactionShard]):
                 log.warning("%s: transactions wait, the high watermark is below the loaded records", key)
             context.loop.call_soon(self.finish_loading)
 
-        context.deliver.produces.watch(
+        context.effects.produces.watch(
             DelayedRequest({key: partition.log.log_end_offset}, check_again), timeout_ms=TIMEOUT_MS
         )
 

@@ -151,7 +151,7 @@ def end_waiting_fetches(node: Node) -> None:
 
     def end() -> None:
         for key in list(node.context.replicas.partitions):
-            node.context.deliver.fetches.on_leader_change(TopicPartition(*key))
+            node.context.effects.fetches.on_leader_change(TopicPartition(*key))
 
     node.host.do(end)
 

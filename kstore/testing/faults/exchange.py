@@ -118,7 +118,7 @@ class Exchange:
         if not self._connection.closed:
             self._connection.unmute()
             self._work(self._send)
-            self._request.context.deliver.end_turn()
+            self._request.context.effects.end_turn()
 
     def _whole_request_error(self, fault: Fault) -> Message | None:
         if fault.selector.names_targets:

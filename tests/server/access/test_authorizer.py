@@ -177,7 +177,7 @@ def test_waiting_fetch_gets_no_records_after_its_acl_was_deleted(secured, admin,
     admin.create_topic("orders")
     create_acls(admin, [acl("alice", "Read Topic orders")])
     alice.send(fetch_request({("orders", 0): 0}, min_bytes=1, max_wait_ms=60_000), 12)
-    secured.wait_for(lambda app: len(app.context.deliver.fetches) == 1)
+    secured.wait_for(lambda app: len(app.context.effects.fetches) == 1)
     delete_acls(admin)
     admin.produce("orders", batch(b"v"))
     assert [(each.error_code, each.records) for each in alice.receive().responses[0].partitions] == [(29, b"")]

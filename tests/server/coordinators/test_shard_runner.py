@@ -49,7 +49,7 @@ def append(app, batch):
     """Appends a batch directly to the offsets topic, bypassing the coordinator."""
     partition = app.context.replicas.get(*KEY)
     _, effects = partition.append_as_leader(batch, 0, len(batch), required_acks=-1, now_ms=app.clock.now_ms())
-    app.context.deliver(effects)
+    app.context.effects.deliver(effects)
 
 
 def test_shard_is_created_with_the_first_request_for_its_groups(start_broker):
@@ -150,7 +150,7 @@ def test_groups_stay_loaded_in_a_new_epoch_of_the_same_leader(start):
         partition = app.context.replicas.get(*KEY)
         leading = {"broker_id": app.context.node_id, "replicas": (app.context.node_id,)}
         epoch = partition.leader.epoch + 1
-        app.context.deliver(partition.become_leader(epoch=epoch, isr=frozenset(leading["replicas"]), **leading))
+        app.context.effects.deliver(partition.become_leader(epoch=epoch, isr=frozenset(leading["replicas"]), **leading))
         return before == app.context.groups._runners, app.context.groups._led[0] == epoch
 
     assert broker.call(lead_on) == (True, True)

@@ -66,10 +66,10 @@ class Story:
         """Sends a fetch that waits for records."""
         waiting = self.waiting_fetches()
         client.send(self.fetch_request(offsets, version=version, **{"max_wait_ms": LONG_MS, **options}), version)
-        self.broker.wait_for(lambda app: len(app.context.deliver.fetches) == waiting + 1)
+        self.broker.wait_for(lambda app: len(app.context.effects.fetches) == waiting + 1)
 
     def waiting_fetches(self):
-        return self.broker.call(lambda app: len(app.context.deliver.fetches))
+        return self.broker.call(lambda app: len(app.context.effects.fetches))
 
     def partition(self, app, index=0):
         return app.context.replicas.partitions[TopicPartition(self.topic, index)]

@@ -109,7 +109,7 @@ def with_follower(broker, topic):
     def change(app):
         partition = app.context.replicas.get(topic, 0)
         leading = {"broker_id": 1, "epoch": 1, "replicas": (1, 2), "isr": frozenset({1, 2}), "alive": {1, 2}}
-        app.context.deliver(partition.become_leader(**leading))
+        app.context.effects.deliver(partition.become_leader(**leading))
         follower_begins_at(app, topic, 0)
 
     broker.call(change)
@@ -119,8 +119,8 @@ def follower_begins_at(app, topic, start):
     partition = app.context.replicas.get(topic, 0)
     end = partition.log.log_end_offset
     told = {"log_start_offset": start, "leader_end": end, "broker_epoch": 1, "monotonic_ms": app.clock.monotonic_ms()}
-    app.context.deliver(partition.leader.on_follower_fetch(2, end, **told))
-    app.context.deliver.end_turn()
+    app.context.effects.deliver(partition.leader.on_follower_fetch(2, end, **told))
+    app.context.effects.end_turn()
 
 
 def send_delete(client, topic, offset, timeout_ms):
@@ -139,9 +139,9 @@ def test_delete_records_waits_for_the_followers(broker, client):
     filled(client, "followed")
     with_follower(broker, "followed")
     send_delete(client, "followed", 3, 20_000)
-    broker.wait_for(lambda app: len(app.context.deliver.deletes) == 1)
+    broker.wait_for(lambda app: len(app.context.effects.deletes) == 1)
     broker.call(lambda app: follower_begins_at(app, "followed", 2))
-    assert broker.call(lambda app: len(app.context.deliver.deletes)) == 1
+    assert broker.call(lambda app: len(app.context.effects.deletes)) == 1
     broker.call(lambda app: follower_begins_at(app, "followed", 4))
     assert received(client) == (NONE, 3)
 
@@ -157,10 +157,10 @@ def test_waiting_delete_records_fails_after_a_leader_change(broker, client):
     filled(client, "lost")
     with_follower(broker, "lost")
     send_delete(client, "lost", 3, 20_000)
-    broker.wait_for(lambda app: len(app.context.deliver.deletes) == 1)
+    broker.wait_for(lambda app: len(app.context.effects.deletes) == 1)
 
     def follow(app):
-        app.context.deliver(app.context.replicas.get("lost", 0).become_follower(leader_id=2, epoch=2))
+        app.context.effects.deliver(app.context.replicas.get("lost", 0).become_follower(leader_id=2, epoch=2))
 
     broker.call(follow)
     assert received(client) == (NOT_LEADER, -1)

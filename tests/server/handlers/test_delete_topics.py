@@ -115,7 +115,7 @@ def test_a_waiting_fetch_completes_when_its_topic_is_deleted(broker, client):
     topic_id = client.create_topic("waited.for")
     with broker.connect() as waiting:
         waiting.send(fetch_request({(topic_id, 0): 0}, max_wait_ms=20_000, min_bytes=1), 13)
-        broker.wait_for(lambda app: len(app.context.deliver.fetches) == 1)
+        broker.wait_for(lambda app: len(app.context.effects.fetches) == 1)
         client.ask(by_name("waited.for"), 6)
         partition = waiting.receive().responses[0].partitions[0]
     assert partition.error_code == UNKNOWN_TOPIC

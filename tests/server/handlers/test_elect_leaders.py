@@ -53,5 +53,5 @@ def test_an_offline_partition_has_no_leader_to_elect(start_broker, kind, code):
     client = broker.connect()
     client.create_topic("t", 2)
     gone = TopicPartition("t", 1)
-    broker.call(lambda app: app.context.deliver(app.context.replicas.take_offline([gone], "for the test")))
+    broker.call(lambda app: app.context.effects.deliver(app.context.replicas.take_offline([gone], "for the test")))
     assert elect(client, None, kind=kind) == (NONE, {("t", 1): code})

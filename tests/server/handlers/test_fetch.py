@@ -115,7 +115,7 @@ def test_a_fetch_waits_for_bytes_and_is_woken_by_a_produce(broker, client):
     with broker.connect() as waiting:
         began = time.monotonic()
         waiting.send(fetch_request({("woken", 0): 0}, max_wait_ms=20_000, min_bytes=1), 12)
-        broker.wait_for(lambda app: len(app.context.deliver.fetches) == 1)
+        broker.wait_for(lambda app: len(app.context.effects.fetches) == 1)
         client.produce("woken", batch(b"news"))
         part = partitions_of(waiting.receive())["woken", 0]
         assert time.monotonic() - began < 10
@@ -162,9 +162,9 @@ def test_min_bytes_are_gathered_over_all_partitions(broker, client):
     with broker.connect() as waiting:
         offsets = {("gathered", 0): 0, ("gathered", 1): 0}
         waiting.send(fetch_request(offsets, max_wait_ms=20_000, min_bytes=2 * size), 12)
-        broker.wait_for(lambda app: len(app.context.deliver.fetches) == 1)
+        broker.wait_for(lambda app: len(app.context.effects.fetches) == 1)
         client.produce("gathered", batch(b"x" * 100))
-        assert broker.call(lambda app: len(app.context.deliver.fetches)) == 1, "half of it is not enough"
+        assert broker.call(lambda app: len(app.context.effects.fetches)) == 1, "half of it is not enough"
         client.produce("gathered", batch(b"y" * 100), partition=1)
         parts = partitions_of(waiting.receive())
     assert [values_in(part) for part in parts.values()] == [[b"x" * 100], [b"y" * 100]]
@@ -197,10 +197,10 @@ def test_a_client_that_goes_while_it_waits_leaves_nothing_behind(broker, client)
     filled(client, "left")
     waiting = broker.connect()
     waiting.send(fetch_request({("left", 0): 0}, max_wait_ms=20_000, min_bytes=1), 12)
-    broker.wait_for(lambda app: len(app.context.deliver.fetches) == 1)
+    broker.wait_for(lambda app: len(app.context.effects.fetches) == 1)
     waiting.close()
     client.produce("left", batch(b"x"))
-    broker.wait_for(lambda app: len(app.context.deliver.fetches) == 0)
+    broker.wait_for(lambda app: len(app.context.effects.fetches) == 0)
 
 
 def test_answers_behind_a_waiting_fetch_wait_too(broker, client):
@@ -208,7 +208,7 @@ def test_answers_behind_a_waiting_fetch_wait_too(broker, client):
     with broker.connect() as pipelining:
         pipelining.send(fetch_request({("in.order", 0): 0}, max_wait_ms=20_000, min_bytes=1), 12)
         pipelining.send(fetch_request({("nobody", 0): 0}), 12)
-        broker.wait_for(lambda app: len(app.context.deliver.fetches) == 1)
+        broker.wait_for(lambda app: len(app.context.effects.fetches) == 1)
         client.produce("in.order", batch(b"x"))
         assert values_in(partitions_of(pipelining.receive())["in.order", 0]) == [b"x"]
         assert partitions_of(pipelining.receive())["nobody", 0].error_code == UNKNOWN_TOPIC
@@ -494,7 +494,7 @@ def with_follower(broker, monkeypatch, topic):
     def lead(app):
         partition = app.context.replicas.get(topic, 0)
         leading = {"broker_id": 1, "epoch": 5, "replicas": (1, 2), "isr": frozenset({1, 2})}
-        app.context.deliver(partition.become_leader(**leading))
+        app.context.effects.deliver(partition.become_leader(**leading))
 
     broker.call(lead)
 
@@ -531,7 +531,7 @@ def test_waiting_fetch_of_a_follower_counts_only_once(broker, client, monkeypatc
             {(topic_id, 0): 0}, current_leader_epoch=5, replica_state=replica, max_wait_ms=20_000, min_bytes=1
         )
         follower.send(request, 17)
-        broker.wait_for(lambda app: len(app.context.deliver.fetches) == 1)
+        broker.wait_for(lambda app: len(app.context.effects.fetches) == 1)
         client.produce("once", batch(b"news"))
         assert values_in(partitions_of(follower.receive())[topic_id, 0]) == [b"news"]
 
@@ -554,12 +554,12 @@ def test_a_fetch_whose_client_has_gone_waits_no_longer(broker, client):
     client.create_topic("nobody.waits")
     with broker.connect() as other:
         other.send(fetch_request({("nobody.waits", 0): 0}, min_bytes=1, max_wait_ms=2**31 - 1), 12)
-        broker.wait_for(lambda app: ("nobody.waits", 0) in app.context.deliver.fetches.watched)
-    broker.wait_for(lambda app: ("nobody.waits", 0) not in app.context.deliver.fetches.watched)
+        broker.wait_for(lambda app: ("nobody.waits", 0) in app.context.effects.fetches.watched)
+    broker.wait_for(lambda app: ("nobody.waits", 0) not in app.context.effects.fetches.watched)
 
 
 def waiters_on_both(app):
-    return len(app.context.deliver.fetches.watched.get(("both.wait", 0), ()))
+    return len(app.context.effects.fetches.watched.get(("both.wait", 0), ()))
 
 
 def test_fetch_that_fails_does_not_keep_others_waiting(broker, client, monkeypatch):

@@ -299,7 +299,7 @@ def test_wait_ends_when_the_leader_changes(story, epoch, expected, is_leader):
             )
         else:
             effects = partition.become_follower(leader_id=-1, epoch=1)
-        app.context.deliver(effects)
+        app.context.effects.deliver(effects)
 
     story.broker.call(change_leader)
     assert fetched(consumer.receive()) == {0: expected}
@@ -309,7 +309,7 @@ def test_client_that_leaves_does_not_wait(story):
     consumer = story.connect()
     story.start_fetch(consumer, {0: 0, 1: 0})
     consumer.close()
-    story.broker.wait_for(lambda app: len(app.context.deliver.fetches) == 0)
+    story.broker.wait_for(lambda app: len(app.context.effects.fetches) == 0)
     assert story.produce(batch(b"a")) == [(0, 0)]
     assert story.counters()["bytes_out"] == 0
 

@@ -100,6 +100,6 @@ def test_offline_partition_has_no_coordinator(start_broker):
     groups = {partition_for(f"g{number}", 2): f"g{number}" for number in range(10)}
     find(client, "g")
     key = broker.call(lambda app: app.context.replicas.get(GROUPS_TOPIC, 0).topic_partition)
-    broker.call(lambda app: app.context.deliver(app.context.replicas.take_offline([key], "for the test")))
+    broker.call(lambda app: app.context.effects.deliver(app.context.replicas.take_offline([key], "for the test")))
     codes = [each.error_code for each in find(client, groups[0], groups[1])]
     assert codes == [NO_COORDINATOR, NONE]

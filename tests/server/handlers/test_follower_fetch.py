@@ -29,7 +29,7 @@ from kstore.server.access.authorizer import Authorizer
 from kstore.server.backends.in_cluster import ClusterBackend
 from kstore.server.handlers import fetch
 from kstore.server.quotas.client_quotas import ClientQuotas
-from kstore.server.requests.effect_dispatcher import EffectDispatcher
+from kstore.server.requests.effects import Effects
 from kstore.server.requests.fetch_session import EVICTION_MS, FetchSessionCache
 from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
 from kstore.server.topic_stats import Traffic
@@ -77,7 +77,7 @@ class Leader:
         self.sessions = FetchSessionCache(10)
         self.fetches = FetchPurgatory(self.timers, self.sessions.subscriptions)
         deletes = DeletePurgatory(self.timers, lambda key: self.partitions[key].low_watermark)
-        self.deliver = EffectDispatcher(ProducePurgatory(self.timers), self.fetches, deletes, {})
+        self.effects = Effects(ProducePurgatory(self.timers), self.fetches, deletes, {})
         self.context: Any = SimpleNamespace(
             clock=self.clock,
             backend=SimpleNamespace(has_other_brokers=True),
@@ -89,7 +89,7 @@ class Leader:
                 replica_fetch_wait_max_ms=500,
                 replica_selector_class=None,
             ),
-            deliver=self.deliver,
+            effects=self.effects,
             authorizer=Authorizer(),
             fetch_sessions=self.sessions,
             node_id=1,
@@ -123,8 +123,8 @@ class Leader:
             lag_time_max_ms=LAG_MS,
             monotonic_ms=self.clock.monotonic_ms(),
         )
-        self.deliver(effects)
-        self.deliver.end_turn()
+        self.effects.deliver(effects)
+        self.effects.end_turn()
 
     def lagging(self) -> set[int]:
         """Runs the ISR check, and returns the replicas that it proposes to remove from any ISR."""
@@ -137,8 +137,8 @@ class Leader:
         data = bytearray(batch(b"new"))
         partition = self.partitions[place(number)]
         _, effects = partition.append_as_leader(data, 0, len(data), required_acks=1, now_ms=self.clock.now_ms())
-        self.deliver(effects)
-        self.deliver.end_turn()
+        self.effects.deliver(effects)
+        self.effects.end_turn()
 
 
 class Asking:
@@ -222,7 +222,7 @@ class Follower:
         self.session_epoch += 1
         if answered is not PENDING:
             asking.complete(answered)
-        self.leader.deliver.end_turn()
+        self.leader.effects.end_turn()
         return asking
 
     def told(self, asking: Asking) -> dict[int, Any]:
@@ -344,7 +344,7 @@ def test_a_log_start_that_a_client_moved_is_in_the_next_response(leader: Leader)
     leader.append(7)
     for _ in range(3):
         first.fetch(), second.fetch()
-    leader.deliver(leader.partitions[place(7)].delete_records(1)[1])
+    leader.effects.deliver(leader.partitions[place(7)].delete_records(1)[1])
     assert {number: each.log_start_offset for number, each in first.fetch().items()} == {7: 1}
 
 
@@ -457,7 +457,7 @@ def test_a_removed_partition_is_reported_to_a_fetch_whose_partitions_are_idle(le
     asking = follower.ask()
     effects = leader.partitions[place(7)].resign()
     leader.partitions.pop(place(7)).log.close()
-    leader.deliver(effects)
+    leader.effects.deliver(effects)
     assert {number: each.error_code for number, each in follower.told(asking).items()} == {7: 3}
 
 
@@ -742,7 +742,9 @@ def commit(leader: Leader, number: int) -> None:
     """Appends one record that needs no follower, and does not end the turn."""
     partition, data = leader.partitions[place(number)], bytearray(batch(b"new"))
     partition.leader.isr, partition.leader.alive = frozenset({1}), {1}
-    leader.deliver(partition.append_as_leader(data, 0, len(data), required_acks=1, now_ms=leader.clock.now_ms())[1])
+    leader.effects.deliver(
+        partition.append_as_leader(data, 0, len(data), required_acks=1, now_ms=leader.clock.now_ms())[1]
+    )
 
 
 def with_records(asking: Asking) -> list[int]:
@@ -765,7 +767,7 @@ def test_waiting_consumer_gets_records_of_an_idle_partition(leader: Leader, is_e
         leader.sessions.close(consumer.session_id)
     assert (asking.answer, len(leader.fetches)) == (None, 1)
     commit(leader, 7)
-    leader.deliver.end_turn()
+    leader.effects.end_turn()
     assert with_records(asking) == [7]
     assert (len(leader.fetches), leader.fetches.watched, leader.timers.callbacks) == (0, {}, [])
 
@@ -775,7 +777,7 @@ def test_consumer_waits_until_its_partitions_together_have_min_bytes(leader: Lea
     for number in (3, 7):
         assert asking.answer is None
         commit(leader, number)
-        leader.deliver.end_turn()
+        leader.effects.end_turn()
     assert with_records(asking) == [3, 7]
 
 

@@ -236,7 +236,7 @@ def test_a_partition_on_a_failed_disk_has_no_leader(start_broker, tmp_path):
     def fail(app):
         app.logs.dirs[1].fail("testing", OSError(5, "Input/output error"))
         for path, partitions in app.logs.take_failed_dirs().items():
-            app.context.deliver(app.context.replicas.take_offline(partitions, path))
+            app.context.effects.deliver(app.context.replicas.take_offline(partitions, path))
 
     broker.call(fail)
     parts = ask(client, "half").topics[0].partitions

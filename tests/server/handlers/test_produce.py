@@ -335,8 +335,8 @@ def follower_fetches(broker, topic, offset):
     def advance(app):
         leader = app.context.replicas.get(topic, 0).leader
         leader.remote_end_offsets[2] = offset
-        app.context.deliver(leader.advance_high_watermark())
-        app.context.deliver.end_turn()
+        app.context.effects.deliver(leader.advance_high_watermark())
+        app.context.effects.end_turn()
 
     broker.call(advance)
 
@@ -366,17 +366,17 @@ def test_acks_all_waits_on_in_a_new_epoch_of_the_same_leader(broker, client):
     client.create_topic("new.epoch")
     with_follower(broker, "new.epoch")
     client.send(produce_request({("new.epoch", 0): GOOD}, acks=-1, timeout_ms=20_000), 9)
-    broker.wait_for(lambda app: len(app.context.deliver.produces) == 1)
+    broker.wait_for(lambda app: len(app.context.effects.produces) == 1)
 
     def lead_on(app):
         partition = app.context.replicas.get("new.epoch", 0)
         leading = {"broker_id": 1, "replicas": (1, 2)}
-        app.context.deliver(partition.become_leader(epoch=1, isr=frozenset({1, 2}), **leading))
-        app.context.deliver.end_turn()
-        waiting = len(app.context.deliver.produces)
+        app.context.effects.deliver(partition.become_leader(epoch=1, isr=frozenset({1, 2}), **leading))
+        app.context.effects.end_turn()
+        waiting = len(app.context.effects.produces)
         # The leader is now the only ISR member, so the record is committed.
-        app.context.deliver(partition.become_leader(epoch=2, isr=frozenset({1}), **leading))
-        app.context.deliver.end_turn()
+        app.context.effects.deliver(partition.become_leader(epoch=2, isr=frozenset({1}), **leading))
+        app.context.effects.end_turn()
         return waiting
 
     assert broker.call(lead_on) == 1
@@ -387,15 +387,15 @@ def test_waiting_acks_all_request_fails_after_a_leader_change(broker, client):
     client.create_topic("new.leader")
     with_follower(broker, "new.leader")
     client.send(produce_request({("new.leader", 0): GOOD}, acks=-1, timeout_ms=20_000), 9)
-    broker.wait_for(lambda app: len(app.context.deliver.produces) == 1)
+    broker.wait_for(lambda app: len(app.context.effects.produces) == 1)
 
     def follow(app):
         partition = app.context.replicas.get("new.leader", 0)
         ended = partition.become_follower(leader_id=2, epoch=1)
         # The broker leads again before it responds, but the record may have been truncated meanwhile (rule acks-all).
         began = partition.become_leader(broker_id=1, epoch=2, replicas=(1,), isr=frozenset({1}))
-        app.context.deliver(ended + began)
-        app.context.deliver.end_turn()
+        app.context.effects.deliver(ended + began)
+        app.context.effects.end_turn()
 
     broker.call(follow)
     assert client.receive().responses[0].partition_responses[0].error_code == NOT_LEADER
@@ -406,7 +406,7 @@ def test_a_follower_returns_not_leader_with_the_current_leader(broker, client):
 
     def follow(app):
         partition = app.context.replicas.get("led.elsewhere", 0)
-        app.context.deliver(partition.become_follower(leader_id=2, epoch=7))
+        app.context.effects.deliver(partition.become_follower(leader_id=2, epoch=7))
 
     broker.call(follow)
     request = produce_request({("led.elsewhere", 0): GOOD}, acks=1)
@@ -431,15 +431,15 @@ def test_acks_all_fails_after_append_if_the_isr_shrinks_below_the_minimum(broker
     client.create_topic("too.few.by.now", min_insync_replicas="2")
     with_follower(broker, "too.few.by.now")
     client.send(produce_request({("too.few.by.now", 0): GOOD}, acks=-1, timeout_ms=20_000), 9)
-    broker.wait_for(lambda app: len(app.context.deliver.produces) == 1)
+    broker.wait_for(lambda app: len(app.context.effects.produces) == 1)
 
     def shrink_as_it_is_committed(app):
         leader = app.context.replicas.get("too.few.by.now", 0).leader
         leader.remote_end_offsets[2] = leader.log.log_end_offset
         effects = leader.advance_high_watermark()
         leader.isr = frozenset({1})
-        app.context.deliver(effects)
-        app.context.deliver.end_turn()
+        app.context.effects.deliver(effects)
+        app.context.effects.end_turn()
 
     broker.call(shrink_as_it_is_committed)
     assert client.receive().responses[0].partition_responses[0].error_code == NOT_ENOUGH_REPLICAS_AFTER_APPEND
@@ -515,7 +515,7 @@ def test_a_flush_wakes_a_waiting_consumer(broker, client, held_flush):
     assert held_flush.begun.wait(30)
     with broker.connect() as consumer:
         consumer.send(fetch_request({("held.waited", 0): 0}, max_wait_ms=600_000, min_bytes=1), 11)
-        broker.wait_for(lambda app: len(app.context.deliver.fetches) == 1)
+        broker.wait_for(lambda app: len(app.context.effects.fetches) == 1)
         held_flush.release.set()
         answer = consumer.receive()
     assert answer.responses[0].partitions[0].high_watermark == 1
@@ -540,9 +540,9 @@ def test_a_produce_whose_client_has_gone_waits_no_longer(broker, client):
     with_follower(broker, "gone")
     with broker.connect() as other:
         other.send(produce_request({("gone", 0): GOOD}, acks=-1, timeout_ms=600_000), 9)
-        broker.wait_for(lambda app: len(app.context.deliver.produces) == 1)
+        broker.wait_for(lambda app: len(app.context.effects.produces) == 1)
         other.reset()
-    broker.wait_for(lambda app: len(app.context.deliver.produces) == 0)
+    broker.wait_for(lambda app: len(app.context.effects.produces) == 0)
 
 
 # The stream

@@ -197,7 +197,7 @@ class Load:
                 info, effects = self._partition.append_as_leader(
                     data, 0, len(data), required_acks=1, now_ms=self._app.context.clock.now_ms()
                 )
-                self._app.context.deliver(effects)
+                self._app.context.effects.deliver(effects)
                 self.ends.append(info.last_offset)
             await asyncio.sleep(0)
         return self._partition.log.log_dir is not before

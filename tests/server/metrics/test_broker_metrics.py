@@ -126,7 +126,7 @@ def test_metrics_count_waiting_requests_and_connections(broker, client, ask):
     assert ask("kafka_server_delayedoperationpurgatory_purgatorysize", delayedoperation="Fetch") == 0
     with broker.connect() as waiting:
         waiting.send(fetch_request({("purgatory", 0): 0}, max_wait_ms=600_000, min_bytes=1), 12)
-        broker.wait_for(lambda app: len(app.context.deliver.fetches) == 1)
+        broker.wait_for(lambda app: len(app.context.effects.fetches) == 1)
         assert ask("kafka_server_delayedoperationpurgatory_purgatorysize", delayedoperation="Fetch") == 1
         assert ask("kafka_server_socketservermetrics_connection_count", listener="PLAINTEXT") == 2
 

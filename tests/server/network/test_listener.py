@@ -111,7 +111,7 @@ def test_incomplete_frame_is_closed_after_the_idle_timeout(start_broker):
         half.socket.sendall(struct.pack(">i", 100) + b"half")
         patient.send(fetch_request({("t", 0): 0}, min_bytes=1, max_wait_ms=600_000), 12)
         broker.wait_for(lambda app: sum(connection.holds_part for connection in app.listeners.connections) == 1)
-        broker.wait_for(lambda app: len(app.context.deliver.fetches) == 1)
+        broker.wait_for(lambda app: len(app.context.effects.fetches) == 1)
         sweep(broker, 10)
         assert half.is_closed_by_the_broker()
         with broker.connect() as other:

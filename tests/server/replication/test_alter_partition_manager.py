@@ -43,7 +43,7 @@ class Delivering:
     def __init__(self, scene: "Scene") -> None:
         self.scene = scene
 
-    def __call__(self, effects: tuple) -> None:
+    def deliver(self, effects: tuple) -> None:
         for effect in effects:
             self.scene.proposals.add(effect)
 
@@ -63,7 +63,7 @@ class Scene:
         self.member: Any = SimpleNamespace(broker_epoch=10, is_stopping=False, ask_controller=self.ask)
         self.tasks: list[Any] = []
         context: Any = SimpleNamespace(
-            node_id=1, replicas=self.replicas, deliver=Delivering(self), start_task=self.tasks.append
+            node_id=1, replicas=self.replicas, effects=Delivering(self), start_task=self.tasks.append
         )
         self.proposals = AlterPartitionManager(context, self.member)
 

@@ -203,7 +203,7 @@ def test_old_records_that_are_too_few_wait_for_more(broker: Broker, gate: Gate) 
     client.send(request, 12)
     gate.wait_for_somebody()
     gate.is_open.set()
-    broker.wait_for(lambda app: len(app.context.deliver.fetches) == 1)
+    broker.wait_for(lambda app: len(app.context.effects.fetches) == 1)
     assert has_nothing(client)
     broker.connect().produce("old", batch(VALUE))
     assert offsets_in(client.receive().responses[0].partitions[0]) == [BATCHES - 1, BATCHES]
@@ -216,7 +216,7 @@ def test_records_that_got_cold_while_others_were_waited_for_are_read_again(broke
     offsets = {("old", 0): BATCHES - 1, ("old", 1): BATCHES}
     client.ask(fetch_request(offsets), 12)
     client.send(fetch_request(offsets, min_bytes=len(VALUE) + 1_000, max_wait_ms=20_000), 12)
-    broker.wait_for(lambda app: len(app.context.deliver.fetches) == 1)
+    broker.wait_for(lambda app: len(app.context.effects.fetches) == 1)
     evict(broker.config.log_dirs[0])
     passed = gate.passed
     broker.connect().produce("old", batch(VALUE), partition=1)

@@ -79,7 +79,7 @@ def write(others: Others, *transactions: Markers) -> dict[str, set[int]]:
             topics=SimpleNamespace(image=SimpleNamespace(metadata_version=21)),
             clock=ManualClock(),
             start_task=asyncio.ensure_future,
-            deliver=SimpleNamespace(end_turn=lambda: None),
+            effects=SimpleNamespace(end_turn=lambda: None),
         )
         writer = MarkerWriter(context, SimpleNamespace(), others)  # type: ignore[arg-type]
         for each in transactions:

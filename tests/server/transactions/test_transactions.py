@@ -410,7 +410,7 @@ def test_new_coordinator_writes_no_marker_before_the_decision_is_committed(start
     broker.wait_for(lambda app: not app.context.transactions._loading)
     assert producer.end(commit=True) == CoordinatorLoadInProgressError.code
     assert committed_values(client) == []
-    broker.call(lambda app: app.context.deliver(app.context.replicas.get(TRANSACTIONS_TOPIC, 0).on_flush()))
+    broker.call(lambda app: app.context.effects.deliver(app.context.replicas.get(TRANSACTIONS_TOPIC, 0).on_flush()))
     broker.wait_for(lambda app: app.context.replicas.get("orders", 0).log.last_stable_offset == 2)
     assert committed_values(client) == [b"x"]
 

@@ -155,7 +155,7 @@ class KraftBackend(ClusterBackend):
             self._apply_kept(image)
         if image.configs is not before.configs:
             self._log_unusable_values(image)
-            apply_configs(before, image, context.replicas, context.deliver, lambda: context.config, self._reconfigure)
+            apply_configs(before, image, context.replicas, context.effects, lambda: context.config, self._reconfigure)
             self._report_offline()
         keys = set(all_partitions(context, image)) if changed is None else changed
         await apply_partitions(context, before, image, keys, self._directories.check)
@@ -164,7 +164,7 @@ class KraftBackend(ClusterBackend):
         ):
             context.groups.on_topics_deleted(deleted)
         self._applied = image
-        context.deliver.end_turn()
+        context.effects.end_turn()
 
     def _apply_kept(self, image: ClusterImage) -> None:
         """Registrations, ACLs and quotas."""
@@ -183,7 +183,7 @@ class KraftBackend(ClusterBackend):
             # A failed follower that was about to join an ISR no longer holds back the high watermark.
             for partition in list(context.replicas):
                 if partition.leader is not None:
-                    context.deliver(partition.leader.advance_high_watermark())
+                    context.effects.deliver(partition.leader.advance_high_watermark())
 
     def _log_unusable_values(self, image: ClusterImage) -> None:
         """The controller stores values that kstore would have refused, for Kafka's brokers."""

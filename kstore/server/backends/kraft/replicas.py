@@ -69,7 +69,7 @@ async def apply_partitions(
     keys: Collection[TopicPartition],
     on_applied: Callable[[TopicPartition], None],
 ) -> None:
-    slices, is_stray = TimeSlices(context.deliver.end_turn), stray_check(image, context.node_id)
+    slices, is_stray = TimeSlices(context.effects.end_turn), stray_check(image, context.node_id)
     replicas = context.replicas
     own: list[tuple[TopicPartition, PartitionImage]] = []
     for key in keys:
@@ -79,7 +79,7 @@ async def apply_partitions(
         is_here = stored is not None or key in replicas.offline or key in replicas.logs.offline
         if is_here and is_stray(key, topic_id or None):
             log.info("%s: replica deleted", key)
-            context.deliver(replicas.delete(key, now_ms=context.clock.now_ms()))
+            context.effects.deliver(replicas.delete(key, now_ms=context.clock.now_ms()))
             await slices.give_way()
         if state is not None and context.node_id in state.replicas:
             own.append((key, state))
@@ -100,9 +100,11 @@ def _apply(context: Context, image: ClusterImage, key: TopicPartition, state: Pa
             if state.partition_epoch > held.leader.partition_epoch:
                 context.replicas.isr_expands += len(state.isr) > len(held.leader.isr)
                 context.replicas.isr_shrinks += len(state.isr) < len(held.leader.isr)
-            context.deliver(held.leader.on_metadata(state.replicas, frozenset(state.isr), state.partition_epoch))
+            context.effects.deliver(
+                held.leader.on_metadata(state.replicas, frozenset(state.isr), state.partition_epoch)
+            )
             # A follower that has left the ISR must be read again, even if the partition is idle.
-            context.deliver.fetches.activate(key)
+            context.effects.fetches.activate(key)
         return
     if (latest := later_epoch_in_log(context, key, topic_id, state.leader_epoch)) is not None:
         message = "%s: not served, the controllers' metadata is older than the log, leader_epoch=%d epoch_in_log=%d"

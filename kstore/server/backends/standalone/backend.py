@@ -69,7 +69,7 @@ class StandaloneBackend(MetadataBackend):
         context.topics = self._topics = Topics(
             metadata=self.metadata,
             replicas=context.replicas,
-            deliver=context.deliver,
+            effects=context.effects,
             config=lambda: context.config,
             reconfigure_broker=reconfigure,
             on_topics_deleted=context.groups.on_topics_deleted,

@@ -30,7 +30,7 @@ from kstore.server.config.server_config import ServerConfig
 from kstore.server.descriptors import room_for_partitions
 from kstore.server.metadata.catalog import Catalog, Decision, apply_configs, log_config
 from kstore.server.metadata.lost_logs import lost_logs
-from kstore.server.requests.effect_dispatcher import EffectDispatcher
+from kstore.server.requests.effects import Effects
 from kstore.server.time_slices import TimeSlices
 
 log = logging.getLogger(__name__)
@@ -48,7 +48,7 @@ class Topics(Catalog):
         *,
         metadata: MetadataLog,
         replicas: ReplicaManager,
-        deliver: EffectDispatcher,
+        effects: Effects,
         config: Callable[[], ServerConfig],
         reconfigure_broker: Callable[[ClusterImage], None],
         on_topics_deleted: Callable[[list[str]], None],
@@ -57,7 +57,7 @@ class Topics(Catalog):
     ) -> None:
         self.metadata = metadata
         self._replicas = replicas
-        self._deliver = deliver
+        self._effects = effects
         self._config = config
         self._reconfigure_broker = reconfigure_broker
         self._topics_deleted = on_topics_deleted
@@ -129,7 +129,7 @@ class Topics(Catalog):
         if has_space_again:
             async with self._changing:
                 self.create_missing_logs()
-            self._deliver.end_turn()
+            self._effects.end_turn()
 
     def create_missing_logs(self) -> None:
         """Leads the partitions whose logs could not be created."""
@@ -167,7 +167,7 @@ class Topics(Catalog):
         for _ in self._steps(before, after, starting=starting):
             pass
         if after.configs is not before.configs:
-            apply_configs(before, after, self._replicas, self._deliver, self._config, self._reconfigure_broker)
+            apply_configs(before, after, self._replicas, self._effects, self._config, self._reconfigure_broker)
         moved, self._moved = self._moved, {}
         if moved:
             self._write_now(lambda image: moved_partitions(image, moved, broker_id=self._broker_id))
@@ -223,14 +223,14 @@ class Topics(Catalog):
 
     async def _apply(self, before: ClusterImage, after: ClusterImage, *, starting: bool = False) -> None:
         """Applies the image to the replicas. A large change yields to other requests in between."""
-        slices = TimeSlices(self._deliver.end_turn)
+        slices = TimeSlices(self._effects.end_turn)
         for _ in self._steps(before, after, starting=starting):
             await slices.give_way()
         if after.configs is not before.configs:
-            apply_configs(before, after, self._replicas, self._deliver, self._config, self._reconfigure_broker)
+            apply_configs(before, after, self._replicas, self._effects, self._config, self._reconfigure_broker)
         if deleted := [name for name in before.topics if name not in after.topics]:
             self._topics_deleted(deleted)
-        self._deliver.end_turn()
+        self._effects.end_turn()
 
     def _steps(self, before: ClusterImage, after: ClusterImage, *, starting: bool) -> Iterator[None]:
         """Deletes removed partitions, and leads each partition that is new or has a new epoch. Yields after each one.
@@ -250,7 +250,7 @@ class Topics(Catalog):
     def _delete(self, topic: TopicImage) -> Iterator[None]:
         for index in topic.partitions:
             effects = self._replicas.delete(TopicPartition(topic.name, index), now_ms=self._clock.now_ms())
-            self._deliver(effects)
+            self._effects.deliver(effects)
             yield
 
     def _lead(
@@ -272,7 +272,7 @@ class Topics(Catalog):
                     is_new=earlier is None and not starting,
                     now_ms=self._clock.now_ms(),
                 )
-                self._deliver(effects)
+                self._effects.deliver(effects)
                 held = self._replicas.partitions.get((topic.name, index))
                 if held is not None:
                     self._note_directory(held, partition)

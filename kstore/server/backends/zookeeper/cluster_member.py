@@ -109,7 +109,7 @@ class ClusterMember:
         self.configs = ConfigStore(self.session)
         self.admin_znodes = AdminZnodes(self.session)
         self.controller = ControllerElection(context, self)
-        self.first_metadata = FirstMetadata(context.loop, lambda: context.deliver.end_turn())
+        self.first_metadata = FirstMetadata(context.loop, lambda: context.effects.end_turn())
         self.controller_request_handler = ControllerRequestHandler(context, self)
         self.config_listener = ConfigListener(context, self, self.controller.watches.on_configs_changed)
         self.fetchers = ReplicaFetchers(context, self)

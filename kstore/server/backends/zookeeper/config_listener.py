@@ -150,6 +150,6 @@ class ConfigListener:
                 topics.setdefault(key.topic, []).append(key)
         offline = len(context.replicas.offline)
         for topic, keys in topics.items():
-            configure_logs(topic, keys, self._broker.image, context.config, context.replicas, context.deliver)
+            configure_logs(topic, keys, self._broker.image, context.config, context.replicas, context.effects)
         if len(context.replicas.offline) > offline:
             self._broker.on_log_dir_failure()

@@ -140,7 +140,7 @@ class ControllerRequestHandler:
             # A failed follower that was about to join an ISR no longer holds back the high watermark.
             for partition in list(context.replicas.partitions.values()):
                 if partition.leader is not None:
-                    context.deliver(partition.leader.advance_high_watermark())
+                    context.effects.deliver(partition.leader.advance_high_watermark())
         # A broker that restarts before the controller has noticed its failure never leaves the image. It only loses
         # its partitions.
         if deposed := _deposed_leaders(before, image, request) - failed:
@@ -173,7 +173,7 @@ class ControllerRequestHandler:
                     )
                 else:
                     continue
-                context.deliver(replicas.stop(key))
+                context.effects.deliver(replicas.stop(key))
 
 
 def _replaced_topics(before: ClusterImage, after: ClusterImage, request: UpdateMetadataRequest) -> list[str]:

@@ -37,7 +37,8 @@ class Scene:
         )
         self.partitions = {} if held is None else {KEY: held}
         replicas = SimpleNamespace(partitions=self.partitions, alive=set(), stop=self.stop)
-        context: Any = SimpleNamespace(node_id=3, replicas=replicas, deliver=self.delivered.append)
+        effects = SimpleNamespace(deliver=self.delivered.append)
+        context: Any = SimpleNamespace(node_id=3, replicas=replicas, effects=effects)
         self.commands = ControllerRequestHandler(context, self.member)
 
     def stop(self, key: TopicPartition) -> tuple[str, ...]:

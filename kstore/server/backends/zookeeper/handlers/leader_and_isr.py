@@ -37,7 +37,7 @@ async def answer(context: Context, asked: LeaderAndIsrRequest) -> LeaderAndIsrRe
     # Leaders come first, because a follower that fetches from a leader that is not ready waits for its backoff.
     states.sort(key=lambda each: each[1].leader != context.node_id)
     error_codes: dict[int, int] = {}
-    slices = TimeSlices(context.deliver.end_turn)
+    slices = TimeSlices(context.effects.end_turn)
     try:
         handler.check_sender(asked)
         for topic, state in states:
@@ -56,7 +56,7 @@ async def answer(context: Context, asked: LeaderAndIsrRequest) -> LeaderAndIsrRe
         ]
         topics.append(LeaderAndIsrResponse.LeaderAndIsrTopicError(topic_id=topic.topic_id, partition_errors=errors))
     handler.confirm_registration(asked)
-    context.deliver.end_turn()
+    context.effects.end_turn()
     return LeaderAndIsrResponse(topics=topics)
 
 

@@ -32,7 +32,7 @@ def handle(context: Context, request: Request) -> object:
 async def answer(context: Context, asked: StopReplicaRequest) -> StopReplicaResponse:
     handler = member_of(context).controller_request_handler
     errors = []
-    slices = TimeSlices(context.deliver.end_turn)
+    slices = TimeSlices(context.effects.end_turn)
     try:
         handler.check_sender(asked)
         for topic in asked.topic_states:
@@ -47,7 +47,7 @@ async def answer(context: Context, asked: StopReplicaRequest) -> StopReplicaResp
                 )
     except (StaleControllerEpochError, StaleBrokerEpochError) as error:
         return StopReplicaResponse(error_code=error.code)
-    context.deliver.end_turn()
+    context.effects.end_turn()
     return StopReplicaResponse(partition_errors=errors)
 
 
@@ -62,7 +62,7 @@ def stop(context: Context, key: TopicPartition, state: StopReplicaRequest.StopRe
     if held is not None and state.leader_epoch not in ANY_EPOCH and state.leader_epoch < held.leader_epoch:
         return FencedLeaderEpochError.code
     if state.delete_partition:
-        context.deliver(replicas.delete(key, now_ms=context.clock.now_ms()))
+        context.effects.deliver(replicas.delete(key, now_ms=context.clock.now_ms()))
     else:
-        context.deliver(replicas.stop(key))
+        context.effects.deliver(replicas.stop(key))
     return NONE

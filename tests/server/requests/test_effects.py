@@ -8,7 +8,7 @@ import pytest
 
 from kstore.model import TopicPartition
 from kstore.replica.effects import HighWatermarkAdvanced
-from kstore.server.requests.effect_dispatcher import EffectDispatcher
+from kstore.server.requests.effects import Effects
 from kstore.server.requests.purgatory import DelayedRequest, DeletePurgatory, FetchPurgatory, ProducePurgatory
 
 KEY = TopicPartition("orders", 0)
@@ -21,7 +21,7 @@ def test_end_of_turn_is_scheduled_once_and_not_during_a_request(is_in_request: b
 
     timers: Any = SimpleNamespace(start=lambda *_: SimpleNamespace(cancel=lambda: None))
     produces = ProducePurgatory(timers)
-    deliver = EffectDispatcher(
+    effects = Effects(
         produces,
         FetchPurgatory(timers),
         DeletePurgatory(timers, lambda _key: 0),
@@ -29,10 +29,10 @@ def test_end_of_turn_is_scheduled_once_and_not_during_a_request(is_in_request: b
         call_soon=scheduled.append,
     )
     produces.watch(DelayedRequest({KEY: 2}, completed.append), timeout_ms=1000)
-    deliver.is_in_request = is_in_request
-    deliver((HighWatermarkAdvanced(KEY, 1),))
-    deliver((HighWatermarkAdvanced(KEY, 2),))
+    effects.is_in_request = is_in_request
+    effects.deliver((HighWatermarkAdvanced(KEY, 1),))
+    effects.deliver((HighWatermarkAdvanced(KEY, 2),))
     assert (len(scheduled), completed) == (0 if is_in_request else 1, [])
     # The connection does this after the last request of its turn.
-    (deliver.end_turn if is_in_request else scheduled[0])()
+    (effects.end_turn if is_in_request else scheduled[0])()
     assert completed == [False]

@@ -1,7 +1,7 @@
 from kstore._native.requests.purgatory cimport FetchPurgatory, Purgatory
 
 
-cdef class TurnChangesCore:
+cdef class EffectsCore:
     # True while a handler runs. The connection then ends the turn, and no callback is needed.
     cdef public bint is_in_request
     cdef readonly Purgatory produces
@@ -11,7 +11,7 @@ cdef class TurnChangesCore:
     cdef dict appended
     cdef dict high_watermarks
 
-    cdef int deliver(self, tuple effects) except -1
+    cpdef deliver(self, tuple effects)
     cdef int on_commit(self, object topic_partition, object high_watermark) except -1
     cdef int on_append(self, object topic_partition) except -1
     cdef int schedule_end(self) except -1

@@ -9,7 +9,7 @@ from kstore._native.requests.purgatory cimport FetchPurgatory, Purgatory
 from kstore._native.replica.offset_effects import HighWatermarkAdvanced, RecordsAppended
 
 
-cdef class TurnChangesCore:
+cdef class EffectsCore:
     def __init__(self, Purgatory produces, FetchPurgatory fetches, call_soon):
         """Creates an empty set of changes.
 
@@ -23,11 +23,8 @@ cdef class TurnChangesCore:
         self.appended = {}
         self.high_watermarks = {}
 
-    def __call__(self, tuple effects not None):
+    cpdef deliver(self, tuple effects):
         """Notes appends and new high watermarks, and passes all other effects to `dispatch` of the subclass."""
-        self.deliver(effects)
-
-    cdef int deliver(self, tuple effects) except -1:
         for effect in effects:
             if type(effect) is HighWatermarkAdvanced:
                 self.on_commit((<tuple>effect)[0], (<tuple>effect)[1])
@@ -35,7 +32,6 @@ cdef class TurnChangesCore:
                 self.on_append((<tuple>effect)[0])
             else:
                 self.dispatch(effect)
-        return 0
 
     cdef int on_commit(self, object topic_partition, object high_watermark) except -1:
         if self.fetches.on_changed(topic_partition) or topic_partition in self.produces.watched:
@@ -60,7 +56,15 @@ cdef class TurnChangesCore:
         self.end_turn()
 
     cpdef end_turn(self):
-        """Completes the requests that waited for these changes."""
+        """Completes the requests that waited for the appends and high watermarks since the last call.
+
+        The connection calls it after the requests of a turn. For effects that are delivered outside of a handler, it is
+        scheduled with `call_soon`. So a call by hand is needed only in these cases:
+
+        - There is no `call_soon`, as in a `LogStore`.
+        - The waiting requests must be completed before the caller's next step, or without waiting for the next
+          iteration of the event loop.
+        """
         cdef dict appended = self.appended, high_watermarks = self.high_watermarks
         if not high_watermarks and not appended:
             return

@@ -1,12 +1,12 @@
 """Reacts to the effects that the replica layer returns: wakes waiting requests, coordinators and fetchers.
 
-Appends and high watermarks are collected until the end of the turn (`TurnChangesCore`).
+Appends and high watermarks are collected until the end of the turn (`EffectsCore`).
 """
 
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
-from kstore._native.requests.turn_changes import TurnChangesCore
+from kstore._native.requests.effects import EffectsCore
 from kstore.model import TopicPartition
 from kstore.replica.effects import (
     Effect,
@@ -38,7 +38,7 @@ class Replication(Protocol):
     def propose_isr(self, proposal: IsrProposed) -> None: ...
 
 
-class EffectDispatcher(TurnChangesCore):
+class Effects(EffectsCore):
     """Passes effects to waiting requests, coordinators and fetchers.
 
     `replication` is None for a broker that runs without a cluster.

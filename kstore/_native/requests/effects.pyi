@@ -4,7 +4,7 @@ from collections.abc import Callable
 from kstore._native.requests.purgatory import FetchPurgatory, Purgatory
 from kstore.replica.effects import Effect
 
-class TurnChangesCore:
+class EffectsCore:
     is_in_request: bool
 
     def __init__(
@@ -14,10 +14,10 @@ class TurnChangesCore:
     def produces(self) -> Purgatory: ...
     @property
     def fetches(self) -> FetchPurgatory: ...
-    def __call__(self, effects: tuple[Effect, ...]) -> None: ...
+    def deliver(self, effects: tuple[Effect, ...]) -> None: ...
     def end_turn(self) -> None: ...
 
-    # The steps that `EffectDispatcher` in `server/requests/effect_dispatcher.py` adds:
+    # The steps that `Effects` in `server/requests/effects.py` adds:
 
     @abstractmethod
     def dispatch(self, effect: Effect) -> None:
