@@ -108,6 +108,7 @@ class KraftMember:
         self._keep_running(self.observer.run())
         logs.set_owner(cluster_id, config.node_id)
         await self._catch_up()
+        check_features(self.image.features, self.quorum.leader or address)
         refuse_tiered(self.image, config.node_id)
         unformatted = [each.path for each in logs.live_dirs if each.path not in logs.directory_ids]
         if unformatted or logs.has_clean_dir:
@@ -192,7 +193,10 @@ class KraftMember:
             await sleep(RETRY_S)
 
     def _check_features(self, address: ControllerAddress) -> None:
-        check_features({each.name: each.max_version_level for each in self.quorum.versions.finalized_features}, address)
+        """A controller that has not loaded its metadata yet has no epoch, and names the lowest metadata.version."""
+        versions = self.quorum.versions
+        if versions.finalized_features_epoch >= 0:
+            check_features({each.name: each.max_version_level for each in versions.finalized_features}, address)
 
     async def _cluster_id(self, address: ControllerAddress, logs: LogManager, deadline_s: float) -> str | None:
         """New directories get the id of the controllers, which tell it only to a client with Alter on the cluster.
