@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from types import FrameType
 from typing import Any
+from weakref import WeakValueDictionary
 
 import duckdb
 import polars
@@ -151,10 +152,17 @@ def test_tend_raises_in_a_child_whose_parent_was_tending(writer: kstore.Log, mon
     assert os.waitpid(child, 0)[1] == 0
 
 
+@pytest.fixture
+def no_other_broker(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The shared broker of other tests would raise the limit of open files."""
+    monkeypatch.setattr("kstore.embedded.descriptors._brokers", WeakValueDictionary())
+
+
 def open_files(directory: str) -> int:
     return sum(os.path.realpath(each).startswith(directory) for each in Path("/proc/self/fd").iterdir())
 
 
+@pytest.mark.usefixtures("no_other_broker")
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_open_files_do_not_grow_with_the_segments(request: pytest.FixtureRequest, is_killed: bool) -> None:
     path, count = memory_directory(), 2 * MAX_READ_FILES + 50
@@ -174,6 +182,7 @@ def test_open_files_do_not_grow_with_the_segments(request: pytest.FixtureRequest
     assert open_files(path) == 0
 
 
+@pytest.mark.usefixtures("no_other_broker")
 def test_compaction_leaves_no_rewritten_segment_open(request: pytest.FixtureRequest) -> None:
     path, clock = memory_directory(), kstore.ManualClock(NOW)
     request.addfinalizer(lambda: discard(path))
@@ -188,6 +197,7 @@ def test_compaction_leaves_no_rewritten_segment_open(request: pytest.FixtureRequ
         assert open_files(path) <= MAX_READ_FILES + 5
 
 
+@pytest.mark.usefixtures("no_other_broker")
 def test_broker_may_keep_an_eighth_of_the_descriptors_open(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     limits: list[int | None] = []
     monkeypatch.setattr(descriptors, "limit_open_files", limits.append)
