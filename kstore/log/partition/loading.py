@@ -173,9 +173,11 @@ def _recover_segments(options: LoadOptions, recovery: Recovery, damaged: list[Se
     segments = recovery.segments
     segments.active.become_writable()  # before its indexes are opened read-only
     log_end_offset, end_position = segments.active.read_end()
-    if end_position != segments.active.size:
+    aborted = segments.active.txn_index.entries()
+    is_shortened = log_end_offset < max(options.recovery_point, aborted[-1].last_offset + 1 if aborted else 0)
+    if end_position != segments.active.size or is_shortened:
         # Recover the active segment even after a clean shutdown, because nothing may be appended behind bytes that are
-        # not a batch.
+        # not a batch. And the indexes of a segment that was shortened by hand would describe the next records.
         recovery.recover(log_start_offset, segments.active.base_offset)
         log_end_offset, _ = segments.active.read_end()
     return log_end_offset

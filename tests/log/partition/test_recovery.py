@@ -1,5 +1,6 @@
 """Recovery after an unclean stop. The cases are those of Kafka's LogLoaderTest and LogSegmentTest."""
 
+import os
 import tracemalloc
 from pathlib import Path
 
@@ -681,6 +682,25 @@ def test_damaged_last_batch_is_a_loss_unless_it_is_unfinished(tmp_path: Path, is
     path.write_bytes(content[:-1] + (bytes([content[-1] ^ 1]) if is_whole else b""))
     log = open_log(directory, clean_shutdown=False)
     assert (log.log_end_offset, log.log_dir.has_lost_batches) == (2, is_whole)
+
+
+@pytest.mark.parametrize(("clean_shutdown", "recovery_point"), [(True, 4), (True, 0), (False, 4)])
+def test_shortened_segment_keeps_no_aborted_transaction_behind_its_end(
+    tmp_path: Path, clean_shutdown: bool, recovery_point: int
+) -> None:
+    """The entries would hide later records, and a follower could add none for the markers that it fetches again."""
+    directory = tmp_path / "topic-0"
+    log = open_log(directory)
+    append(log, batch())
+    for sequence in range(2):
+        append(log, idempotent(sequence, transactional=True))
+        append(log, marker(7, 0, commit=False), origin=COORDINATOR)
+    assert len(log.segments.active.txn_index.entries()) == 2
+    log.flush(now_ms=NOW)
+    log.close()
+    os.truncate(directory / "00000000000000000000.log", SIZE)
+    log = open_log(directory, clean_shutdown=clean_shutdown, recovery_point=recovery_point)
+    assert (log.log_end_offset, log.segments.active.txn_index.entries()) == (1, [])
 
 
 def test_recovery_logs_the_batches_after_damage(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
