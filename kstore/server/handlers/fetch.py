@@ -68,10 +68,14 @@ class FetchHandler(FetchHandlerCore):
         return error_result(wanted.partition, error)
 
     def refuse_if_replaced(self, partition: Partition, error: OffsetOutOfRangeError) -> None:
-        """Raises NotLeaderOrFollowerError if another broker may be the leader without our knowledge. The consumer may
-        have read beyond our log end there. After OFFSET_OUT_OF_RANGE it would reset its position, unless it compares
+        """Raises NotLeaderOrFollowerError if another broker is the leader, or may be without our knowledge. The consumer
+        may have read beyond our log end there. After OFFSET_OUT_OF_RANGE it would reset its position, unless it compares
         leader epochs (KIP-320)."""
         context = self.context
+        if partition.leader is None and context.config.replica_selector_class is None:
+            # No leader has sent the consumer here (KIP-392), so it takes this broker for the leader. The log may be
+            # far behind, for example after its disk was replaced.
+            raise NotLeaderOrFollowerError(f"{error}, and this broker is a follower") from error
         # Allow time for two fetches. An idle follower fetches once per wait time. Its fetch is recorded for an
         # idle partition only when the session checks all its partitions, which it does every FULL_CHECK_MS.
         fetch_ms = context.config.replica_fetch_wait_max_ms + FULL_CHECK_MS

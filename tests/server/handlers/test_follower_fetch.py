@@ -700,6 +700,16 @@ def test_paused_leader_does_not_answer_offset_out_of_range(leader: Leader) -> No
     assert consumer_is_told(leader, 7, 9) == OFFSET_OUT_OF_RANGE
 
 
+@pytest.mark.parametrize(("selector", "code"), [(None, NOT_LEADER_OR_FOLLOWER), ("by rack", OFFSET_OUT_OF_RANGE)])
+def test_follower_leaves_an_offset_beyond_its_log_to_the_leader(
+    leader: Leader, selector: str | None, code: int
+) -> None:
+    """A former leader may come back with an empty log, before its consumers know of the new one."""
+    leader.context.config.replica_selector_class = selector
+    leader.partitions[place(7)].become_follower(leader_id=2, epoch=EPOCH + 1)
+    assert consumer_is_told(leader, 7, 9) == code
+
+
 def test_followers_with_a_long_fetch_wait_still_confirm_the_leader(leader: Leader) -> None:
     """Otherwise the leader would always doubt its role, and never return OFFSET_OUT_OF_RANGE."""
     leader.context.config.replica_fetch_wait_max_ms = 5000
