@@ -68,9 +68,11 @@ class FetchHandler(FetchHandlerCore):
         return error_result(wanted.partition, error)
 
     def refuse_if_replaced(self, partition: Partition, error: OffsetOutOfRangeError) -> None:
-        """Raises NotLeaderOrFollowerError if another broker is the leader, or may be without our knowledge. The consumer
-        may have read beyond our log end there. After OFFSET_OUT_OF_RANGE it would reset its position, unless it compares
-        leader epochs (KIP-320)."""
+        """Raises NotLeaderOrFollowerError if another broker is the leader, or may be without our knowledge.
+
+        The consumer may have read beyond our log end there. After OFFSET_OUT_OF_RANGE it would reset its position,
+        unless it compares leader epochs (KIP-320).
+        """
         context = self.context
         if partition.leader is None and context.config.replica_selector_class is None:
             # No leader has sent the consumer here (KIP-392), so it takes this broker for the leader. The log may be
