@@ -92,12 +92,8 @@ def commit(producer):
     wait_until(lambda: producer.end(commit=True) == NONE, timeout=20, what="the markers are written")
 
 
-@pytest.mark.parametrize(
-    ("lost", "expected"), [("orders-0", [b"first", b"second", b"later"]), (STATE, [b"first", b"later"])]
-)
-def test_open_records_are_committed_only_if_their_marker_is_missing(start_broker, tmp_path, lost, expected):
-    """Both cases have a complete commit in the coordinator's log, and open records with the same producer epoch."""
-    scene = Restarts(start_broker, tmp_path, version=0)
+def begin_second_transaction(scene, lost):
+    """Commits "first" and leaves "second" open. If the coordinator's log is `lost`, it is copied between the two."""
     producer = TransactionalProducer(scene.client)
     producer.add(0)
     assert producer.produce(0, b"first") == NONE
@@ -107,6 +103,16 @@ def test_open_records_are_committed_only_if_their_marker_is_missing(start_broker
         scene.keep(producer, lost)
     producer.add(0)
     assert producer.produce(0, b"second") == NONE
+    return producer
+
+
+@pytest.mark.parametrize(
+    ("lost", "expected"), [("orders-0", [b"first", b"second", b"later"]), (STATE, [b"first", b"later"])]
+)
+def test_open_records_are_committed_only_if_their_marker_is_missing(start_broker, tmp_path, lost, expected):
+    """Both cases have a complete commit in the coordinator's log, and open records with the same producer epoch."""
+    scene = Restarts(start_broker, tmp_path, version=0)
+    producer = begin_second_transaction(scene, lost)
     if lost != STATE:
         scene.keep(producer, lost)
         commit(producer)
@@ -123,15 +129,7 @@ def test_open_records_are_committed_only_if_their_marker_is_missing(start_broker
 def test_time_in_a_producer_snapshot_decides_nothing(start_broker, tmp_path, lost, log_start_offset, is_committed):
     """The log begins at the first marker, or behind it. Kafka's snapshots have the timestamps of the producer."""
     scene = Restarts(start_broker, tmp_path, version=0)
-    producer = TransactionalProducer(scene.client)
-    producer.add(0)
-    assert producer.produce(0, b"first") == NONE
-    commit(producer)
-    scene.clock.advance(10)
-    if lost == STATE:
-        scene.keep(producer, lost)
-    producer.add(0)
-    assert producer.produce(0, b"second") == NONE
+    producer = begin_second_transaction(scene, lost)
     assert delete(scene.client, "orders", log_start_offset) == (NONE, log_start_offset)
     misleading_ms = scene.clock.now_ms() + (60_000 if is_committed else -60_000)
 
