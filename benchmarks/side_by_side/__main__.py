@@ -24,7 +24,7 @@ from benchmarks.side_by_side.machine import pin
 from benchmarks.side_by_side.partitions import contest as partitions
 from benchmarks.side_by_side.partitions import steps
 from benchmarks.side_by_side.partitions.clients import build_jar
-from benchmarks.side_by_side.partitions.loads import LOADS
+from benchmarks.side_by_side.partitions.loads import BUSY_LOADS, EVERYDAY_LOADS, LOADS
 from benchmarks.side_by_side.report import verdict, write
 from benchmarks.side_by_side.slow_disk import Disk
 from benchmarks.side_by_side.workloads import CLUSTER_WORKLOADS, WORKLOADS, WorkloadContest, WorkloadScale
@@ -34,10 +34,10 @@ OTHERS = {"start": start_times, "memory": memory, "recovery": recovery}
 NEEDED_GB = 20
 RESULTS = home.REPOSITORY / "benchmarks" / "results"
 KAFKA_WITH_ZOOKEEPER = "kafka-3.9.1"
-PARTITION_CELLS = [*LOADS, *steps.STEPS]
+PARTITION_CELLS = [*EVERYDAY_LOADS, *steps.STEPS]
 # These run only by name, because the workloads have the same figures.
 ALSO_WORKLOADS = ("fetch", "java-produce-16k")
-GROUPS = {"partitions": PARTITION_CELLS, "steps": list(steps.STEPS)}
+GROUPS = {"partitions": PARTITION_CELLS, "steps": list(steps.STEPS), "busy": list(BUSY_LOADS)}
 
 
 def say(text: str) -> None:
@@ -49,6 +49,7 @@ def chosen(only: str | None, kafka: str) -> list[str]:
     names += [*(cell.name for cell in tls_cells.CELLS), "acls"]
     if kafka == KAFKA_WITH_ZOOKEEPER:
         names += [*cluster_cells.CELLS, *(workload.name for workload in CLUSTER_WORKLOADS), *PARTITION_CELLS]
+        names += BUSY_LOADS
     else:
         names += [load.name for load in LOADS.values() if load.brokers == 1]
     by_default = [name for name in names if name not in ALSO_WORKLOADS]
@@ -181,7 +182,10 @@ def main() -> int:
         cluster_scale = cluster_cells.SHORT if arguments.short else cluster_cells.FULL
         of_clusters = cluster_contest(other, workplace, cluster_scale, wanted)
         partition_scale = partitions.SHORT if arguments.short else partitions.FULL
-        of_partitions = partition_contest(other, workplace, partition_scale, wanted)
+        of_partitions, of_busy = (
+            partition_contest(other, workplace, partition_scale, [name for name in wanted if name in cells])
+            for cells in (PARTITION_CELLS, BUSY_LOADS)
+        )
     marks = [mark.replace("_", "-") for mark in ("pinned", "slow_disk", "short") if getattr(arguments, mark)]
     # A comparison of two versions of kstore is no result to keep.
     results, first = (parent, "kstore") if arguments.against else (RESULTS, arguments.kafka)
@@ -192,6 +196,7 @@ def main() -> int:
         (["kstore", "acls", *marks], workload_scale._asdict(), of_acls, {}, 0),
         ([first, "clusters", *marks], cluster_scale._asdict(), *of_clusters),
         ([first, "partitions", *marks], partition_scale._asdict(), *of_partitions),
+        ([first, "busy", *marks], partition_scale._asdict(), *of_busy),
     )
     for words, scale_of, figures_of, runs_of, discarded_of in reports:
         if figures_of:

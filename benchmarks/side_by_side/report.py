@@ -29,6 +29,7 @@ SUBJECTS = {
     "tls": "TLS",
     "acls": "ACLs",
     "partitions": "Many partitions",
+    "busy": "Busy clusters",
 }
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from benchmarks.side_by_side.brokers import CHECKOUT
 from benchmarks.side_by_side.load import build_programs
 from benchmarks.side_by_side.partitions import steps
-from benchmarks.side_by_side.partitions.clients import KeyedClients, build_jar
+from benchmarks.side_by_side.partitions.clients import JavaClients, build_jar
 from benchmarks.side_by_side.partitions.contest import COUNTED_RUN_S, summary
 from benchmarks.side_by_side.partitions.counters import can_count_system_calls, system_calls_per_record
 from benchmarks.side_by_side.partitions.loads import LOADS, Side
@@ -32,7 +32,7 @@ def profiler(pids: Sequence[int], command: str) -> subprocess.Popen[bytes]:
 def run_load(version: str, directory: Path, arguments: argparse.Namespace) -> None:
     Disk.is_slow = arguments.slow_disk
     with (
-        KeyedClients(directory / "clients.log") as clients,
+        JavaClients(directory / "clients.log") as clients,
         Side(version, LOADS[arguments.load], directory / "brokers", clients).running() as side,
         side.loaded() as run,
     ):

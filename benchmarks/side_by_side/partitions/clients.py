@@ -4,7 +4,7 @@ import json
 import subprocess
 import tempfile
 import zipfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Self
@@ -16,6 +16,7 @@ from tests.judge.java import java_command
 CLIENT_VERSION = "3.9.1"
 CLIENT_FLAGS = ("-Xms512m", "-XX:+UseSerialGC")  # the collector that needs the least CPU time
 JAR = program("partitions.jar")
+DEFAULT_OPTIONS = {"work": "records", "values": "random", "consumers": 1}
 
 
 def build_jar() -> None:
@@ -36,12 +37,12 @@ def java_with_jar() -> list[str]:
     return [*java, f"{JAR}:{class_path}"]
 
 
-class KeyedClients:
-    """The process of KeyedClients.java."""
+class JavaClients:
+    """The process of Clients.java."""
 
     def __init__(self, log: Path) -> None:
         self._log = log
-        command = [*Placement.client, *java_with_jar(), "KeyedClients"]
+        command = [*Placement.client, *java_with_jar(), "Clients"]
         log.parent.mkdir(parents=True, exist_ok=True)
         with log.open("wb") as file:
             self._process = subprocess.Popen(
@@ -49,9 +50,10 @@ class KeyedClients:
             )
 
     @contextmanager
-    def connected(self, bootstrap: str, topic: str, partitions: int, *, reads: bool = True) -> Iterator[None]:
-        """The topic must be empty, because the consumer compares all its records with the sent ones."""
-        self._ask(f"connect {bootstrap} {topic} {partitions} {reads}")
+    def connected(self, topic: str, partitions: int, options: Mapping[str, object]) -> Iterator[None]:
+        """The topic must be empty, because the consumers compare all its records with the sent ones."""
+        chosen = {"topic": topic, "partitions": partitions, **DEFAULT_OPTIONS, **options}
+        self._ask("connect " + "\t".join(f"{key}={value}" for key, value in chosen.items()))
         yield
         self._ask("close")
 
@@ -68,7 +70,7 @@ class KeyedClients:
         print(command, file=self._process.stdin, flush=True)
         response = self._process.stdout.readline()
         if not response:
-            raise RuntimeError(f"KeyedClients ended: {self._log.read_text('utf-8', 'replace')[-2000:]}")
+            raise RuntimeError(f"the Java clients ended: {self._log.read_text('utf-8', 'replace')[-2000:]}")
         return response
 
     def __enter__(self) -> Self:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from benchmarks.side_by_side.cells import STOLEN_LIMIT, Figure
 from benchmarks.side_by_side.load import BROKER_CPU, Placement, Run
 from benchmarks.side_by_side.machine import pin
-from benchmarks.side_by_side.partitions.clients import KeyedClients, null_brokers
+from benchmarks.side_by_side.partitions.clients import JavaClients, null_brokers
 from benchmarks.side_by_side.partitions.counters import can_count_system_calls, system_calls_per_record
 from benchmarks.side_by_side.partitions.loads import LOADS, UNLIMITED, Goal, Load, Side
 from benchmarks.side_by_side.workloads import SIDES
@@ -51,7 +51,7 @@ class LoadContest:
 
     def measure(self, load: Load) -> list[Figure]:
         with ExitStack() as stack:
-            clients = stack.enter_context(KeyedClients(self.workplace / "clients.log"))
+            clients = stack.enter_context(JavaClients(self.workplace / "clients.log"))
             sides: dict[str, Side] = {}
             for name, version in self.versions.items():
                 side = Side(version, load, self.workplace / f"{load.name}-{name}", clients)
@@ -61,7 +61,7 @@ class LoadContest:
                         pin(pid, BROKER_CPU)
             calls = {name: self._warm_up(side) for name, side in sides.items()}
             runs = self.runs[load.name] = self._run_pairs(load, sides)
-            ceiling = producer_ceiling(clients, load) if load.rate == UNLIMITED else None
+            ceiling = producer_ceiling(clients, load) if load.rate_goal is not None else None
         return figures(load, runs, calls, ceiling)
 
     def _warm_up(self, side: Side) -> list[float]:
@@ -101,11 +101,11 @@ class LoadContest:
         return found
 
 
-def producer_ceiling(clients: KeyedClients, load: Load) -> float:
+def producer_ceiling(clients: JavaClients, load: Load) -> float:
     """Records per second of the producer alone, against brokers that store nothing."""
     with (
         null_brokers(load.brokers, "ceiling", load.partitions) as bootstrap,
-        clients.connected(bootstrap, "ceiling", load.partitions, reads=False),
+        clients.connected("ceiling", load.partitions, {"bootstrap.servers": bootstrap, **load.options, "consumers": 0}),
     ):
         return max(rate_of(clients.run(None, CEILING_RUN_S, UNLIMITED, load.window)) for _ in range(2))
 
@@ -134,22 +134,22 @@ def figures(
         kafka, kstore = ([value(run) for run in runs[side]] for side in SIDES)
         return Figure(f"{load.name}{suffix}", title, unit, kafka, kstore, *(goal or (None, None)))
 
-    letter = load.title.split(".")[0]
-    cpu = figure("", load.title, "broker CPU us per record", lambda run: run.cpu_us_per_record, load.cpu_goal)
+    letter, per = load.title.split(".")[0], f"per {load.unit}"
+    cpu = figure("", load.title, f"broker CPU us {per}", lambda run: run.cpu_us_per_record, load.cpu_goal)
     found = [
         cpu._replace(notes=cpu_notes(load, runs, is_counted=bool(calls["kstore"]))),
-        figure("-compiled", f"{letter}: CPU without the JIT compilers", "us per record", cpu_without_compilers),
-        figure("-user", f"{letter}: user time", "us per record", lambda run: run.broker_user / run.records * 1e6),
-        figure("-system", f"{letter}: system time", "us per record", lambda run: run.broker_system / run.records * 1e6),
+        figure("-compiled", f"{letter}: CPU without the JIT compilers", f"us {per}", cpu_without_compilers),
+        figure("-user", f"{letter}: user time", f"us {per}", lambda run: run.broker_user / run.records * 1e6),
+        figure("-system", f"{letter}: system time", f"us {per}", lambda run: run.broker_system / run.records * 1e6),
     ]
-    if ceiling is not None and load.rate_goal is not None:
-        rate = figure("-rate", f"{letter}: throughput", "records/s", rate_of, load.rate_goal)
-        found.append(rate._replace(is_more_better=True, notes=ceiling_notes(runs, ceiling)))
+    if load.rate == UNLIMITED:
+        rate = figure("-rate", f"{letter}: throughput", f"{load.unit}s/s", rate_of, load.rate_goal)
+        found.append(rate._replace(is_more_better=True, notes=ceiling_notes(runs, ceiling) if ceiling else ""))
     title = f"{letter}: Produce and Fetch requests"
-    found.append(figure("-requests", title, "per record", lambda run: run.requests / run.records))
+    found.append(figure("-requests", title, per, lambda run: run.requests / run.records))
     if calls["kstore"]:
         title = f"{letter}: system calls"
-        found.append(Figure(f"{load.name}-calls", title, "per record", calls["kafka"], calls["kstore"], None, None))
+        found.append(Figure(f"{load.name}-calls", title, per, calls["kafka"], calls["kstore"], None, None))
     found.append(
         figure("-memory", f"{letter}: resident memory of the largest broker", "MB", lambda run: run.resident_mb)
     )

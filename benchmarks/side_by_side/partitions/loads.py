@@ -1,7 +1,7 @@
-"""The loads A to D: each request carries small batches for many partitions, as it does when records have keys."""
+"""The loads: each request carries small batches for many partitions, as it does when records have keys."""
 
 import itertools
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import NamedTuple
@@ -11,8 +11,9 @@ from benchmarks.side_by_side.cluster import Cluster, rotated
 from benchmarks.side_by_side.crowd import Crowd
 from benchmarks.side_by_side.load import Run
 from benchmarks.side_by_side.machine import memory_mb
-from benchmarks.side_by_side.partitions.clients import KeyedClients
+from benchmarks.side_by_side.partitions.clients import JavaClients
 from benchmarks.side_by_side.partitions.counters import RequestCounter, compiler_seconds
+from benchmarks.side_by_side.partitions.secured import secure
 
 UNLIMITED = 0
 VALUE_BYTES = 500
@@ -40,6 +41,9 @@ class Load(NamedTuple):
     is_java: bool = True
     flushes: bool = False
     window: int = UNLIMITED  # records that may be unacknowledged
+    options: Mapping[str, object] = {}  # of Clients.java
+    is_secured: bool = False
+    unit: str = "record"  # what the clients count
 
 
 REPLICATED = "three brokers, three replicas, 120 partitions, Java clients with random keys"
@@ -47,7 +51,7 @@ FLUSHED = "one broker, flush.messages=1, 16 partitions, Java clients with random
 SPARSE = "three brokers, three replicas, 250 partitions, librdkafka, linger.ms=0"
 # Without a limit the records queue in the producer until its batches are full, and keys make no difference.
 WINDOW = 1000
-LOADS = {
+EVERYDAY_LOADS = {
     load.name: load
     for load in (
         Load("load-a", f"A. {REPLICATED}, 1,000 records/s", 3, 120, 1000, Goal(0.4, 0.25)),
@@ -77,11 +81,101 @@ LOADS = {
     )
 }
 
+FEW = "three brokers, three replicas, 12 partitions, Java clients"
+SMALL_BUFFER = {"buffer.memory": 8 << 20}
+BUSY_LOADS = {
+    load.name: load
+    for load in (
+        Load("busy-steady", f"Steady. {REPLICATED}, 25,000 records/s", 3, 120, 25_000, Goal(0.45, 0.3)),
+        Load(
+            "busy-max",
+            f"Full speed. {REPLICATED}, buffer.memory 8 MB",
+            3,
+            120,
+            UNLIMITED,
+            Goal(0.5, 0.3),
+            Goal(1.3, 1.6),
+            options=SMALL_BUFFER,
+        ),
+        Load(
+            "busy-tls-max",
+            f"SASL_SSL at full speed. {REPLICATED}, buffer.memory 8 MB",
+            3,
+            120,
+            UNLIMITED,
+            Goal(0.45, 0.3),
+            options=SMALL_BUFFER,
+            is_secured=True,
+        ),
+        Load("busy-tls", f"SASL_SSL. {REPLICATED}, 1,000 records/s", 3, 120, 1000, Goal(0.34, 0.2), is_secured=True),
+        Load(
+            "busy-consumers",
+            f"20 consumers. {FEW}, each consumer reads all of 1,000 records/s",
+            3,
+            12,
+            1000,
+            Goal(0.35, 0.2),
+            options={"consumers": 20},
+        ),
+        Load(
+            "busy-zstd",
+            f"zstd. {FEW}, JSON in batches of 64 KB, no rate limit",
+            3,
+            12,
+            UNLIMITED,
+            Goal(0.5, 0.35),
+            options={"values": "json", "compression.type": "zstd", "batch.size": 65536},
+        ),
+        Load(
+            "busy-transactions",
+            f"Transactions. {FEW}, 8 producers, ten records and one offset in a transaction",
+            3,
+            12,
+            UNLIMITED,
+            Goal(0.2, 0.1),
+            options={"work": "transactions"},
+            unit="transaction",
+        ),
+        Load(
+            "busy-commits",
+            f"Commits. {FEW}, 8 consumers commit after each record",
+            3,
+            12,
+            UNLIMITED,
+            Goal(0.17, 0.1),
+            options={"work": "commits", "consumers": 0},
+            unit="commit",
+        ),
+        *(
+            Load(
+                f"busy-producers{suffix}",
+                f"New producers{how}. {FEW}, a new producer for each record",
+                3,
+                12,
+                UNLIMITED,
+                Goal(reach, 0.2),
+                options={"work": "producers"},
+                is_secured=bool(suffix),
+                unit="producer",
+            )
+            for suffix, how, reach in (("", "", 0.43), ("-tls", " with SASL_SSL", 0.31))
+        ),
+    )
+}
+LOADS = EVERYDAY_LOADS | BUSY_LOADS
+# Kafka's defaults. Other cells have fewer partitions and replicas, for a quick start.
+INTERNAL_TOPICS = {
+    "offsets.topic.num.partitions": "50",
+    "transaction.state.log.num.partitions": "50",
+    "transaction.state.log.replication.factor": "3",
+    "transaction.state.log.min.isr": "2",
+}
+
 
 class Side:
     """The brokers of one version (see `make_broker`) under one load."""
 
-    def __init__(self, version: str, load: Load, directory: Path, clients: KeyedClients) -> None:
+    def __init__(self, version: str, load: Load, directory: Path, clients: JavaClients) -> None:
         self.load = load
         self._directory = directory
         self._clients = clients
@@ -89,6 +183,10 @@ class Side:
         self.brokers: list[Broker] = (
             list(self._cluster.brokers.values()) if self._cluster else [make_broker(version, directory / "broker")]
         )
+        if load.name in BUSY_LOADS:
+            for broker in self.brokers:
+                broker.overrides |= INTERNAL_TOPICS
+        self._access = secure(self.brokers, directory / "certificates") if load.is_secured else {}
         self._counters = [RequestCounter(broker) for broker in self.brokers]
         self._topic_numbers = itertools.count()
 
@@ -144,7 +242,8 @@ class Side:
     def _connected(self, name: str) -> Iterator[RunOnce]:
         load = self.load
         if load.is_java:
-            with self._clients.connected(self.bootstrap, name, load.partitions):
+            chosen = {"bootstrap.servers": self.bootstrap, **self._access, **load.options}
+            with self._clients.connected(name, load.partitions, chosen):
                 yield lambda seconds: self._clients.run(self, seconds, load.rate, load.window)
             return
         options = {"producers": 1, "groups": 0, "partitions": load.partitions, "rate": load.rate, "size": VALUE_BYTES}
