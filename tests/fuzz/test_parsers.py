@@ -146,7 +146,7 @@ def snapshots() -> Target:
     entries = []
     for number in range(5):
         entry = ProducerEntry(number, 1, 0, 1000, -1)
-        entry.batches.append(BatchMetadata(number, 10 * number, 2, 1000))
+        entry.batches = (BatchMetadata(number, 10 * number, 2, 1000),)
         entries.append(entry)
 
     def parse(data: bytes) -> None:

@@ -1,13 +1,20 @@
 from libc.stdint cimport int64_t
 
+cdef enum:
+    BATCHES_TO_RETAIN = 5
+
+cdef struct StoredBatch:
+    int64_t last_sequence
+    int64_t last_offset
+    int64_t offset_delta
+    int64_t timestamp
+
 
 cdef class BatchMetadata:
     cdef readonly int64_t last_sequence
     cdef readonly int64_t last_offset
     cdef readonly int64_t offset_delta
     cdef readonly int64_t timestamp
-
-    cdef int64_t sequence_of_first(self) noexcept
 
 
 cdef class ProducerEntry:
@@ -18,9 +25,12 @@ cdef class ProducerEntry:
     cdef public int64_t current_txn_first_offset
     # The offset of the last marker since the log was loaded. It changes when a transaction ends.
     cdef public int64_t last_marker_offset
-    cdef readonly list batches
+    # The last batches, the newest first.
+    cdef int batch_count
+    cdef StoredBatch stored[BATCHES_TO_RETAIN]
 
-    cdef int64_t sequence_of_last(self) except? -2
+    cdef void add_batch(self, StoredBatch batch) noexcept
+    cdef int64_t sequence_of_last(self) noexcept
     cpdef int set_epoch(self, int epoch) except -1
 
 

@@ -22,6 +22,7 @@ class ProducerEntry:
     last_timestamp: int
     current_txn_first_offset: int
     last_marker_offset: int
+    batches: tuple[BatchMetadata, ...]
     def __init__(
         self,
         producer_id: int,
@@ -30,8 +31,6 @@ class ProducerEntry:
         last_timestamp: int = -1,
         current_txn_first_offset: int = -1,
     ) -> None: ...
-    @property
-    def batches(self) -> list[BatchMetadata]: ...
     @property
     def last_sequence(self) -> int: ...
     @property

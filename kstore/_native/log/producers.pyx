@@ -5,6 +5,7 @@
 
 cimport cython
 from libc.stdint cimport INT32_MAX, int64_t
+from libc.string cimport memmove
 
 from kstore.errors import (
     InvalidProducerEpochError,
@@ -14,9 +15,14 @@ from kstore.errors import (
 )
 
 cdef enum:
-    BATCHES_TO_RETAIN = 5
     NO_PRODUCER_EPOCH = -1
     NO_SEQUENCE = -1
+
+
+cdef inline int64_t sequence_of_first(int64_t last_sequence, int64_t offset_delta) noexcept:
+    cdef int64_t first = last_sequence - offset_delta
+    # Behind 2^31 - 1 the sequence starts again at 0.
+    return first if first >= 0 else first + INT32_MAX + 1
 
 
 @cython.final
@@ -33,12 +39,7 @@ cdef class BatchMetadata:
 
     @property
     def first_sequence(self):
-        return self.sequence_of_first()
-
-    cdef int64_t sequence_of_first(self) noexcept:
-        cdef int64_t first = self.last_sequence - self.offset_delta
-        # Behind 2^31 - 1 the sequence starts again at 0.
-        return first if first >= 0 else first + INT32_MAX + 1
+        return sequence_of_first(self.last_sequence, self.offset_delta)
 
     @property
     def first_offset(self):
@@ -63,6 +64,10 @@ cdef class BatchMetadata:
         )
 
 
+cdef BatchMetadata metadata_of(StoredBatch *batch):
+    return BatchMetadata(batch.last_sequence, batch.last_offset, batch.offset_delta, batch.timestamp)
+
+
 @cython.final
 cdef class ProducerEntry:
     """One producer. `epoch` is -1 if it is unknown. `current_txn_first_offset` is -1 without an open transaction.
@@ -81,7 +86,24 @@ cdef class ProducerEntry:
         self.last_timestamp = last_timestamp
         self.current_txn_first_offset = current_txn_first_offset
         self.last_marker_offset = -1
-        self.batches = []
+
+    @property
+    def batches(self):
+        """The last batches, the oldest first."""
+        cdef int age
+        return tuple([metadata_of(&self.stored[age]) for age in reversed(range(self.batch_count))])
+
+    @batches.setter
+    def batches(self, batches):
+        cdef BatchMetadata batch
+        self.batch_count = 0
+        for batch in batches:
+            self.add_batch(StoredBatch(batch.last_sequence, batch.last_offset, batch.offset_delta, batch.timestamp))
+
+    cdef void add_batch(self, StoredBatch batch) noexcept:
+        self.batch_count = min(self.batch_count + 1, <int>BATCHES_TO_RETAIN)
+        memmove(&self.stored[1], &self.stored[0], (self.batch_count - 1) * sizeof(StoredBatch))
+        self.stored[0] = batch
 
     @property
     def last_sequence(self):
@@ -89,18 +111,18 @@ cdef class ProducerEntry:
 
     @property
     def last_offset(self):
-        return self.batches[len(self.batches) - 1].last_offset if self.batches else -1
+        return self.stored[0].last_offset if self.batch_count else -1
 
     @property
     def last_offset_delta(self):
-        return self.batches[len(self.batches) - 1].offset_delta if self.batches else 0
+        return self.stored[0].offset_delta if self.batch_count else 0
 
-    cdef int64_t sequence_of_last(self) except? -2:
-        return (<BatchMetadata?>self.batches[len(self.batches) - 1]).last_sequence if self.batches else NO_SEQUENCE
+    cdef int64_t sequence_of_last(self) noexcept:
+        return self.stored[0].last_sequence if self.batch_count else NO_SEQUENCE
 
     cpdef int set_epoch(self, int epoch) except -1:
         if self.epoch != epoch:
-            self.batches.clear()
+            self.batch_count = 0
             self.epoch = epoch
         return 0
 
@@ -114,13 +136,16 @@ cdef class ProducerStateCore:
         self, int64_t producer_id, int epoch, int64_t first_sequence, int64_t last_sequence
     ):
         """The stored batch with the same epoch, first and last sequence."""
-        cdef BatchMetadata batch
+        cdef int age
+        cdef StoredBatch *batch
         cdef ProducerEntry entry = self.producers.get(producer_id)
         if entry is None or entry.epoch != epoch:
             return None
-        for batch in entry.batches:
-            if batch.last_sequence == last_sequence and batch.sequence_of_first() == first_sequence:
-                return batch
+        for age in reversed(range(entry.batch_count)):
+            batch = &entry.stored[age]
+            if batch.last_sequence == last_sequence:
+                if sequence_of_first(last_sequence, batch.offset_delta) == first_sequence:
+                    return metadata_of(batch)
         return None
 
     cpdef int check_data(
@@ -185,18 +210,11 @@ cdef class ProducerStateCore:
         int64_t timestamp, int64_t now_ms, bint transactional, int64_t segment_base_offset=-1, int64_t position=-1,
     ) except -1:
         """Records a batch that is already in the log, without checking it. True if it begins a transaction."""
-        cdef BatchMetadata batch = BatchMetadata.__new__(BatchMetadata)
         cdef ProducerEntry entry = self.producers.get(producer_id)
         if entry is None:
             entry = self.producers[producer_id] = ProducerEntry(producer_id, epoch)
         entry.set_epoch(epoch)
-        batch.last_sequence = last_sequence
-        batch.last_offset = last_offset
-        batch.offset_delta = last_offset - first_offset
-        batch.timestamp = timestamp
-        if len(entry.batches) == BATCHES_TO_RETAIN:
-            del entry.batches[0]
-        entry.batches.append(batch)
+        entry.add_batch(StoredBatch(last_sequence, last_offset, last_offset - first_offset, timestamp))
         entry.last_timestamp = now_ms
         if not transactional or entry.current_txn_first_offset >= 0:
             return False

@@ -171,6 +171,6 @@ def decode_snapshot(content: bytes) -> list[ProducerEntry]:
         producer_id, epoch, last_sequence, last_offset, delta, timestamp, coordinator_epoch, txn_start = fields
         entry = ProducerEntry(producer_id, epoch, coordinator_epoch, timestamp, max(txn_start, -1))
         if last_offset >= 0:
-            entry.batches.append(BatchMetadata(last_sequence, last_offset, delta, timestamp))
+            entry.batches = (BatchMetadata(last_sequence, last_offset, delta, timestamp),)
         entries.append(entry)
     return entries

@@ -22,7 +22,7 @@ def written(directory: MemoryDirectory, *offsets: int) -> ProducerSnapshots:
 
 def test_snapshot_has_kafkas_bytes() -> None:
     entry = ProducerEntry(5, 2, last_timestamp=1234)
-    entry.batches[:] = [BatchMetadata(6, 99, 0, 1), BatchMetadata(9, 102, 2, 1234)]
+    entry.batches = (BatchMetadata(6, 99, 0, 1), BatchMetadata(9, 102, 2, 1234))
     content = encode_snapshot([entry])
     body = b"".join(
         value.to_bytes(size, "big", signed=True)
