@@ -3,6 +3,7 @@ from libc.stdint cimport int32_t, int64_t, uint8_t
 from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.batches.replicated cimport ReplicatedBatches
 from kstore._native.log.append_rules cimport AppendRulesCore
+from kstore._native.log.fields cimport LeaderEpochCacheCore, LogDirCore
 from kstore._native.log.producers cimport BatchMetadata, ProducerStateCore
 from kstore._native.log.recent_records cimport LogTail, RecentRecords
 from kstore._native.log.segment cimport SegmentCore
@@ -49,8 +50,8 @@ cdef class LogCore:
     cdef public bint _has_aborted
     cdef public object topic_id
     cdef public object topic_partition
-    cdef public object log_dir
-    cdef public object leader_epoch_cache
+    cdef public LogDirCore log_dir
+    cdef public LeaderEpochCacheCore leader_epoch_cache
     cdef public ProducerStateCore producer_state
     cdef public SegmentCore _active
     cdef public AppendRulesCore _rules

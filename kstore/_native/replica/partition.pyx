@@ -6,6 +6,7 @@ Requests carry the leader epoch that their sender knows. A request with another 
 
 from libc.stdint cimport int32_t, int64_t
 
+from kstore._native.log.fields cimport DiskSpaceCore
 from kstore._native.log.log cimport LogCore
 from kstore._native.replica.leader cimport LeaderCore, high_watermark_advanced
 
@@ -37,7 +38,7 @@ cdef class PartitionCore:
         cdef LeaderCore leader = self.require_leader(-1) if self.leader is None else self.leader
         if self.awaits_epoch:
             raise KafkaStorageError(f"{self.topic_partition} needs a new leader epoch, which the full disk has refused")
-        space = self.log.log_dir.space
+        cdef DiskSpaceCore space = self.log.log_dir.space
         if space.is_full and space.loans and origin != COORDINATOR:
             # A thread is using the reserve. Records would take its space, and the reserve could not be filled again.
             raise KafkaStorageError(f"{self.topic_partition}: no space left on the disk")
@@ -101,8 +102,8 @@ cdef class PartitionCore:
         cdef LogCore log = self.log
         if last_fetched_epoch < 0:
             return None
-        cache = log.leader_epoch_cache
-        if last_fetched_epoch == cache.latest_epoch and log.log_start_offset <= fetch_offset <= log.log_end_offset:
+        cdef int32_t latest_epoch = log.leader_epoch_cache.latest_epoch
+        if last_fetched_epoch == latest_epoch and log.log_start_offset <= fetch_offset <= log.log_end_offset:
             return None  # The latest epoch ends at the log end.
         end = log.epoch_end_offset(last_fetched_epoch)
         if end.epoch < 0 or end.end_offset < 0:

@@ -13,6 +13,7 @@ import logging
 from functools import lru_cache
 from typing import NamedTuple, Protocol
 
+from kstore._native.log.fields import LeaderEpochCacheCore
 from kstore.log.storage.checkpoint_file import (
     INT_MAX,
     LEADER_EPOCH_CHECKPOINT,
@@ -110,7 +111,7 @@ class EpochWrite:
             cache._written_version = self.version
 
 
-class LeaderEpochCache:
+class LeaderEpochCache(LeaderEpochCacheCore):
     """The start offset of each leader epoch. `latest_epoch` is -1 if no epoch is known.
 
     Changes stay in memory until a write. Recovery adds the epochs of the records above the recovery point, so a new
@@ -131,7 +132,6 @@ class LeaderEpochCache:
         "_written_version",
         "dirty",
         "entries",
-        "latest_epoch",
     )
 
     def __init__(self, store: EpochStore) -> None:

@@ -13,6 +13,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from threading import Lock
 
+from kstore._native.log.fields import DiskSpaceCore
+
 RESERVE_FILE = ".kstore_reserve"
 PROBE_FILE = ".kstore_probe"
 
@@ -56,14 +58,14 @@ class FileSystemSize:
         return min(max(self.total // 50, MIN_MARGIN_BYTES), MAX_MARGIN_BYTES, self.total // 4)
 
 
-class DiskSpace:
+class DiskSpace(DiskSpaceCore):
     """The space of one log directory. Any thread may call its methods, and they raise no OSError.
 
     `is_full` is the result of the last measurement. `was_refused` is true if a write has found no space since then.
     `loans` counts the loans for which a part of the reserve is free now.
     """
 
-    __slots__ = ("_lock", "_path", "_wanted", "is_full", "loans", "was_refused")
+    __slots__ = ("_lock", "_path", "_wanted")
 
     def __init__(self, path: str) -> None:
         self._path = path
@@ -72,11 +74,6 @@ class DiskSpace:
         self._wanted = 0
         self.is_full = False
         self.was_refused = False
-
-    @property
-    def is_short(self) -> bool:
-        """True if the disk is full, or may be."""
-        return self.is_full or self.was_refused
 
     def can_spare(self, size: int) -> bool:
         """True if half of the reserve is left after a loan of `size` bytes to an operation that frees no space."""

@@ -10,6 +10,7 @@ import logging
 import os
 from typing import NamedTuple
 
+from kstore._native.log.fields import LogDirCore
 from kstore.errors import KafkaStorageError
 from kstore.log.storage.checkpoint_file import (
     CLEANER_OFFSET_CHECKPOINT,
@@ -75,7 +76,7 @@ class DeletedFiles(NamedTuple):
             self.directory.delete(name)
 
 
-class LogDir:
+class LogDir(LogDirCore):
     """One log directory. Partitions leave work for the background tasks here: `unsynced_partitions` have a topic id or
     leader epochs to sync, `unflushed_partitions` have a sealed segment or hidden records to flush, and
     `files_to_unlink` are deleted after a delay.
@@ -89,7 +90,6 @@ class LogDir:
         "_deletions",
         "_rarely",
         "checkpoints",
-        "failure",
         "files_to_unlink",
         "has_flush_interval",
         "has_lost_batches",
@@ -97,7 +97,6 @@ class LogDir:
         "partition_dirs_created",
         "partition_dirs_synced",
         "path",
-        "space",
         "unflushed_partitions",
         "unsynced_partitions",
     )

@@ -1,0 +1,11 @@
+class DiskSpaceCore:
+    is_full: bool
+    was_refused: bool
+    loans: int
+    @property
+    def is_short(self) -> bool: ...
+
+class LogDirCore: ...
+
+class LeaderEpochCacheCore:
+    latest_epoch: int
