@@ -5,7 +5,7 @@
 
 from typing import NamedTuple
 
-from kstore._native.replica.offset_effects import HighWatermarkAdvanced as HighWatermarkAdvanced
+from kstore._native.replica.leader import HighWatermarkAdvanced as HighWatermarkAdvanced
 from kstore._native.replica.offset_effects import LowWatermarkMoved as LowWatermarkMoved
 from kstore._native.replica.offset_effects import RecordsAppended as RecordsAppended
 from kstore.model import TopicPartition

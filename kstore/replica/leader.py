@@ -79,16 +79,11 @@ class Leader(LeaderCore):
         self.lag_time_max_ms = lag_time_max_ms
         # Time of the last fetch or ISR check.
         self.last_activity_ms = monotonic_ms
-        # Log ends of the followers, -1 before the first fetch. An in-sync follower that has not fetched from this
+        # The log end of a follower is -1 before its first fetch. An in-sync follower that has not fetched from this
         # leader yet keeps the high watermark where it is (rule new-leader-watermark).
-        known: dict[int, int] = {} if last_term is None else last_term.remote_end_offsets
-        states: dict[int, ReplicaState] = {} if last_term is None else last_term.followers
-        self.remote_end_offsets: dict[int, int] = {
-            replica: known.get(replica, -1) for replica in replicas if replica != broker_id
-        }
-        self.followers: dict[int, ReplicaState] = {}
-        for replica in self.remote_end_offsets:
-            state = self.followers[replica] = states.get(replica) or ReplicaState()
+        states = {} if last_term is None else last_term.followers
+        self.followers = {each: ReplicaState(each, states.get(each)) for each in replicas if each != broker_id}
+        for replica, state in self.followers.items():
             state.start_epoch(
                 end_offset=log.log_end_offset,
                 is_in_sync=replica in isr,
@@ -147,7 +142,7 @@ class Leader(LeaderCore):
         state = self.isr_state
         if not isinstance(state, Committed) or replica_id in state.isr or replica_id not in self.alive:
             return NO_EFFECTS
-        end_offset = self.remote_end_offsets[replica_id]
+        end_offset = self.followers[replica_id].end_offset
         if end_offset < self.log.high_watermark or end_offset < self.epoch_start_offset:
             return NO_EFFECTS
         self.isr_state = PendingExpand(state.isr, replica_id)
@@ -173,7 +168,6 @@ class Leader(LeaderCore):
             replica
             for replica in state.isr - {self.broker_id}
             if not self.followers[replica].is_caught_up(
-                self.remote_end_offsets[replica],
                 leader_end=leader_end,
                 lag_ms=self.lag_time_max_ms,
                 monotonic_ms=monotonic_ms,
@@ -189,7 +183,7 @@ class Leader(LeaderCore):
                 self.log.topic_partition,
                 sorted(state.isr),
                 replica,
-                self.remote_end_offsets[replica],
+                self.followers[replica].end_offset,
                 leader_end,
                 min(monotonic_ms - self.followers[replica].last_caught_up_ms, monotonic_ms),
             )
@@ -231,10 +225,8 @@ class Leader(LeaderCore):
                 )
             self.isr_state, self.partition_epoch = Committed(isr), partition_epoch
         self.replicas = replicas
-        for removed in self.followers.keys() - set(replicas):
-            del self.followers[removed], self.remote_end_offsets[removed]
-        for added in set(replicas) - self.followers.keys() - {self.broker_id}:
-            self.followers[added], self.remote_end_offsets[added] = ReplicaState(), -1
+        known = self.followers
+        self.followers = {each: known.get(each) or ReplicaState(each) for each in replicas if each != self.broker_id}
         return self.advance_high_watermark()
 
     def on_isr_refused(self, error_code: int, proposal: IsrProposed) -> tuple[Effect, ...]:

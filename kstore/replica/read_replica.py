@@ -21,12 +21,11 @@ def rack_aware_replica(leader: Leader, rack: str, fetch_offset: int, racks: Mapp
     if not rack or racks.get(leader.broker_id) == rack:
         return None
     best: tuple[int, int, int] | None = None
-    for replica, end_offset in leader.remote_end_offsets.items():
-        state = leader.followers[replica]
+    for replica, state in leader.followers.items():
         if replica not in leader.isr or racks.get(replica) != rack:
             continue
-        if state.log_start_offset <= fetch_offset <= end_offset:
-            candidate = (end_offset, state.last_caught_up_ms, replica)
+        if state.log_start_offset <= fetch_offset <= state.end_offset:
+            candidate = (state.end_offset, state.last_caught_up_ms, replica)
             best = candidate if best is None else max(best, candidate)
     return None if best is None else best[2]
 

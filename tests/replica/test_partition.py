@@ -80,7 +80,7 @@ def test_append_is_committed_after_fetch_of_in_sync_follower(partition: Partitio
     assert partition.log.high_watermark == 0
     assert read(partition, 0).records == b""
     assert partition.leader is not None
-    partition.leader.remote_end_offsets[2] = 1
+    partition.leader.followers[2].end_offset = 1
     assert partition.leader.advance_high_watermark() == (HighWatermarkAdvanced(KEY, 1),)
 
 
@@ -140,9 +140,9 @@ def test_leader_that_missed_an_epoch_forgets_follower_offsets(partition: Partiti
     both = (ME, 2)
     lead(partition, epoch=5, replicas=both, isr=both)
     assert partition.leader is not None
-    partition.leader.remote_end_offsets[2] = 7
+    partition.leader.followers[2].end_offset = 7
     assert lead(partition, epoch=7, replicas=both, isr=both) == (LeadershipEnded(KEY), LeadershipBegan(KEY, 7))
-    assert partition.leader.remote_end_offsets == {2: -1}
+    assert partition.leader.followers[2].end_offset == -1
     assert partition.leader.since_epoch == 7
 
 

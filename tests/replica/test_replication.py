@@ -105,7 +105,7 @@ def test_reelected_leader_keeps_follower_offsets(one: Broker, two: Broker) -> No
     assert leader is not None
     one.lead(1, isr=(1, 2))
     assert one.partition.leader is not None
-    assert one.partition.leader.remote_end_offsets == {2: 1}
+    assert one.partition.leader.followers[2].end_offset == 1
 
 
 def test_follower_joins_isr_at_high_watermark_and_epoch_start(one: Broker, two: Broker) -> None:

@@ -5,8 +5,18 @@ from kstore._native.log.log cimport LogAppendInfo, LogCore
 cdef tuple high_watermark_advanced(LogCore log)
 
 
+cdef class HighWatermarkAdvanced:
+    cdef readonly object topic_partition
+    cdef readonly int64_t high_watermark
+
+
 cdef class ReplicaState:
+    cdef readonly int32_t replica_id
+    # Copies of the leader's `isr_state`.
+    cdef bint is_in_isr
+    cdef bint is_in_maximal_isr
     # From the follower's last fetch; -1 is unknown.
+    cdef public int64_t end_offset
     cdef public int64_t broker_epoch
     cdef public int64_t log_start_offset
     # The leader's log end at the follower's last fetch.
@@ -21,7 +31,7 @@ cdef class ReplicaState:
     )
     cpdef void on_fetch_at_end(self, int64_t monotonic_ms)
     cdef void record_fetch_time(self, int64_t monotonic_ms) noexcept
-    cpdef bint is_caught_up(self, int64_t end_offset, int64_t leader_end, int64_t lag_ms, int64_t monotonic_ms)
+    cpdef bint is_caught_up(self, int64_t leader_end, int64_t lag_ms, int64_t monotonic_ms)
 
 
 cdef class LeaderCore:
@@ -32,15 +42,20 @@ cdef class LeaderCore:
     cdef public int64_t last_activity_ms
     cdef public int64_t lag_time_max_ms
     cdef public bint is_standalone
-    cdef public tuple replicas
     cdef public object alive
-    cdef public dict remote_end_offsets
-    cdef public dict followers
-    # `isr_state`, and its two sets.
+    # `replicas`, `followers` and `isr_state`, and what each append or fetch needs of them.
+    cdef tuple replica_ids
+    cdef Py_ssize_t replica_count
+    cdef object followers_by_id
+    cdef tuple follower_states
     cdef object state
-    cdef frozenset confirmed_isr
-    cdef frozenset maximal_isr
+    cdef Py_ssize_t isr_size
+    cdef Py_ssize_t maximal_isr_size
+    # The effects of an append that commits nothing. None before the first one.
+    cdef tuple appended
 
+    cdef int mark_isr_members(self) except -1
+    cdef ReplicaState follower(self, int32_t replica_id)
     cpdef tuple append(
         self, object buffer, Py_ssize_t position, Py_ssize_t size, int required_acks, int64_t now_ms, bint wait,
         object checked, str origin,
@@ -52,7 +67,7 @@ cdef class LeaderCore:
     cpdef tuple advance_high_watermark(self)
     cdef int64_t own_end(self) noexcept
     cdef bint raise_high_watermark(self, int64_t end) except -1
-    cdef bint is_about_to_join(self, object replica, int64_t end_offset) except -1
+    cdef bint is_about_to_join(self, ReplicaState state) except -1
     cpdef Py_ssize_t min_isr(self) except -1
     cpdef bint has_min_isr(self) except -1
     cpdef bint has_min_maximal_isr(self) except -1

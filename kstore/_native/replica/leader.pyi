@@ -1,5 +1,7 @@
 from abc import abstractmethod
+from collections.abc import Mapping
 
+from kstore.model import TopicPartition
 from kstore.replica.effects import Effect
 from kstore.replica.isr import IsrState
 
@@ -7,17 +9,28 @@ NEVER_MS: int
 NO_BROKER_EPOCH: int
 PREVIOUS_LEADER_MS: int
 
+class HighWatermarkAdvanced:
+    def __init__(self, topic_partition: TopicPartition, high_watermark: int) -> None: ...
+    @property
+    def topic_partition(self) -> TopicPartition: ...
+    @property
+    def high_watermark(self) -> int: ...
+
 class ReplicaState:
+    end_offset: int
     broker_epoch: int
     log_start_offset: int
     end_at_last_fetch: int
     last_fetch_ms: int
     previous_fetch_ms: int
     last_caught_up_ms: int
+    def __init__(self, replica_id: int, last_term: ReplicaState | None = None) -> None: ...
     def start_epoch(self, *, end_offset: int, is_in_sync: bool, is_new_leader: bool, monotonic_ms: int) -> None: ...
-    def is_caught_up(self, end_offset: int, *, leader_end: int, lag_ms: int, monotonic_ms: int) -> bool: ...
+    def is_caught_up(self, *, leader_end: int, lag_ms: int, monotonic_ms: int) -> bool: ...
 
 class LeaderCore:
+    replicas: tuple[int, ...]
+    followers: Mapping[int, ReplicaState]
     isr_state: IsrState
     def previous_leader_may_hold_batches(self) -> bool: ...
     def advance_high_watermark(self) -> tuple[Effect, ...]: ...

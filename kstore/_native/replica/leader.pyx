@@ -11,7 +11,9 @@ from libc.stdint cimport int32_t, int64_t
 
 from kstore._native.log.log cimport LogAppendInfo, LogCore
 
-from kstore._native.replica.offset_effects import HighWatermarkAdvanced, LowWatermarkMoved, RecordsAppended
+from types import MappingProxyType
+
+from kstore._native.replica.offset_effects import LowWatermarkMoved, RecordsAppended
 from kstore.errors import NotEnoughReplicasError, NotLeaderOrFollowerError, UnknownLeaderEpochError
 
 NEVER_MS = -(1 << 62)
@@ -19,12 +21,32 @@ NO_BROKER_EPOCH = -1
 # How long a producer may wait for a response of the previous leader: request.timeout.ms is 30 s by default.
 PREVIOUS_LEADER_MS = 30_000
 
-# Builds a named tuple without a call of Python code.
-cdef object new_tuple = tuple.__new__
+
+@cython.final
+@cython.no_gc
+@cython.freelist(64)
+cdef class HighWatermarkAdvanced:
+    """The effect of a commit. Consumers may read the records below `high_watermark`, and producers with acks=all get
+    their response."""
+
+    def __init__(self, topic_partition, int64_t high_watermark):
+        self.topic_partition = topic_partition
+        self.high_watermark = high_watermark
+
+    def __eq__(self, other):
+        if type(other) is not HighWatermarkAdvanced:
+            return NotImplemented
+        return (self.topic_partition, self.high_watermark) == (other.topic_partition, other.high_watermark)
+
+    def __repr__(self):
+        return f"HighWatermarkAdvanced({self.topic_partition!r}, {self.high_watermark})"
 
 
 cdef tuple high_watermark_advanced(LogCore log):
-    return (new_tuple(HighWatermarkAdvanced, (log.topic_partition, log.high_watermark)),)
+    cdef HighWatermarkAdvanced effect = HighWatermarkAdvanced.__new__(HighWatermarkAdvanced)
+    effect.topic_partition = log.topic_partition
+    effect.high_watermark = log.high_watermark
+    return (effect,)
 
 
 @cython.final
@@ -35,9 +57,15 @@ cdef class ReplicaState:
     fetch means that it was caught up then, so small appends at a high rate throw no follower out (rule lag-by-time).
     """
 
-    def __cinit__(self):
-        self.broker_epoch = self.log_start_offset = self.end_at_last_fetch = -1
+    def __cinit__(self, int32_t replica_id, ReplicaState last_term=None):
+        """`last_term` is the state in the epoch before, if this broker was the leader then too."""
+        self.replica_id = replica_id
+        self.end_offset = self.broker_epoch = self.log_start_offset = self.end_at_last_fetch = -1
         self.last_fetch_ms = self.previous_fetch_ms = self.last_caught_up_ms = NEVER_MS
+        if last_term is not None:
+            self.end_offset = last_term.end_offset
+            self.broker_epoch = last_term.broker_epoch
+            self.log_start_offset = last_term.log_start_offset
 
     def start_epoch(self, *, int64_t end_offset, bint is_in_sync, bint is_new_leader, int64_t monotonic_ms):
         """Resets the state for a new leader epoch. A replica outside the ISR must not hold the high watermark back
@@ -46,8 +74,6 @@ cdef class ReplicaState:
         self.last_fetch_ms = monotonic_ms if is_in_sync and not is_new_leader else NEVER_MS
         self.previous_fetch_ms = NEVER_MS
         self.end_at_last_fetch = -1 if is_new_leader else end_offset
-        if is_new_leader:
-            self.broker_epoch = NO_BROKER_EPOCH
 
     cpdef void on_fetch(
         self, int64_t offset, int64_t log_start_offset, int64_t leader_end, int64_t broker_epoch, int64_t monotonic_ms
@@ -58,6 +84,7 @@ cdef class ReplicaState:
             self.last_caught_up_ms = max(self.last_caught_up_ms, self.last_fetch_ms)
         self.end_at_last_fetch = max(self.end_at_last_fetch, leader_end)
         self.record_fetch_time(monotonic_ms)
+        self.end_offset = offset
         self.log_start_offset = log_start_offset
         self.broker_epoch = broker_epoch
 
@@ -70,20 +97,59 @@ cdef class ReplicaState:
         self.previous_fetch_ms = self.last_fetch_ms
         self.last_fetch_ms = monotonic_ms
 
-    cpdef bint is_caught_up(self, int64_t end_offset, int64_t leader_end, int64_t lag_ms, int64_t monotonic_ms):
-        return end_offset == leader_end or monotonic_ms - self.last_caught_up_ms <= lag_ms
+    cpdef bint is_caught_up(self, int64_t leader_end, int64_t lag_ms, int64_t monotonic_ms):
+        return self.end_offset == leader_end or monotonic_ms - self.last_caught_up_ms <= lag_ms
 
 
 cdef class LeaderCore:
+    def __cinit__(self):
+        self.follower_states = ()
+
+    @property
+    def replicas(self):
+        return self.replica_ids
+
+    @replicas.setter
+    def replicas(self, tuple replicas not None):
+        self.replica_ids = replicas
+        self.replica_count = len(replicas)
+
+    @property
+    def followers(self):
+        """The state of each follower by its id. It is changed only as a whole."""
+        return self.followers_by_id
+
+    @followers.setter
+    def followers(self, followers):
+        self.follower_states = tuple([<ReplicaState?>state for state in followers.values()])
+        self.followers_by_id = MappingProxyType(dict(followers))
+        self.mark_isr_members()
+
     @property
     def isr_state(self):
         return self.state
 
     @isr_state.setter
     def isr_state(self, state):
-        self.confirmed_isr = state.isr
-        self.maximal_isr = state.maximal
+        self.isr_size = len(state.isr)
+        self.maximal_isr_size = len(state.maximal)
         self.state = state
+        self.mark_isr_members()
+
+    cdef int mark_isr_members(self) except -1:
+        cdef ReplicaState follower
+        for follower in self.follower_states:
+            follower.is_in_isr = follower.replica_id in self.state.isr
+            follower.is_in_maximal_isr = follower.replica_id in self.state.maximal
+        return 0
+
+    cdef ReplicaState follower(self, int32_t replica_id):
+        """None if the broker is no follower."""
+        cdef ReplicaState state
+        for state in self.follower_states:
+            if state.replica_id == replica_id:
+                return state
+        return None
 
     # --- the log ---
 
@@ -98,13 +164,14 @@ cdef class LeaderCore:
         """
         if required_acks == -1 and not self.has_min_isr():
             raise NotEnoughReplicasError(
-                f"{self.log.topic_partition} has {len(self.confirmed_isr)} in-sync replicas, fewer than"
-                " min.insync.replicas"
+                f"{self.log.topic_partition} has {self.isr_size} in-sync replicas, fewer than min.insync.replicas"
             )
         cdef LogAppendInfo info = self.write(buffer, position, size, now_ms, wait, checked, origin)
         cdef tuple effects = self.advance_high_watermark()
-        if self.remote_end_offsets:
-            effects = (new_tuple(RecordsAppended, (self.log.topic_partition,)),) + effects
+        if self.follower_states:
+            if self.appended is None:
+                self.appended = (RecordsAppended(self.log.topic_partition),)
+            effects = self.appended + effects
         return info, effects
 
     cdef LogAppendInfo write(
@@ -123,7 +190,7 @@ cdef class LeaderCore:
         retried (KIP-360). The client then starts a new producer epoch and sends all batches again, so records are
         duplicated. If this leader refuses the second batch instead, the client retries all of them in order.
         """
-        if self.is_standalone or self.since_epoch == 0 or not self.remote_end_offsets:
+        if self.is_standalone or self.since_epoch == 0 or not self.follower_states:
             return False
         return self.last_activity_ms - self.elected_monotonic_ms < <int64_t>PREVIOUS_LEADER_MS
 
@@ -136,35 +203,34 @@ cdef class LeaderCore:
         return self.log.recovery_point if self.log.needs_flush() else self.log.log_end_offset
 
     cdef bint raise_high_watermark(self, int64_t end) except -1:
-        cdef int64_t other
-        for replica, other in self.remote_end_offsets.items():
+        cdef ReplicaState state
+        for state in self.follower_states:
             # A follower could never catch up with a high watermark that does not wait for it (rule maximal-isr).
-            if other < end and (replica in self.maximal_isr or self.is_about_to_join(replica, other)):
-                end = other
+            if state.end_offset < end and (state.is_in_maximal_isr or self.is_about_to_join(state)):
+                end = state.end_offset
         if end <= self.log.high_watermark:
             return False
         # Nothing is committed below min.insync.replicas (rule min-isr-commit, KAFKA-15583).
-        if self.remote_end_offsets and not self.is_standalone and not self.has_min_isr():
+        if self.follower_states and not self.is_standalone and not self.has_min_isr():
             return False
         return self.log.maybe_increment_high_watermark(end)
 
-    cdef bint is_about_to_join(self, object replica, int64_t end_offset) except -1:
-        if self.is_standalone or replica not in self.alive:
+    cdef bint is_about_to_join(self, ReplicaState state) except -1:
+        if self.is_standalone or state.replica_id not in self.alive:
             return False
-        cdef ReplicaState state = self.followers[replica]
-        return state.is_caught_up(end_offset, self.log.log_end_offset, self.lag_time_max_ms, self.last_activity_ms)
+        return state.is_caught_up(self.log.log_end_offset, self.lag_time_max_ms, self.last_activity_ms)
 
     cpdef Py_ssize_t min_isr(self) except -1:
         """`min.insync.replicas`, limited to the number of replicas (Partition.scala, effectiveMinIsr)."""
-        return min(self.log.min_insync_replicas, len(self.replicas))
+        return min(self.log.min_insync_replicas, self.replica_count)
 
     cpdef bint has_min_isr(self) except -1:
         """True if an append with acks=all may be accepted (rule acks-all)."""
-        return len(self.confirmed_isr) >= self.min_isr()
+        return self.isr_size >= self.min_isr()
 
     cpdef bint has_min_maximal_isr(self) except -1:
         """True if an append with acks=all may be acknowledged (rule acks-all)."""
-        return len(self.maximal_isr) >= self.min_isr()
+        return self.maximal_isr_size >= self.min_isr()
 
     # --- followers ---
 
@@ -177,7 +243,7 @@ cdef class LeaderCore:
         earlier registration (rule broker-epoch). Raises UnknownLeaderEpochError instead if the request has our leader
         epoch: the broker may know a newer assignment and has to retry (Partition.followerReplicaOrThrow).
         """
-        cdef ReplicaState state = self.followers.get(replica_id)
+        cdef ReplicaState state = self.follower(replica_id)
         if state is None:
             facts = f"broker {replica_id} is no follower of {self.log.topic_partition}"
             raise NotLeaderOrFollowerError(facts) if current_leader_epoch < 0 else UnknownLeaderEpochError(facts)
@@ -194,15 +260,13 @@ cdef class LeaderCore:
     ):
         """Records that a follower fetched from `offset` when our log ended at `leader_end`, so it has everything below
         `offset`. Only the first read of a fetch that has not diverged may call it (rule fetch-counts-once)."""
-        cdef object replica = replica_id
-        cdef ReplicaState state = self.followers[replica]
+        cdef ReplicaState state = self.check_replica(replica_id)
         cdef tuple effects = ()
         self.last_activity_ms = monotonic_ms
         if state.log_start_offset != log_start_offset:
             effects = (LowWatermarkMoved(self.log.topic_partition),)
+        cdef bint has_moved = state.end_offset != offset
         state.on_fetch(offset, log_start_offset, leader_end, broker_epoch, monotonic_ms)
-        cdef bint has_moved = <int64_t>self.remote_end_offsets[replica] != offset
-        self.remote_end_offsets[replica] = offset
-        if replica not in self.confirmed_isr:
-            effects += self._maybe_expand_isr(replica)
+        if not state.is_in_isr:
+            effects += self._maybe_expand_isr(replica_id)
         return effects + self.advance_high_watermark() if has_moved else effects

@@ -1,16 +1,8 @@
-"""The effects that appends and fetches return. `kstore/replica/effects.py` has the others."""
+"""The effects that appends and fetches return. `leader.pyx` and `kstore/replica/effects.py` have the others."""
 
 from typing import NamedTuple
 
 from kstore.model import TopicPartition
-
-
-class HighWatermarkAdvanced(NamedTuple):
-    """Records below `high_watermark` are committed. Consumers may read them, and producers with acks=all get their
-    response."""
-
-    topic_partition: TopicPartition
-    high_watermark: int
 
 
 class RecordsAppended(NamedTuple):

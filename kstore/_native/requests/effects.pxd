@@ -1,3 +1,4 @@
+from kstore._native.replica.leader cimport HighWatermarkAdvanced
 from kstore._native.requests.purgatory cimport FetchPurgatory, Purgatory
 
 
@@ -12,7 +13,7 @@ cdef class EffectsCore:
     cdef dict high_watermarks
 
     cpdef deliver(self, tuple effects)
-    cdef int on_commit(self, object topic_partition, object high_watermark) except -1
+    cdef int on_commit(self, HighWatermarkAdvanced effect) except -1
     cdef int on_append(self, object topic_partition) except -1
     cdef int schedule_end(self) except -1
     cpdef end_turn(self)

@@ -4,9 +4,10 @@ Appends and new high watermarks are collected. At the end of the turn each waiti
 partition, however many appends there were.
 """
 
+from kstore._native.replica.leader cimport HighWatermarkAdvanced
 from kstore._native.requests.purgatory cimport FetchPurgatory, Purgatory
 
-from kstore._native.replica.offset_effects import HighWatermarkAdvanced, RecordsAppended
+from kstore._native.replica.offset_effects import RecordsAppended
 
 
 cdef class EffectsCore:
@@ -27,15 +28,16 @@ cdef class EffectsCore:
         """Notes appends and new high watermarks, and passes all other effects to `dispatch` of the subclass."""
         for effect in effects:
             if type(effect) is HighWatermarkAdvanced:
-                self.on_commit((<tuple>effect)[0], (<tuple>effect)[1])
+                self.on_commit(<HighWatermarkAdvanced>effect)
             elif type(effect) is RecordsAppended:
                 self.on_append((<tuple>effect)[0])
             else:
                 self.dispatch(effect)
 
-    cdef int on_commit(self, object topic_partition, object high_watermark) except -1:
+    cdef int on_commit(self, HighWatermarkAdvanced effect) except -1:
+        topic_partition = effect.topic_partition
         if self.fetches.on_changed(topic_partition) or topic_partition in self.produces.watched:
-            self.high_watermarks[topic_partition] = high_watermark
+            self.high_watermarks[topic_partition] = effect.high_watermark
             self.schedule_end()
         return 0
 

@@ -501,7 +501,7 @@ cdef class FollowerFetch(Fetch):
         if not has_nothing_new(partition, wanted, self.payload.replica_id, self.payload.replica_epoch):
             return False
         if self.is_first_read:
-            (<ReplicaState>partition.leader.followers[self.payload.replica_id]).on_fetch_at_end(self.monotonic_ms)
+            partition.leader.follower(self.payload.replica_id).on_fetch_at_end(self.monotonic_ms)
         return True
 
     cdef int check_reader(self, PartitionCore partition, FetchPartition wanted) except -1:
@@ -550,9 +550,9 @@ cpdef bint has_nothing_new(
         return False
     if not knows_offsets(wanted, log):
         return False
-    if replica_id not in leader.confirmed_isr or leader.remote_end_offsets.get(replica_id) != wanted.fetch_offset:
+    cdef ReplicaState state = leader.follower(replica_id)
+    if state is None or not state.is_in_isr or state.end_offset != wanted.fetch_offset:
         return False
-    cdef ReplicaState state = leader.followers[replica_id]
     if state.broker_epoch != broker_epoch or state.log_start_offset != wanted.log_start_offset:
         return False
     # Compare the log's epoch with `compared_epoch`. The epoch of the follower's last record would not do, because it is

@@ -481,7 +481,7 @@ def test_follower_fetch_counts_only_with_both_epochs(broker, client, monkeypatch
     request = fetch_request({(topic_id, 0): 1}, replica_state=replica, max_wait_ms=1, current_leader_epoch=leader_epoch)
     assert partitions_of(client.ask(request, 17))[topic_id, 0].error_code == NONE
     leader = broker.call(lambda app: app.context.replicas.get(topic, 0).leader)
-    assert (leader.remote_end_offsets[2], leader.followers[2].broker_epoch) == (
+    assert (leader.followers[2].end_offset, leader.followers[2].broker_epoch) == (
         held,
         replica_epoch if held >= 0 else -1,
     )
@@ -512,7 +512,7 @@ def test_fetch_of_a_diverged_follower_does_not_count(broker, client, monkeypatch
         return partitions_of(client.ask(request, 17))[topic_id, 0].diverging_epoch.epoch
 
     def held(app):
-        return app.context.replicas.get("parted", 0).leader.remote_end_offsets
+        return {2: app.context.replicas.get("parted", 0).leader.followers[2].end_offset}
 
     assert fetch(last_fetched_epoch=3) >= 0
     assert broker.call(held) == {2: -1}

@@ -563,7 +563,7 @@ NEWS: dict[str, Callable[[Leader, Partition, Any, Any], object]] = {
     "the watermark is not told": lambda leader, partition, want, asked: setattr(want, "sent_high_watermark", -1),
     "the log's start is not told": lambda leader, partition, want, asked: setattr(want, "sent_log_start_offset", -1),
     "it is not in sync": lambda leader, partition, want, asked: setattr(partition.leader, "isr", frozenset({1, 3})),
-    "its end is not known": lambda leader, partition, want, asked: partition.leader.remote_end_offsets.update({2: -1}),
+    "its end is not known": lambda leader, partition, want, asked: setattr(partition.leader.followers[2], "end_offset", -1),
     "it began anew": lambda leader, partition, want, asked: setattr(asked, "replica_epoch", 71),
     "its log's start is not known": lambda leader, partition, want, asked: setattr(want, "log_start_offset", 3),
     "the logs are not compared": lambda leader, partition, want, asked: setattr(want, "compared_epoch", NOT_COMPARED),

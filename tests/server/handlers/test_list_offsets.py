@@ -4,6 +4,7 @@ import shutil
 
 import pytest
 
+from kstore._native.replica.leader import ReplicaState
 from kstore._native.batches.builder import BatchBuilder
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
@@ -127,7 +128,8 @@ def test_list_offsets_returns_no_uncommitted_offset(broker, client):
 
     def change(app):
         leader = app.context.replicas.get("uncommitted", 0).leader
-        leader.replicas, leader.isr, leader.remote_end_offsets = (1, 2), frozenset({1, 2}), {2: 1}
+        leader.replicas, leader.isr, leader.followers = (1, 2), frozenset({1, 2}), {2: ReplicaState(2)}
+        leader.followers[2].end_offset = 1
 
     broker.call(change)
     client.produce("uncommitted", batch(b"b", timestamp=200), acks=1)

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from kstore._native.replica.leader import ReplicaState
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.builder import finish_packed
 from kstore._native.checksum import crc32c
@@ -326,7 +327,7 @@ def with_follower(broker, topic, *, isr=(1, 2)):
 
     def change(app):
         leader = app.context.replicas.get(topic, 0).leader
-        leader.replicas, leader.isr, leader.remote_end_offsets = (1, 2), frozenset(isr), {2: -1}
+        leader.replicas, leader.isr, leader.followers = (1, 2), frozenset(isr), {2: ReplicaState(2)}
 
     broker.call(change)
 
@@ -334,7 +335,7 @@ def with_follower(broker, topic, *, isr=(1, 2)):
 def follower_fetches(broker, topic, offset):
     def advance(app):
         leader = app.context.replicas.get(topic, 0).leader
-        leader.remote_end_offsets[2] = offset
+        leader.followers[2].end_offset = offset
         app.context.effects.deliver(leader.advance_high_watermark())
         app.context.effects.end_turn()
 
@@ -435,7 +436,7 @@ def test_acks_all_fails_after_append_if_the_isr_shrinks_below_the_minimum(broker
 
     def shrink_as_it_is_committed(app):
         leader = app.context.replicas.get("too.few.by.now", 0).leader
-        leader.remote_end_offsets[2] = leader.log.log_end_offset
+        leader.followers[2].end_offset = leader.log.log_end_offset
         effects = leader.advance_high_watermark()
         leader.isr = frozenset({1})
         app.context.effects.deliver(effects)
