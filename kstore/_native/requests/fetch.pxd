@@ -9,6 +9,7 @@ from kstore._native.requests.fetch_session cimport FetchContext, FetchPartition,
 from kstore._native.requests.purgatory cimport FetchPurgatory
 from kstore._native.requests.quotas cimport ByteCounter, ByteQuotas
 from kstore._native.requests.effects cimport EffectsCore
+from kstore._native.requests.traffic cimport TopicTraffic
 
 
 cdef class FetchHandlerCore:
@@ -87,6 +88,9 @@ cdef class ConsumerFetch(Fetch):
     cdef object selector
     cdef object allowed_topic
     cdef bint has_quota
+    # The counters of the last topic that was counted.
+    cdef object counted_topic
+    cdef TopicTraffic traffic
 
     cdef object respond_within_quota(self, ByteCounter counter)
 

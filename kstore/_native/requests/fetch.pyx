@@ -24,7 +24,6 @@ from kstore._native.replica.leader cimport LeaderCore, ReplicaState
 from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.requests.fetch_session cimport FetchContext, FetchPartition
 from kstore._native.requests.quotas cimport ByteCounter
-from kstore._native.requests.traffic cimport TopicTraffic
 
 from kstore._native.batches.batch import ZSTD
 from kstore._native.log.log import HIGH_WATERMARK, LOG_END, TXN_COMMITTED
@@ -169,11 +168,14 @@ cdef class Fetch:
 
     cdef PartitionCore find(self, FetchPartition wanted):
         """The partition, or None if it is not here. `wanted.topic` stays None for an unknown topic id."""
+        if wanted.found is not None and wanted.found.leader is not None:
+            return wanted.found  # A partition resigns when it is removed.
         if wanted.topic is None:
             if wanted.topic_id is not self.topic_id:
                 self.topic_id, self.topic = wanted.topic_id, self.handler.context.topics.name_of(wanted.topic_id)
             wanted.set_topic(self.topic)
         cdef PartitionCore partition = self.handler.partitions.get(wanted.topic_partition)
+        wanted.found = partition
         if partition is not None:
             # Dictionaries find the same object faster than an equal one.
             wanted.topic_partition = partition.topic_partition
@@ -280,7 +282,7 @@ cdef class Fetch:
     cdef int64_t available(self, FetchPartition wanted) except -1:
         """How much can be read now; `min_bytes` if the fetch should respond for another reason."""
         cdef FetchData data
-        cdef PartitionCore partition = self.handler.partitions.get(wanted.topic_partition)
+        cdef PartitionCore partition = self.find(wanted)
         if partition is None or partition.log.end_for(self.upper_bound) <= wanted.fetch_offset:
             return 0
         if self.is_throttled(partition):
@@ -321,6 +323,8 @@ cdef class Fetch:
         cdef int32_t session_id = self.session_id()
         cdef bint has_errors = False
         cdef dict topics = {}
+        cdef list of_topic = None
+        last_name = None
         for wanted, result in self.results:
             if session_id != NO_SESSION:
                 has_changed = wanted.remember_sent(result)
@@ -330,11 +334,13 @@ cdef class Fetch:
                     self.session.move_to_end(wanted)
             self.count(wanted, result)
             has_errors |= result.error_code != 0
-            topic = topics.get(wanted.key[0])
-            if topic is None:
-                topics[wanted.key[0]] = (wanted.topic, wanted.topic_id, [result])
-            else:
-                (<list>(<tuple>topic)[2]).append(result)
+            name = wanted.topic if wanted.topic_id is None else wanted.topic_id
+            if name is not last_name:
+                last_name = name
+                if name not in topics:
+                    topics[name] = (wanted.topic, wanted.topic_id, [])
+                of_topic = (<tuple>topics[name])[2]
+            of_topic.append(result)
         in_order = list(topics.values())
         endpoints = self.handler.add_leader_hints(self.request, in_order) if has_errors else ()
         return encode_fetch_response(
@@ -482,10 +488,11 @@ cdef class ConsumerFetch(Fetch):
     cdef int count(self, FetchPartition wanted, FetchResult result) except -1:
         if result.error_code and wanted.topic_partition not in self.handler.partitions:
             return 0
-        cdef TopicTraffic traffic = self.handler.context.traffic[wanted.topic]
-        traffic.fetches += 1
-        traffic.failed_fetches += result.error_code != 0
-        traffic.bytes_out += result.size
+        if wanted.topic is not self.counted_topic:
+            self.traffic, self.counted_topic = self.handler.context.traffic[wanted.topic], wanted.topic
+        self.traffic.fetches += 1
+        self.traffic.failed_fetches += result.error_code != 0
+        self.traffic.bytes_out += result.size
         return 0
 
 
@@ -530,13 +537,14 @@ cdef class FollowerFetch(Fetch):
         return partition.log.has_leader_throttle and self.handler.is_throttled(partition, self.payload.replica_id)
 
     cdef int count(self, FetchPartition wanted, FetchResult result) except -1:
-        cdef PartitionCore partition
-        if result.size:
-            self.handler.replicas.bytes_out += result.size
-            partition = self.handler.partitions[wanted.topic_partition]
-            if partition.log.has_leader_throttle:
-                self.handler.count_for_throttle(partition, result.size)
+        if result.size and wanted.found.log.has_leader_throttle:
+            self.handler.count_for_throttle(wanted.found, result.size)
         return 0
+
+    cdef object respond(self):
+        if self.size:
+            self.handler.replicas.bytes_out += self.size
+        return Fetch.respond(self)
 
 
 cpdef bint has_nothing_new(

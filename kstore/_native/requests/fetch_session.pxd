@@ -1,6 +1,10 @@
 from libc.stdint cimport int32_t, int64_t
 
 from kstore._native.codec.produce_fetch cimport FetchPayload, FetchResult
+from kstore._native.replica.partition cimport PartitionCore
+
+
+cdef class Session
 
 
 cdef class FetchPartition:
@@ -20,8 +24,14 @@ cdef class FetchPartition:
     cdef public int64_t compared_epoch
     cdef public int64_t sent_high_watermark
     cdef public int64_t sent_log_start_offset
-    cdef readonly bint is_subscribed
+    # The result of the last look-up (`Fetch.find`), or None.
+    cdef PartitionCore found
+    # The session that has subscribed to this partition, or None; and the place in the list of subscriptions.
+    cdef Session subscriber
+    cdef Py_ssize_t slot
     cdef bint is_active
+    cdef bint is_listed
+    cdef bint is_forgotten
     # A session reads its partitions in this order.
     cdef int64_t order
     # The bytes that a waiting fetch found at its last look.
@@ -41,8 +51,8 @@ cdef class Session:
     cdef readonly int64_t used_ms
     cdef readonly tuple replica
     cdef readonly bint is_follower
-    # The partitions to read; all others are idle.
-    cdef readonly dict active
+    # The active partitions, and the partitions that became idle since the last call of `active`.
+    cdef list listed
     # The fetch that waits in the purgatory, or None.
     cdef public object delayed_fetch
     cdef bint is_closed
@@ -55,6 +65,7 @@ cdef class Session:
     cdef int update(self, topic, topic_id, tuple key, tuple fields) except -1
     cdef int activate(self, FetchPartition partition) except -1
     cdef int activate_all(self) except -1
+    cpdef list active(self)
     cdef int forget(self, tuple key) except -1
     cpdef void move_to_end(self, FetchPartition partition)
     cpdef int deactivate(self, FetchPartition partition) except -1
@@ -64,6 +75,7 @@ cdef class Session:
 
 
 cdef class FetchContext:
+    # None if there is a session.
     cdef readonly dict partitions
     cdef readonly Session session
     cdef readonly bint may_create_session
@@ -74,7 +86,7 @@ cdef class FetchContext:
 cdef class FetchSessionCacheCore:
     # The sessions by id. The longest unused session comes first.
     cdef readonly dict sessions
-    # Topic and partition -> {FetchPartition: Session} to notify of its changes.
+    # Topic and partition -> the FetchPartition of each session to notify of its changes.
     cdef readonly dict subscriptions
 
     cpdef open_or_refuse(self, FetchPayload payload, int32_t correlation_id, int version, int64_t monotonic_ms)

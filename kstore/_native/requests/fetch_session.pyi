@@ -27,7 +27,7 @@ class FetchPartition:
 def next_epoch(epoch: int) -> int: ...
 
 # Topic and partition -> the sessions to notify of its changes, by their entry for it.
-Subscriptions = dict[tuple[str, int], dict[FetchPartition, Session]]
+Subscriptions = dict[tuple[str, int], list[FetchPartition]]
 
 class Session:
     id: int

@@ -14,7 +14,10 @@ Always true: each partition of a session is active, or subscribed to the changes
 """
 
 cimport cython
+from cpython.object cimport PyObject
+from cpython.sequence cimport PySequence_Fast_ITEMS
 from libc.stdint cimport int32_t, int64_t
+from libc.stdlib cimport qsort
 
 from kstore._native.codec.produce_fetch cimport FetchPayload, FetchResult, encode_fetch_response
 
@@ -46,11 +49,9 @@ NO_REPLICA = (-1, -1)
 cdef class FetchPartition:
     """One partition of a fetch. Within a session it also has what the last response said about it."""
 
-    def __lt__(self, FetchPartition other not None):
-        return self.order < other.order
-
-    def __hash__(self):
-        return <Py_hash_t>(<size_t><void *>self >> 4)
+    @property
+    def is_subscribed(self):
+        return self.subscriber is not None
 
     cdef int set_topic(self, object topic) except -1:
         self.topic = topic
@@ -94,6 +95,13 @@ cdef FetchPartition new_partition(topic, topic_id, tuple key, tuple fields):
     return partition
 
 
+cdef int compare_order(const void *first, const void *second) noexcept nogil:
+    cdef int64_t difference = (
+        (<FetchPartition>(<PyObject **>first)[0]).order - (<FetchPartition>(<PyObject **>second)[0]).order
+    )
+    return (difference > 0) - (difference < 0)
+
+
 cpdef int32_t next_epoch(int32_t epoch) noexcept:
     return 1 if epoch == MAX_INT32 else epoch + 1
 
@@ -109,7 +117,7 @@ cdef class Session:
         self.id = id
         self.epoch = next_epoch(INITIAL_EPOCH)
         self.partitions = partitions
-        self.active = {}
+        self.listed = []
         self.replica = replica
         self.is_follower = replica != NO_REPLICA
         self.subscriptions = subscriptions
@@ -144,9 +152,10 @@ cdef class Session:
 
     cdef int activate(self, FetchPartition partition) except -1:
         """Makes the next fetch read the partition, because it may have changed."""
-        if not partition.is_active:
-            partition.is_active = True
-            self.active[partition.key] = partition
+        partition.is_active = True
+        if not partition.is_listed:
+            partition.is_listed = True
+            self.listed.append(partition)
         return 0
 
     cdef int activate_all(self) except -1:
@@ -154,11 +163,24 @@ cdef class Session:
             self.activate(partition)
         return 0
 
+    cpdef list active(self):
+        """The partitions to read, in their order. All others are idle."""
+        cdef FetchPartition partition
+        cdef list active = []
+        for partition in self.listed:
+            partition.is_listed = partition.is_active and not partition.is_forgotten
+            if partition.is_listed:
+                active.append(partition)
+        if len(active) > 1:
+            qsort(PySequence_Fast_ITEMS(active), len(active), sizeof(PyObject *), compare_order)
+        self.listed = active[:]
+        return active
+
     cdef int forget(self, tuple key) except -1:
         cdef FetchPartition partition = self.partitions.pop(key, None)
         if partition is not None:
             self.unsubscribe(partition)
-            self.active.pop(key, None)
+            partition.is_forgotten = True
         return 0
 
     cpdef void move_to_end(self, FetchPartition partition):
@@ -172,31 +194,37 @@ cdef class Session:
         if self.is_closed:
             return 0
         partition.is_active = False
-        self.active.pop(partition.key, None)
         return self.subscribe(partition)
 
     cpdef int subscribe(self, FetchPartition partition) except -1:
-        if not partition.is_subscribed:
-            partition.is_subscribed = True
-            (<dict>self.subscriptions.setdefault(partition.topic_partition, {}))[partition] = self
+        if partition.subscriber is not None or partition.is_forgotten or self.is_closed:
+            return 0
+        cdef list subscribed = self.subscriptions.get(partition.topic_partition)
+        if subscribed is None:
+            subscribed = self.subscriptions[partition.topic_partition] = []
+        partition.subscriber, partition.slot = self, len(subscribed)
+        subscribed.append(partition)
         return 0
 
     cdef int unsubscribe(self, FetchPartition partition) except -1:
-        cdef dict subscribed
-        if partition.is_subscribed:
-            partition.is_subscribed = False
-            subscribed = self.subscriptions[partition.topic_partition]
-            del subscribed[partition]
-            if not subscribed:
-                del self.subscriptions[partition.topic_partition]
+        """The last subscription of the partition takes the place of this one."""
+        if partition.subscriber is None:
+            return 0
+        cdef list subscribed = self.subscriptions[partition.topic_partition]
+        cdef FetchPartition last = subscribed.pop()
+        if last is not partition:
+            last.slot = partition.slot
+            subscribed[last.slot] = last
+        elif not subscribed:
+            del self.subscriptions[partition.topic_partition]
+        partition.subscriber = None
         return 0
 
     cdef int close(self) except -1:
         for partition in self.partitions.values():
             self.unsubscribe(partition)
-        # A fetch of this session may still subscribe, to an unused dictionary. So it has to read all partitions.
+        # A fetch of this session learns of no change any more. So it has to read all partitions.
         self.is_closed = True
-        self.subscriptions = {}
         self.activate_all()
         fetch, self.delayed_fetch = self.delayed_fetch, None
         if fetch is not None:
@@ -210,10 +238,7 @@ cdef class FetchContext:
     """The partitions to read for one fetch, and its session, if it has one already."""
 
     cpdef list in_order(self):
-        cdef list partitions = list(self.partitions.values())
-        if self.session is not None:
-            partitions.sort()
-        return partitions
+        return list(self.partitions.values()) if self.session is None else self.session.active()
 
     @property
     def is_empty(self):
@@ -276,7 +301,7 @@ cdef class FetchSessionCacheCore:
             self.close(session_id)
             return new_context({}, None, False)
         session.on_request(replica, monotonic_ms)
-        return new_context(session.active, session, False)
+        return new_context(None, session, False)
 
     cpdef close(self, int32_t session_id):
         """Closes a session, if it exists."""

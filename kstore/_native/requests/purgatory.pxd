@@ -46,6 +46,7 @@ cdef class FetchPurgatory(Purgatory):
     cdef dict sessions
 
     cdef int add_fetch(self, fetch, Session session, long long timeout_ms) except -1
-    cpdef list activate(self, topic_partition)
+    cpdef bint activate(self, topic_partition, list waiting=*) except -1
+    cdef list activate_and_list(self, topic_partition)
     cdef bint on_changed(self, topic_partition) except -1
     cpdef on_new_data(self, object topic_partition)

@@ -156,10 +156,14 @@ cdef class Purgatory:
 
     cpdef on_offset_reached(self, object topic_partition, int64_t offset):
         """Completes the requests whose partitions have all reached their offsets."""
-        for request in list(self.watched.get(topic_partition, ())):
-            if offset >= <int64_t>request.partitions[topic_partition]:
+        cdef dict partitions, requests = self.watched.get(topic_partition)
+        if requests is None:
+            return
+        for request in list(requests):
+            partitions = request.partitions
+            if offset >= <int64_t>partitions[topic_partition]:
                 self.stop_waiting_for(topic_partition, request)
-                if not request.partitions:
+                if not partitions:
                     self.complete(request)
 
 
@@ -192,35 +196,47 @@ cdef class FetchPurgatory(Purgatory):
             session.delayed_fetch = None
         Purgatory.forget(self, request)
 
-    cpdef list activate(self, topic_partition):
-        """Makes the next fetch of each session read the partition."""
+    cpdef bint activate(self, topic_partition, list waiting=None) except -1:
+        """Makes the next fetch of each session read the partition. True if the fetch of a session waits.
+
+        `waiting` gets (Session, FetchPartition) for each of these.
+        """
         cdef FetchPartition partition
         cdef Session session
-        cdef list waiting = [], unused = None
-        cdef dict subscribed = self.subscriptions.get(topic_partition)
+        cdef Py_ssize_t slot
+        cdef bint is_waited_for = False
+        cdef list subscribed = self.subscriptions.get(topic_partition)
         if subscribed is None:
-            return waiting
-        for partition, session in subscribed.items():
+            return False
+        # From the end, because `unsubscribe` moves the last subscription.
+        for slot in reversed(range(len(subscribed))):
+            partition = <FetchPartition>subscribed[slot]
+            session = partition.subscriber
             session.activate(partition)
             if session.delayed_fetch is not None:
-                waiting.append((session, partition))
+                is_waited_for = True
+                if waiting is not None:
+                    waiting.append((session, partition))
             elif not session.is_follower:
-                unused = unused or []
-                unused.append((session, partition))
-        # A consumer's next fetch subscribes again. So the many sessions without a client are notified only once.
-        if unused is not None:
-            for session, partition in unused:
+                # A consumer's next fetch subscribes again. So the many sessions without a client are notified once.
                 session.unsubscribe(partition)
+        return is_waited_for
+
+    cdef list activate_and_list(self, topic_partition):
+        """Activates the partition. Returns the sessions whose fetch waits, about in the order of their subscription."""
+        cdef list waiting = []
+        self.activate(topic_partition, waiting)
+        waiting.reverse()
         return waiting
 
     cdef bint on_changed(self, topic_partition) except -1:
         """Activates the partition in all sessions. True if a fetch waits for it."""
-        return len(self.activate(topic_partition)) > 0 or (len(self.watched) > 0 and topic_partition in self.watched)
+        return self.activate(topic_partition) or (len(self.watched) > 0 and topic_partition in self.watched)
 
     cpdef on_new_data(self, object topic_partition):
         """Lets the fetches that wait for the partition look again."""
         cdef Session session
-        for session, partition in self.activate(topic_partition):
+        for session, partition in self.activate_and_list(topic_partition):
             if session.delayed_fetch is not None:
                 session.delayed_fetch.on_change(partition)
         if self.watched:
@@ -229,7 +245,7 @@ cdef class FetchPurgatory(Purgatory):
 
     def on_leader_change(self, topic_partition):
         cdef Session session
-        for session, _ in self.activate(topic_partition):
+        for session, _ in self.activate_and_list(topic_partition):
             if session.delayed_fetch is not None:
                 self.complete(session.delayed_fetch)
         Purgatory.on_leader_change(self, topic_partition)

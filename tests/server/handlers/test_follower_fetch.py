@@ -261,7 +261,7 @@ def looks(leader: Leader, monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
     def noted(*arguments: Any) -> Any:
         opened = open_session(*arguments)
-        found.extend(each.partition for each in opened.partitions.values())
+        found.extend(each.partition for each in opened.in_order())
         return opened
 
     monkeypatch.setattr(FetchSessionCache, "open", noted)
@@ -563,7 +563,9 @@ NEWS: dict[str, Callable[[Leader, Partition, Any, Any], object]] = {
     "the watermark is not told": lambda leader, partition, want, asked: setattr(want, "sent_high_watermark", -1),
     "the log's start is not told": lambda leader, partition, want, asked: setattr(want, "sent_log_start_offset", -1),
     "it is not in sync": lambda leader, partition, want, asked: setattr(partition.leader, "isr", frozenset({1, 3})),
-    "its end is not known": lambda leader, partition, want, asked: setattr(partition.leader.followers[2], "end_offset", -1),
+    "its end is not known": lambda leader, partition, want, asked: setattr(
+        partition.leader.followers[2], "end_offset", -1
+    ),
     "it began anew": lambda leader, partition, want, asked: setattr(asked, "replica_epoch", 71),
     "its log's start is not known": lambda leader, partition, want, asked: setattr(want, "log_start_offset", 3),
     "the logs are not compared": lambda leader, partition, want, asked: setattr(want, "compared_epoch", NOT_COMPARED),

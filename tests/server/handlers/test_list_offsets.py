@@ -4,8 +4,8 @@ import shutil
 
 import pytest
 
-from kstore._native.replica.leader import ReplicaState
 from kstore._native.batches.builder import BatchBuilder
+from kstore._native.replica.leader import ReplicaState
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 from tests.fix_broker import batch

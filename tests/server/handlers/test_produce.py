@@ -9,11 +9,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from kstore._native.replica.leader import ReplicaState
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.builder import finish_packed
 from kstore._native.checksum import crc32c
 from kstore._native.compression import compress_pieces
+from kstore._native.replica.leader import ReplicaState
 from kstore.clock import ManualClock
 from kstore.errors import KafkaStorageError
 from kstore.log.partition.flush_job import FlushJob

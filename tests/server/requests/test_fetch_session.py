@@ -44,7 +44,7 @@ def test_a_full_fetch_creates_a_session_and_the_next_one_names_nothing():
     session_id = found(cache, asked(0, 1))
     assert session_id > 0
     opened = open_fetch(cache, session_id=session_id, epoch=1)
-    assert [want.partition for want in opened.partitions.values()] == [0, 1]
+    assert [want.partition for want in opened.in_order()] == [0, 1]
     assert opened.session.epoch == 2
 
 
@@ -101,7 +101,7 @@ def test_a_session_takes_changes_additions_and_removals():
         topics=[asked(1, offset=50), asked(3)],
         forgotten=[("t", None, [0])],
     )
-    assert {want.partition: want.fetch_offset for want in opened.partitions.values()} == {1: 50, 2: 0, 3: 0}
+    assert {want.partition: want.fetch_offset for want in opened.in_order()} == {1: 50, 2: 0, 3: 0}
 
 
 def test_a_session_without_partitions_ends():
@@ -192,7 +192,7 @@ def test_a_partition_that_gave_data_comes_last_next_time():
     cache = FetchSessionCache(1)
     session_id = found(cache, asked(0, 1, 2))
     opened = open_fetch(cache, session_id=session_id, epoch=1)
-    opened.session.move_to_end(opened.partitions["t", 0])
+    opened.session.move_to_end(opened.session.partitions["t", 0])
     assert [want.partition for want in opened.in_order()] == [1, 2, 0]
 
 
@@ -252,6 +252,27 @@ def test_a_change_activates_an_idle_partition_and_ends_its_subscription():
     session = cache.sessions[founded(cache, asked(0, 1), is_followers=False)]
     for want in session.partitions.values():
         session.deactivate(want)
-    assert session.active == {}
+    assert session.active() == []
     FetchPurgatory(None, cache.subscriptions).activate(("t", 1))
-    assert (list(session.active), list(cache.subscriptions)) == ([("t", 1)], [("t", 0)])
+    assert ([want.key for want in session.active()], list(cache.subscriptions)) == ([("t", 1)], [("t", 0)])
+
+
+def test_a_change_reaches_each_session_that_is_left():
+    cache = FetchSessionCache(10)
+    sessions = [cache.sessions[found(cache, asked(0))] for _ in range(5)]
+    for session in sessions:
+        session.deactivate(session.partitions["t", 0])
+    for closed in (sessions.pop(0), sessions.pop(1), sessions.pop()):
+        cache.close(closed.id)
+    FetchPurgatory(None, cache.subscriptions).activate(("t", 0))
+    assert ([len(session.active()) for session in sessions], cache.subscriptions) == ([1, 1], {})
+
+
+def test_a_forgotten_partition_is_not_read_again():
+    cache = FetchSessionCache(10)
+    session = cache.sessions[found(cache, asked(0, 1))]
+    forgotten = session.partitions["t", 0]
+    open_fetch(cache, session_id=session.id, epoch=1, forgotten=[("t", None, [0])])
+    session.deactivate(forgotten)  # as an earlier fetch does that has waited for the disk
+    FetchPurgatory(None, cache.subscriptions).activate(("t", 0))
+    assert ([want.partition for want in session.active()], cache.subscriptions) == ([1], {})
