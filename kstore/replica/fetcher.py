@@ -110,8 +110,6 @@ class Fetcher(FetcherCore):
         self._changed: dict[TopicPartition, None] = {}
         # Partitions added since the last request.
         self._added: set[TopicPartition] = set()
-        # The state of each partition that the request in flight fetches.
-        self._requested: dict[TopicPartition, PartitionFetchState] = {}
         # True from the time a partition needs the leader's log bounds until `bounds_request` finds none that does.
         self._wants_bounds = False
         self._session_errors = 0
@@ -318,9 +316,10 @@ class Fetcher(FetcherCore):
         self._session.on_error()
 
     def _delay_requested(self, monotonic_ms: int) -> None:
-        for key, state in self._requested.items():
-            state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
-            self._changed[key] = None
+        for key, state in self.fetch_states.items():
+            if state.requested is not None:
+                state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
+                self._changed[key] = None
 
     # --- offsets out of range ---
 

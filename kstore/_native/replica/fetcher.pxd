@@ -14,7 +14,7 @@ cdef class FetchSession:
     cdef public int32_t epoch
     cdef readonly dict partitions
 
-    cdef int request(self, FollowerFetchRequest request, object key, RequestedPartition wanted) except -1
+    cdef RequestedPartition request(self, FollowerFetchRequest request, object key, RequestedPartition wanted)
     cdef int forget(self, FollowerFetchRequest request, object key) except -1
     cpdef void on_response(self, int32_t session_id)
 
@@ -29,6 +29,7 @@ cdef class PartitionFetchState:
     cdef public int64_t bounds_asked_ms
     cdef public bint reports_start
     cdef public FetchedPartition kept
+    cdef readonly RequestedPartition requested
 
 
 cdef class FetcherCore:
@@ -43,7 +44,6 @@ cdef class FetcherCore:
     cdef public FetchSession _session
     cdef public dict _changed
     cdef public set _added
-    cdef public dict _requested
     cdef public dict _start_reports
     cdef public dict _unflushed
     cdef public dict _blocked

@@ -21,6 +21,7 @@ class PartitionFetchState:
     leader_start: int
     bounds_asked_ms: int
     reports_start: bool
+    requested: object | None
     kept: FetchedPartition | None
     def __init__(self, leader_epoch: int, offset: int) -> None: ...
 

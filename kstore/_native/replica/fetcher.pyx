@@ -45,8 +45,8 @@ cdef class FetchSession:
     def __cinit__(self):
         self.partitions = {}
 
-    cdef int request(self, FollowerFetchRequest request, object key, RequestedPartition wanted) except -1:
-        """Names a partition in the request, unless the leader has these fields already."""
+    cdef RequestedPartition request(self, FollowerFetchRequest request, object key, RequestedPartition wanted):
+        """Names a partition in the request, unless the leader has these fields already. Returns the session's entry."""
         cdef RequestedPartition known = self.partitions.get(key)
         if known is not None and known.topic_id != wanted.topic_id:
             request.forget(known)  # The topic was deleted and created again with another id.
@@ -57,9 +57,10 @@ cdef class FetchSession:
             and known.last_fetched_epoch == wanted.last_fetched_epoch
             and known.log_start_offset == wanted.log_start_offset
         ):
-            return 0
+            return known
         self.partitions[key] = wanted
-        return request.name(wanted)
+        request.name(wanted)
+        return wanted
 
     cdef int forget(self, FollowerFetchRequest request, object key) except -1:
         cdef RequestedPartition known = self.partitions.pop(key, None)
@@ -95,7 +96,8 @@ cdef class PartitionFetchState:
     On a full disk `leader_start` is the leader's log start at `bounds_asked_ms`, -1 before. `reports_start` is true
     from a move of that start until the leader has got a fetch with the follower's new one.
 
-    `kept` is a response that is applied again after a wait for the disk.
+    `kept` is a response that is applied again after a wait for the disk. `requested` is the session's entry if the
+    request in flight fetches the partition with this state, otherwise None.
     """
 
     def __cinit__(self, int32_t leader_epoch, int64_t offset):
@@ -125,7 +127,6 @@ cdef class FetcherCore:
         if session.epoch == FULL:
             session.partitions = {}
             self.topic_names = {}
-            self._requested = {}
             self._changed = dict.fromkeys(self.fetch_states)
         elif monotonic_ms - self.log_starts_checked_ms >= LOG_START_CHECK_MS:
             self.check_log_starts(monotonic_ms)
@@ -138,13 +139,12 @@ cdef class FetcherCore:
             if partition is None or not self.may_fetch(partition, state, monotonic_ms):
                 if state is not None:
                     self._changed[key] = None  # check it again for the next request
-                self._requested.pop(key, None)
+                    state.requested = None
                 session.forget(request, key)
                 continue
-            self._requested[key] = state
             if state.reports_start:
                 self._start_reports[key] = state
-            session.request(request, key, self.wanted(partition, state))
+            state.requested = session.request(request, key, self.wanted(partition, state))
         if not session.partitions:
             # Reset the empty session. The leader may still have it, and the next full request closes it.
             session.on_error()
@@ -182,7 +182,7 @@ cdef class FetcherCore:
 
     cdef RequestedPartition wanted(self, PartitionCore partition, PartitionFetchState state):
         cdef RequestedPartition wanted = RequestedPartition.__new__(RequestedPartition)
-        topic, wanted.partition = partition.topic_partition
+        topic, wanted.partition = <tuple>partition.topic_partition
         wanted.topic_id = partition.log.topic_id or ZERO_UUID
         wanted.leader_epoch = state.leader_epoch
         wanted.offset = state.offset
@@ -221,14 +221,16 @@ cdef class FetcherCore:
             if partition is None:
                 continue
             key = partition.topic_partition
-            state, requested = self.fetch_states.get(key), self._session.partitions.get(key)
-            if state is None or requested is None or self._requested.get(key) is not state:
+            state = self.fetch_states.get(key)
+            requested = None if state is None else state.requested
+            if requested is None:
                 continue
             if requested.topic_id != data.topic_id:
                 continue  # The response is for an earlier topic of this name.
             if state.offset != requested.offset or partition.leader_epoch != state.leader_epoch:
                 continue
-            effects += self.apply(partition, state, data, now_ms, monotonic_ms)
+            for effect in self.apply(partition, state, data, now_ms, monotonic_ms):
+                effects.append(effect)
             if self._session.epoch == FULL and data.records and key in self.fetch_states:
                 # Fetch it last next time, so that the size limit of a response starves no partition. Within a session
                 # the leader does this.

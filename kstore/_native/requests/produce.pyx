@@ -189,7 +189,7 @@ cdef class ProduceCore:
         cdef UncommittedAppend uncommitted
         cdef ProduceResult result = ProduceResult.__new__(ProduceResult)
         cdef LogCore log = partition.log
-        topic, result.partition = partition.topic_partition
+        topic, result.partition = <tuple>partition.topic_partition
         info, effects = partition.append_as_leader(
             buffer, position, size, required_acks=self.payload.acks, now_ms=now_ms, wait=False, checked=checked
         )
