@@ -5,6 +5,7 @@ happened. Numbers are big-endian; an unsigned varint has seven bits a byte, the 
 ByteUtils.java).
 """
 
+from cpython.object cimport PyObject
 from libc.stdint cimport int16_t, int32_t, int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
@@ -37,7 +38,8 @@ cdef struct Writer:
     unsigned char* data
     Py_ssize_t size
     Py_ssize_t capacity
-    bint is_heap
+    # The bytes object that `data` lies in, or NULL while the scratch buffer is enough.
+    PyObject* owner
 
 
 # --- faults: cold, and all InvalidRequestError
@@ -193,14 +195,14 @@ cdef inline Py_ssize_t read_size(Cursor* c, bint compact, bint is_text) except? 
 
 cdef int writer_grow(Writer* w, Py_ssize_t size) except -1
 cdef void writer_free(Writer* w) noexcept
-cdef bytes writer_bytes(Writer* w)
+cdef bytes writer_finish(Writer* w)
 
 
 cdef inline void writer_init(Writer* w, unsigned char* scratch, Py_ssize_t capacity) noexcept nogil:
     w.data = scratch
     w.size = 0
     w.capacity = capacity
-    w.is_heap = False
+    w.owner = NULL
 
 
 cdef inline int reserve(Writer* w, Py_ssize_t size) except -1:

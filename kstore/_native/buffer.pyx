@@ -6,12 +6,19 @@ message codec (`wire`) uses the same cursors in C. These classes are for structs
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_FromStringAndSize
+from cpython.object cimport PyObject
+from cpython.ref cimport Py_XDECREF
 from cpython.unicode cimport PyUnicode_DecodeUTF8
-from libc.stdlib cimport free, malloc, realloc
 from libc.string cimport memcmp
 
 from kstore.errors import InvalidRequestError
 from kstore.model import ZERO_UUID
+
+# A Writer is a struct, so it counts the reference to its bytes by hand.
+cdef extern from "Python.h":
+    PyObject* new_bytes "PyBytes_FromStringAndSize"(const char* data, Py_ssize_t size) except NULL
+    char* bytes_data "PyBytes_AS_STRING"(PyObject* owner)
+    int resize_bytes "_PyBytes_Resize"(PyObject** owner, Py_ssize_t size) except -1
 
 cdef bytes zero_uuid = ZERO_UUID
 
@@ -69,31 +76,32 @@ cdef object uuid_bytes(bytes_ptr p):
 
 cdef int writer_grow(Writer* w, Py_ssize_t size) except -1:
     cdef Py_ssize_t capacity = max(w.capacity * 2, w.size + size, 256)
-    cdef unsigned char* data
-    if w.is_heap:
-        data = <unsigned char*>realloc(w.data, <size_t>capacity)
-    else:
-        data = <unsigned char*>malloc(<size_t>capacity)
-    if data == NULL:
-        raise MemoryError
-    if not w.is_heap and w.size:
-        memcpy(data, w.data, <size_t>w.size)
-    w.data = data
+    cdef PyObject* owner = new_bytes(NULL, capacity)
+    if w.size:
+        memcpy(bytes_data(owner), w.data, <size_t>w.size)
+    Py_XDECREF(w.owner)
+    w.owner = owner
+    w.data = <unsigned char*>bytes_data(owner)
     w.capacity = capacity
-    w.is_heap = True
     return 0
 
 
 cdef void writer_free(Writer* w) noexcept:
-    if w.is_heap:
-        free(w.data)
-    w.data = NULL
-    w.size = w.capacity = 0
-    w.is_heap = False
+    Py_XDECREF(w.owner)
+    writer_init(w, NULL, 0)
 
 
-cdef bytes writer_bytes(Writer* w):
-    return PyBytes_FromStringAndSize(<const char*>w.data, w.size)
+cdef bytes writer_finish(Writer* w):
+    """The written bytes, without a copy if they have outgrown the scratch buffer. Nothing may be written afterwards."""
+    cdef PyObject* owner = w.owner
+    cdef Py_ssize_t size = w.size
+    if owner == NULL:
+        return PyBytes_FromStringAndSize(<const char*>w.data, size)
+    writer_init(w, NULL, 0)
+    resize_bytes(&owner, size)
+    cdef bytes written = <bytes>owner
+    Py_XDECREF(owner)
+    return written
 
 
 cdef class ReadBuffer:
@@ -239,4 +247,4 @@ cdef class WriteBuffer:
             write_raw(&self.w, &view[0], view.shape[0])
 
     def to_bytes(self):
-        return writer_bytes(&self.w)
+        return PyBytes_FromStringAndSize(<const char*>self.w.data, self.w.size)

@@ -10,7 +10,7 @@ from libc.stdint cimport int64_t, uint32_t
 from kstore._native.buffer cimport (
     Cursor, Writer, bytes_ptr, charge, cursor_init, expect_end, need, read_count, read_int16, read_int32, read_int64,
     read_size, read_uvarint, refuse, skip_tags, store_u32, uuid_bytes, write_count, write_int8, write_int32,
-    write_int64, write_raw, write_uvarint, writer_bytes, writer_free, writer_init,
+    write_int64, write_raw, write_uvarint, writer_finish, writer_free, writer_init,
 )
 
 cdef enum:
@@ -63,7 +63,7 @@ cdef class FollowerFetchRequest:
             write_raw(&w, <const char *>header, len(header))
             write_request(&w, self)
             store_u32(w.data, <uint32_t>(w.size - 4))
-            return writer_bytes(&w)
+            return writer_finish(&w)
         finally:
             writer_free(&w)
 

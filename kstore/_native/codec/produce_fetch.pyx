@@ -17,8 +17,8 @@ from libc.string cimport memcmp
 from kstore._native.buffer cimport (
     INT_COST, LIST_COST, TEXT_COST, Cursor, Writer, bytes_ptr, charge, cursor_init, decode_text,
     load_u64, need, read_count, read_int8, read_int16, read_int32, read_int64, read_size, read_uvarint,
-    refuse, refuse_short, skip_tags, store_u32, uuid_bytes, write_count, write_int8, write_int16, write_int32,
-    write_int64, write_raw, write_uvarint, writer_bytes, writer_free, writer_init,
+    refuse, refuse_short, reserve, skip_tags, store_u32, uuid_bytes, write_count, write_int8, write_int16, write_int32,
+    write_int64, write_raw, write_uvarint, writer_finish, writer_free, writer_init,
 )
 
 from kstore.errors import InvalidRequestError, UnsupportedVersionError
@@ -43,6 +43,8 @@ cdef enum:
     FETCH_PARTITION_COST = 240
     # Records up to this size are copied into the response, because one `send` costs less than `send` and `sendfile`.
     COPIED_RECORDS = 16 * 1024
+    # Enough for the usual fields of a Fetch response, of one of its topics, or of one partition.
+    FETCH_FIELDS_SIZE = 48
 
 
 # --- short texts that come again and again: one str a topic or client, found by its bytes
@@ -613,7 +615,7 @@ cpdef bytes encode_produce_response(
         if compact:
             write_node_endpoints(&w, node_endpoints if version >= 10 else None)
         store_u32(w.data, <uint32_t>(w.size - 4))
-        return writer_bytes(&w)
+        return writer_finish(&w)
     finally:
         writer_free(&w)
 
@@ -700,6 +702,8 @@ cdef class Pieces:
         if w.size - 4 + self.outside > 0x7FFFFFFF:
             raise OverflowError(f"a frame of {w.size - 4 + self.outside} bytes does not fit the wire")
         store_u32(w.data, <uint32_t>(w.size - 4 + self.outside))
+        if not self.cuts:
+            return [writer_finish(w)]
         parts = []
         for end, records in self.cuts:
             if end > start:
@@ -738,6 +742,19 @@ cdef int write_fetch_partition(Writer* w, int version, FetchResult result, Piece
     return 0
 
 
+cdef Py_ssize_t expected_size(topics) except -1:
+    """About the bytes that a Fetch response needs in memory, so that its records are not copied again as it grows."""
+    cdef Py_ssize_t size = FETCH_FIELDS_SIZE, records
+    for _, _, partitions in topics:
+        size += FETCH_FIELDS_SIZE
+        for result in partitions:
+            records = (<FetchResult?>result).size
+            size += FETCH_FIELDS_SIZE
+            if 0 < records <= COPIED_RECORDS or type((<FetchResult>result).records) is bytes:
+                size += max(0, min(records, COPIED_RESPONSE - size))
+    return size
+
+
 cpdef list encode_fetch_response(
     int32_t correlation_id, int version, int32_t throttle_time_ms, int16_t error_code, int32_t session_id,
     topics, node_endpoints=()
@@ -751,6 +768,7 @@ cpdef list encode_fetch_response(
         raise UnsupportedVersionError(f"Fetch v{version} is not in [{FETCH_MIN}, {FETCH_MAX}]")
     writer_init(&w, scratch, sizeof(scratch))
     try:
+        reserve(&w, expected_size(topics))
         write_response_header(&w, correlation_id, compact)
         write_int32(&w, throttle_time_ms)
         if version >= 7:

@@ -24,7 +24,7 @@ from kstore._native.buffer cimport (
     INT_COST, LIST_COST, TEXT_COST, bytes_ptr, charge, cursor_init, decode_text, expect_end, load_u16,
     load_u32, load_u64, need, read_count, read_int8, read_int16, read_int32, read_int64, read_size,
     read_uvarint, refuse, refuse_short, store_u32, uuid_bytes, write_count, write_int8, write_int16,
-    write_int32, write_int64, write_raw, write_uvarint, writer_bytes, writer_free, writer_init,
+    write_int32, write_int64, write_raw, write_uvarint, writer_finish, writer_free, writer_init,
 )
 
 from kstore.errors import UnsupportedVersionError
@@ -463,7 +463,7 @@ cdef bytes tagged_bytes(Op* op, object value):
     writer_init(&w, scratch, sizeof(scratch))
     try:
         write_value(op, op.kind, True, value, &w)
-        return writer_bytes(&w)
+        return writer_finish(&w)
     finally:
         writer_free(&w)
 
@@ -608,6 +608,6 @@ def encode(Program program not None, message, bytes header=None):
             if w.size - 4 > 0x7FFFFFFF:
                 raise OverflowError(f"a frame of {w.size - 4} bytes does not fit the wire")
             store_u32(w.data, <uint32_t>(w.size - 4))
-        return writer_bytes(&w)
+        return writer_finish(&w)
     finally:
         writer_free(&w)
