@@ -26,3 +26,8 @@ class DispatcherCore:
     @abstractmethod
     def on_failure(self, request: Request, error: Exception) -> bytes:
         """Returns the response after a handler has raised `error`, or raises InvalidRequestError."""
+
+class Gate:
+    is_open: bool
+    def __init__(self, dispatch: Callable[[Request], object], while_closed: Callable[[Request], object]) -> None: ...
+    def __call__(self, request: Request) -> object: ...

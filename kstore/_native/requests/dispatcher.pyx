@@ -1,5 +1,7 @@
 """Calls the handler of each request. `server/dispatch.py` says which handlers there are."""
 
+cimport cython
+
 from kstore._native.network.connection cimport Request
 from kstore._native.requests.effects cimport EffectsCore
 
@@ -38,3 +40,19 @@ cdef class DispatcherCore:
             return self.on_failure(request, error)
         finally:
             effects.is_in_request = False
+
+
+@cython.final
+cdef class Gate:
+    """Passes requests to `while_closed` until `is_open` is set, and then to `dispatch` without a call of Python."""
+
+    cdef public bint is_open
+    cdef object dispatch
+    cdef object while_closed
+
+    def __init__(self, dispatch, while_closed):
+        self.dispatch = dispatch
+        self.while_closed = while_closed
+
+    def __call__(self, request):
+        return self.dispatch(request) if self.is_open else self.while_closed(request)

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from kstore._native.network.connection import PENDING, Request
+from kstore._native.requests.dispatcher import Gate
 from kstore.cluster.image import BROKER_RESOURCE
 from kstore.errors import InvalidRequestError, UnsupportedVersionError
 from kstore.protocol.api_keys import Api
@@ -50,12 +51,14 @@ class FirstMetadata:
         """`dispatch` for requests that wait for the first metadata if they need it."""
 
         def hold_or_dispatch(request: Request) -> object:
+            gate.is_open = self.has_arrived
             if self.has_arrived or not needs_metadata(request):
                 return dispatch(request)
             self._hold(request, dispatch)
             return PENDING
 
-        return hold_or_dispatch
+        gate = Gate(dispatch, hold_or_dispatch)
+        return gate
 
     def on_update(self, *, has_topics: bool) -> None:
         """To be called after each UpdateMetadata request was applied."""
