@@ -2,6 +2,8 @@
 
 - A request changes the state in memory only after its record is committed. Until then other requests get
   CONCURRENT_TRANSACTIONS, and the producer repeats them.
+- The first request of the next transaction may wait for the end of the last one instead. Kafka's producers pause for
+  up to 100 ms before they repeat it, which is much longer than the markers take.
 - EndTxn gets its response when the decision is committed. The markers are written after that (rule
   transaction-decision).
 - The shard has no clock: the caller calls `tick` at `next_deadline_ms`. It reports the outcome of each write to
@@ -33,6 +35,7 @@ from kstore.coordinator.transaction.transaction import (
     Decision,
     Expiry,
     Markers,
+    PartitionsToAdd,
     ProducerInPartitions,
     Result,
     Transaction,
@@ -65,6 +68,7 @@ logger = logging.getLogger(__name__)
 TIMEOUTS: Key = ("timeouts",)
 EXPIRY: Key = ("expiry",)
 COMPLETION = "completion"  # transactional id: its last record could not be written and is tried again
+WAIT = "wait"  # transactional id: its next transaction has waited long enough
 
 COMPLETION_RETRY_MS = 100
 # Transactional ids that one step of an expiry check visits, in about a millisecond.
@@ -100,6 +104,7 @@ class TransactionShard:
     def _clear(self) -> None:
         self._transactions: dict[str, Transaction] = {}
         self._ongoing: dict[str, Transaction] = {}
+        self._waiting: dict[str, PartitionsToAdd] = {}  # for the end of the last transaction
         self._in_flight: dict[Write, None] = {}
         self._timers = Timers()
         self._expiry_queue: list[str] = []  # ids that the current expiry check has not visited yet
@@ -111,7 +116,7 @@ class TransactionShard:
     @property
     def completion_retries(self) -> int:
         """Transactions whose last record could not be written and is tried again."""
-        return len(self._timers) - (TIMEOUTS in self._timers) - (EXPIRY in self._timers)
+        return len(self._timers) - (TIMEOUTS in self._timers) - (EXPIRY in self._timers) - len(self._waiting)
 
     @property
     def contents(self) -> str:
@@ -160,6 +165,7 @@ class TransactionShard:
         """
         error = error or NotCoordinatorError(f"partition {self.partition} of the transactions topic has another leader")
         tickets = [write.ticket for write in self._in_flight if isinstance(write, Transition) and write.ticket]
+        tickets += [request.ticket for request in self._waiting.values()]
         self.is_loaded = False
         self._clear()
         return Decision([(ticket, error) for ticket in tickets], (), ())
@@ -247,9 +253,26 @@ class TransactionShard:
         producer: ProducerEpoch,
         partitions: frozenset[TopicPartition],
         monotonic_ms: int,
+        *,
+        max_wait_ms: int = 0,
     ) -> Decision:
-        """Adds partitions to the transaction, and starts one if there is none."""
-        call = Call(self, monotonic_ms)
+        """Adds partitions to the transaction, and starts one if there is none.
+
+        While the last transaction is being ended, one request waits for `max_wait_ms` at most. It is then handled as if
+        it had just arrived.
+        """
+        call, request = Call(self, monotonic_ms), PartitionsToAdd(ticket, producer, partitions)
+        transaction = self._transactions.get(transactional_id) if self.is_loaded else None
+        is_ending = transaction is not None and transaction.metadata.state in PREPARED
+        if is_ending and max_wait_ms > 0 and transactional_id not in self._waiting:
+            self._waiting[transactional_id] = request
+            self._timers.set((WAIT, transactional_id), monotonic_ms + max_wait_ms)
+        else:
+            self._add_partitions(transactional_id, request, call)
+        return call.decision()
+
+    def _add_partitions(self, transactional_id: str, request: PartitionsToAdd, call: "Call") -> None:
+        ticket, producer, partitions = request
         try:
             _check_not_busy(self._transactions.get(transactional_id) if self.is_loaded else None)
             transaction = self._of_producer(transactional_id, producer)
@@ -260,7 +283,12 @@ class TransactionShard:
                 call.change(transaction, metadata.with_partitions(partitions, call.now_ms), ticket, None)
         except KafkaError as error:
             call.respond(ticket, error)
-        return call.decision()
+
+    def _end_wait(self, transactional_id: str, call: "Call") -> None:
+        request = self._waiting.pop(transactional_id, None)
+        if request is not None:
+            self._timers.cancel((WAIT, transactional_id))
+            self._add_partitions(transactional_id, request, call)
 
     def has_partition(self, transactional_id: str, producer: tuple[int, int], partition: TopicPartition) -> bool:
         """True if the partition belongs to an open transaction of the producer."""
@@ -399,6 +427,8 @@ class TransactionShard:
         if state in PREPARED:
             transaction.has_failed_fence = False
             call.write_markers(transaction)
+        else:
+            self._end_wait(transaction.transactional_id, call)
 
     def on_append_failed(self, write: Write, error: KafkaError, monotonic_ms: int) -> Decision:
         """Fails `write` with `error`, an error of the log. Clients get the matching error of a coordinator."""
@@ -442,6 +472,8 @@ class TransactionShard:
             self._abort_timed_out(call)
         elif key == EXPIRY:
             self._run_expiry_step(call)
+        elif key[0] == WAIT:
+            self._end_wait(key[1], call)
         elif (transaction := self._transactions.get(key[1])) is not None and transaction.write is None:
             call.complete_if_marked(transaction)
 

@@ -70,6 +70,14 @@ class Expiry(Write):
         self.transactions = transactions
 
 
+class PartitionsToAdd(NamedTuple):
+    """A request that adds partitions to a transaction."""
+
+    ticket: Ticket
+    producer: ProducerEpoch
+    partitions: frozenset[TopicPartition]
+
+
 class Markers(NamedTuple):
     """Markers to write to `partitions`. The caller reports each partition to `TransactionShard.on_marked`, and repeats
     what fails."""

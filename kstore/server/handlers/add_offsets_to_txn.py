@@ -33,11 +33,12 @@ def handle(context: Context, request: Request) -> object:
             error_code=transaction_error_code(result, request.api_version, fenced_from=FENCED_FROM)
         ),
     )
+    max_wait_ms = context.config.add_partitions_to_txn_retry_backoff_max_ms
     context.transactions.decide(
         asked.transactional_id,
         pending,
         lambda shard, monotonic_ms: shard.add_partitions(
-            pending, asked.transactional_id, producer, partitions, monotonic_ms
+            pending, asked.transactional_id, producer, partitions, monotonic_ms, max_wait_ms=max_wait_ms
         ),
     )
     return pending.response_or_pending()

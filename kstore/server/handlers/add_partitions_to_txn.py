@@ -139,13 +139,20 @@ class Additions:
             except KafkaError as error:
                 part.complete(error)
         else:
-            self._context.transactions.decide(
-                asked.transactional_id,
-                part,
-                lambda shard, monotonic_ms: shard.add_partitions(
-                    part, asked.transactional_id, asked.producer, frozenset(asked.partitions), monotonic_ms
-                ),
-            )
+            self._add(part)
+
+    def _add(self, part: Addition) -> None:
+        transactional_id, producer, partitions, _ = part.asked
+        # The request of a broker does not wait, because it would delay those for other producers on its connection.
+        is_from_broker = self.request.api_version >= MANY_FROM
+        max_wait_ms = 0 if is_from_broker else self._context.config.add_partitions_to_txn_retry_backoff_max_ms
+        self._context.transactions.decide(
+            transactional_id,
+            part,
+            lambda shard, monotonic_ms: shard.add_partitions(
+                part, transactional_id, producer, frozenset(partitions), monotonic_ms, max_wait_ms=max_wait_ms
+            ),
+        )
 
     def _is_denied(self, topic: str) -> bool:
         """True if the client may not add partitions of this topic.
