@@ -65,6 +65,10 @@ class Write:
         self.follows: Write | None = None
         self.is_refused = False
 
+    def may_share_batch(self) -> bool:
+        """True if the records may be in one batch with those of other writes, and get the same base offset."""
+        return False
+
     def refuse(self) -> None:
         self.is_refused = True
 

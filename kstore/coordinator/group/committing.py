@@ -133,6 +133,9 @@ class OffsetWrite(GroupWrite[Group]):
         for topic, partition, _ in entries:
             pending[topic, partition] = self
 
+    def may_share_batch(self) -> bool:
+        return self.producer is None and self.follows is None
+
     def topic_id_of(self, name: str) -> bytes:
         return next(entry.topic_id for topic, _, entry in self.entries if topic == name)
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
 
 from kstore._native.batches.builder import BatchBuilder
-from kstore.coordinator.writes import ProducerEpoch, Ticket, Write
+from kstore.coordinator.writes import ProducerEpoch, Record, Ticket, Write
 from kstore.errors import (
     CoordinatorNotAvailableError,
     KafkaError,
@@ -21,6 +21,7 @@ from kstore.isolation import isolated
 from kstore.model import NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, TopicPartition
 from kstore.server.coordinators.coordinator_append import ALL_REPLICAS, CoordinatorAppend, marker_batch
 from kstore.server.coordinators.log_replay import load
+from kstore.server.coordinators.shared_batch import SharedBatch
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -96,6 +97,8 @@ class ShardRunner(Generic[ShardType]):
         self._context = context
         self.leader_epoch = leader_epoch
         self._pending: deque[tuple[Write, CoordinatorAppend]] = deque()  # their results are reported in order
+        # The writes after the pending ones. They are appended when those are done, or before a write that cannot join.
+        self._shared: SharedBatch | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ms = 0
         self._is_settling = False
@@ -152,6 +155,7 @@ class ShardRunner(Generic[ShardType]):
     def _end(self, error: KafkaError) -> None:
         self.stop()
         self._pending.clear()
+        self._shared = None
         _answer(self.shard.unload(error))
 
     def stop(self) -> None:
@@ -163,9 +167,7 @@ class ShardRunner(Generic[ShardType]):
     # --- deciding ---
 
     def decide(self, call: Callable[[ShardType, int], Decision]) -> None:
-        # Set the clock for each call, because the machine may have slept, or its wall clock may have been changed.
-        self._set_clock()
-        self._apply(call(self.shard, self._monotonic_ms()))
+        self._apply(call(self.shard, self._set_clock()))
 
     def ask(self, call: Callable[[ShardType, int], Value]) -> Value:
         """Runs `call` on the shard and returns its result. Raises KafkaError."""
@@ -176,7 +178,8 @@ class ShardRunner(Generic[ShardType]):
 
     def _apply(self, decision: Decision) -> None:
         self.carry_out(decision)
-        self._settle()
+        if self._pending and self._pending[0][1].is_done:
+            self._settle()
         self._set_timer()
 
     def carry_out(self, decision: Decision) -> None:
@@ -187,16 +190,48 @@ class ShardRunner(Generic[ShardType]):
     # --- writing ---
 
     def _write(self, write: Write) -> None:
+        if self._pending and write.may_share_batch() and self._share(write):
+            return
+        self._append_shared()
         settings = self._settings()
         acks = settings.acks if write.marker is None else ALL_REPLICAS
         append = CoordinatorAppend(
             self._context, acks, settings.timeout_ms, on_done=self._on_late_append, on_refusal=write.refuse
         )
         self._pending.append((write, append))
-        batch = self._batch(write, settings.compression) if write.records or write.marker else None
+        batch = self._batch(write, write.records, settings.compression) if write.records or write.marker else None
         append.start(self.topic_partition, batch, leader_epoch=self.leader_epoch, check=write.check)
 
-    def _batch(self, write: Write, compression: int) -> bytearray:
+    def _share(self, write: Write) -> bool:
+        """Adds the write to the shared batch. False if it has to be appended on its own."""
+        if self._shared is not None:
+            return self._shared.add(write)
+        partition = self._context.replicas.partitions.get(self.topic_partition)
+        if partition is None:
+            return False
+        shared = SharedBatch(partition.log.config, self._monotonic_ms())
+        self._shared = shared if shared.add(write) else None
+        return self._shared is not None
+
+    def _append_shared(self) -> None:
+        shared, self._shared = self._shared, None
+        if shared is None:
+            return
+        settings = self._settings()
+        timeout_ms = settings.timeout_ms
+        if (waited_ms := self._monotonic_ms() - shared.since_ms) > timeout_ms // 10:
+            # Not after each short wait, because timers of equal length are cheaper.
+            timeout_ms = max(1, timeout_ms - waited_ms)
+        append = CoordinatorAppend(
+            self._context, settings.acks, timeout_ms, on_done=self._on_late_append, on_refusal=shared.refuse
+        )
+        self._pending += [(write, append) for write in shared.writes]
+        records = [record for write in shared.writes for record in write.records]
+        batch = self._batch(shared.writes[0], records, settings.compression)
+        append.start(self.topic_partition, batch, leader_epoch=self.leader_epoch)
+
+    def _batch(self, write: Write, records: Sequence[Record], compression: int) -> bytearray:
+        """The marker of the write, or a batch of its producer with these records."""
         now_ms = self._context.clock.now_ms()
         if write.marker is not None:
             return marker_batch(write.marker, now_ms)
@@ -208,7 +243,7 @@ class ShardRunner(Generic[ShardType]):
             base_sequence=NO_SEQUENCE if write.producer is None else 0,
             is_transactional=write.producer is not None,
         )
-        for key, value in write.records:
+        for key, value in records:
             builder.append(now_ms, key, value)
         return builder.build()
 
@@ -232,24 +267,31 @@ class ShardRunner(Generic[ShardType]):
         pending = self._pending
         while pending and pending[0][1].is_done:
             write, append = pending.popleft()
-            self._set_clock()
-            monotonic_ms = self._monotonic_ms()
-            if append.error is not None:
-                what = f"{len(write.records)} records were" if write.marker is None else "a marker was"
-                log.warning("%s: %s not written: %s", self.topic_partition, what, append.error)
-                self.carry_out(self.shard.on_append_failed(write, append.error, monotonic_ms))
-            else:
-                base_offset = append.base_offset
-                self.carry_out(self.shard.on_committed(write, base_offset=base_offset, monotonic_ms=monotonic_ms))
+            self._report(write, append)
+            if not pending:
+                self._append_shared()
+
+    def _report(self, write: Write, append: CoordinatorAppend) -> None:
+        monotonic_ms = self._set_clock()
+        if append.error is None:
+            self.carry_out(self.shard.on_committed(write, base_offset=append.base_offset, monotonic_ms=monotonic_ms))
+            return
+        what = f"{len(write.records)} records were" if write.marker is None else "a marker was"
+        log.warning("%s: %s not written: %s", self.topic_partition, what, append.error)
+        self.carry_out(self.shard.on_append_failed(write, append.error, monotonic_ms))
 
     # --- time ---
 
     def _monotonic_ms(self) -> int:
         return self._context.clock.monotonic_ms()
 
-    def _set_clock(self) -> None:
+    def _set_clock(self) -> int:
+        """Gives the shard the wall time, and returns the monotonic time. Each call of the shard needs it, because the
+        machine may have slept, or its wall clock may have been changed."""
         clock = self._context.clock
-        self.shard.wall_offset_ms = clock.now_ms() - clock.monotonic_ms()
+        monotonic_ms = clock.monotonic_ms()
+        self.shard.wall_offset_ms = clock.now_ms() - monotonic_ms
+        return monotonic_ms
 
     def _set_timer(self) -> None:
         """Sets the timer to the next deadline. If the deadline moves later, the old timer fires and is set again."""
