@@ -12,6 +12,8 @@ from kstore.protocol.api_keys import Api, is_flexible
 
 __all__ = ["RequestHeader", "decode_request_header", "encode_request_header", "encode_response_header"]
 
+_API_VERSIONS = Api.API_VERSIONS  # Each response needs it, and the members of an enum are slow to look up.
+
 
 def encode_response_header(api_key: int, api_version: int, correlation_id: int) -> bytes:
     header = correlation_id.to_bytes(4, "big", signed=True)
@@ -19,7 +21,7 @@ def encode_response_header(api_key: int, api_version: int, correlation_id: int) 
 
 
 def has_tagged_response_header(api_key: int, api_version: int) -> bool:
-    return api_key != Api.API_VERSIONS and is_flexible(api_key, api_version)
+    return api_key != _API_VERSIONS and is_flexible(api_key, api_version)
 
 
 def encode_request_header(api_key: int, api_version: int, correlation_id: int, client_id: str | None) -> bytes:

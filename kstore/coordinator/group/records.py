@@ -5,6 +5,7 @@ id it has version 3. With its own expiry time it has version 1, which has no top
 (GroupCoordinatorRecordHelpers.java). All versions can be read. Each protocol has the values of its groups.
 """
 
+from functools import lru_cache
 from struct import Struct
 from typing import NamedTuple
 
@@ -70,6 +71,7 @@ def encode_part(message: Message, version: int) -> bytes:
     return _VERSION.pack(version) + message.encode(version)
 
 
+@lru_cache(maxsize=512)  # A consumer that commits often names the same partitions each time.
 def offset_key(group_id: str, topic: str, partition: int) -> bytes:
     return encode_part(OffsetCommitKey(group=group_id, topic=topic, partition=partition), OFFSET_KEY_VERSION)
 

@@ -102,7 +102,12 @@ def partition_codes(
     """
     result_codes = [result.code] * len(offsets) if isinstance(result, KafkaError) else result
     codes = {(each.topic, each.partition): code for each, code in zip(offsets, result_codes, strict=True)}
-    return lambda topic, partition: codes.get((topic or "", partition), skipped_code(topic, denials))
+
+    def code_of(topic: str | None, partition: int) -> int:
+        code = codes.get((topic or "", partition))
+        return skipped_code(topic, denials) if code is None else code
+
+    return code_of
 
 
 def skipped_code(topic: str | None, denials: dict[str, KafkaError]) -> int:

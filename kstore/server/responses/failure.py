@@ -13,6 +13,7 @@ log = logging.getLogger(__name__)
 
 # A request that waits keeps a body up to this size, because most responses repeat the names of their request.
 KEPT_BYTES = 16 * 1024
+PRODUCE = Api.PRODUCE  # The members of an enum are slow to look up.
 # Controllers and coordinators repeat these requests after a closed connection, but not after an error.
 REPEATED_BY_BROKERS = (Api.LEADER_AND_ISR, Api.STOP_REPLICA, Api.UPDATE_METADATA, Api.WRITE_TXN_MARKERS)
 
@@ -20,7 +21,7 @@ REPEATED_BY_BROKERS = (Api.LEADER_AND_ISR, Api.STOP_REPLICA, Api.UPDATE_METADATA
 def kept_body(request: Request) -> bytes | None:
     """A copy of the body, if its handler still runs. None for Produce, which waits mostly after its records are in
     the log: the closed connection makes an idempotent producer find that out."""
-    if request.buffer is None or request.api_key == Api.PRODUCE or request.limit - request.position > KEPT_BYTES:
+    if request.buffer is None or request.api_key == PRODUCE or request.limit - request.position > KEPT_BYTES:
         return None
     return bytes(request.buffer[request.position : request.limit])
 
