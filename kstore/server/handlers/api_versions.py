@@ -7,12 +7,13 @@ Kafka: KafkaApis.handleApiVersionsRequest, ApiVersionsRequest.json
 """
 
 import re
+from functools import lru_cache
 
 from kstore._native.network.connection import Request
 from kstore.errors import InvalidRequestError, UnsupportedVersionError
 from kstore.protocol.api_keys import Api
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
-from kstore.server.apis import APIS
+from kstore.server.apis import APIS, Served
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 
@@ -36,10 +37,7 @@ def handle(context: Context, request: Request) -> object:
         SOFTWARE.fullmatch(asked.client_software_name) and SOFTWARE.fullmatch(asked.client_software_version)
     ):
         return respond(request, ApiVersionsResponse(error_code=InvalidRequestError.code))
-    ranges = [range_of(key, lowest, highest) for key, (_, lowest, highest) in sorted(context.backend.apis.items())]
-    if context.consumer_protocol_switch is not None:
-        # As Kafka 3.9 does. With version 1 listed, franz-go does not fall back to the classic protocol.
-        next(each for each in ranges if each.api_key == Api.CONSUMER_GROUP_HEARTBEAT).max_version = 0
+    ranges = ranges_of(tuple(context.backend.apis.items()), may_switch=context.consumer_protocol_switch is not None)
     features = context.backend.features()
     answer = ApiVersionsResponse(
         api_keys=ranges,
@@ -55,6 +53,16 @@ def handle(context: Context, request: Request) -> object:
         ],
     )
     return respond(request, answer)
+
+
+@lru_cache(maxsize=8)
+def ranges_of(apis: tuple[tuple[int, Served], ...], *, may_switch: bool) -> list[ApiVersionsResponse.ApiVersion]:
+    """The versions of all APIs. Each connection asks for them, so its response shares the list with the others."""
+    ranges = [range_of(key, lowest, highest) for key, (_, lowest, highest) in sorted(apis)]
+    if may_switch:
+        # As Kafka 3.9 does. With version 1 listed, franz-go does not fall back to the classic protocol.
+        next(each for each in ranges if each.api_key == Api.CONSUMER_GROUP_HEARTBEAT).max_version = 0
+    return ranges
 
 
 def range_of(api_key: int, lowest: int, highest: int) -> ApiVersionsResponse.ApiVersion:

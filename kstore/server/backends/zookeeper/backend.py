@@ -3,6 +3,7 @@
 import logging
 from collections.abc import Callable, Collection, Mapping
 from contextlib import ExitStack
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from kstore.cluster.access.rules import AccessRules
@@ -106,7 +107,7 @@ class ZooKeeperBackend(ClusterBackend):
 
     # --- requests ---
 
-    @property
+    @cached_property
     def apis(self) -> Apis:
         features = APIS[Api.UPDATE_FEATURES]._replace(handler="backends.zookeeper.handlers.update_features")
         own = {**CLUSTER_APIS, Api.UPDATE_FEATURES: features}
