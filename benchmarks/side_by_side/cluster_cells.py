@@ -161,17 +161,18 @@ class ClusterContest:
         if self._slowest is None:
             runs = [self.loaded(side, int(self.scale.gigabytes * 5e5)) for side in SIDES]
             self._slowest = min(run.records / run.seconds for run in runs)
+        # Without linger each record is a request, and this rate would overload Kafka.
         rate = int(self._slowest / 4)
         records = int(rate * self.scale.latency_seconds)
         found: dict[str, list[Run]] = {side: [] for side in SIDES}
         for number, side in self.in_turn(self.scale.pairs):
-            run = self.loaded(side, records, rate=rate, linger__ms=0)
+            run = self.loaded(side, records, rate=rate, linger__ms=5)
             found[side].append(run)
             self.say(f"cluster-latency {number + 1}/{self.scale.pairs}: {side} p99 {ack_p99_ms(run):.2f} ms")
         self.runs["cluster-latency"] = found
         values = {side: [ack_p99_ms(run) for run in runs] for side, runs in found.items()}
         title = "the same at a quarter of the slower one's rate: p99 of the acknowledgements"
-        notes = f"{rate:,} records/s, linger 0"
+        notes = f"{rate:,} records/s, linger.ms=5"
         return [Figure("cluster-latency", title, "ms", values["kafka"], values["kstore"], 1 / 2, 1 / 4, notes=notes)]
 
     # --- a broker goes ---
