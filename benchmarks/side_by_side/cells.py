@@ -185,7 +185,7 @@ CELLS = [
 # Every figure, in the order in which the report has them.
 FIGURES = (
     *(cell.name for cell in CELLS),
-    *("tls-produce-16k", "tls-produce-1m", "tls-fetch"),
+    *("tls-none", "tls-produce-16k", "tls-produce-1m", "tls-fetch"),
     *("start-empty", "start-1000", "start-1000-all", "rss-idle", "rss-1000", "rss-loaded", "recovery"),
     *("cluster-load", "cluster-latency", "cluster-failover", "cluster-failover-all", "cluster-failover-controller"),
     *("cluster-shutdown", "cluster-catchup", "cluster-memory"),

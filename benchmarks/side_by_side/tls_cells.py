@@ -20,6 +20,10 @@ CELLS = [
     for cell in PLAIN_CELLS
     if cell.name in ("produce-16k", "produce-1m", "fetch")
 ]
+# The same brokers without TLS, so that the page shows what TLS adds.
+WITHOUT_TLS = next(cell for cell in PLAIN_CELLS if cell.name == "produce-16k")
+WITHOUT_TLS = WITHOUT_TLS._replace(name="tls-none", title=f"without TLS: {WITHOUT_TLS.title}", reach=None, aim=None)
+CELLS.insert(0, WITHOUT_TLS)
 SUITE = "TLS_AES_256_GCM_SHA384"
 # Kafka is warm when the median of its last runs is within TOLERANCE of the median of the runs before them.
 WINDOW, TOLERANCE, MAX_WARM_UP_RUNS = 3, 0.05, 20
@@ -43,11 +47,15 @@ class TlsContest(Contest):
         self._listeners = {name: TlsListener(f"127.0.0.1:{ports[name]}", each.pid) for name, each in brokers.items()}
         self._pki = pki
         self._warm_up_note = ""
+        self._is_encrypted = True
 
     def measured_load(self, mode: str, name: str, **options: object) -> Run:
+        if not self._is_encrypted:
+            return super().measured_load(mode, name, **options)
         return load(mode, self._listeners[name], security__protocol="SSL", ssl__ca__location=self._pki.trust, **options)
 
     def warm_up_cell(self, cell: LoadCell, topics: dict[str, str]) -> None:
+        self._is_encrypted = cell is not WITHOUT_TLS
         values: list[float] = []
         while not is_steady(values) and len(values) < MAX_WARM_UP_RUNS:
             values.append(cell.value(self.once(cell, "kafka", topics)))
