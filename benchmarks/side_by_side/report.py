@@ -5,7 +5,7 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 from statistics import median
-from typing import Any
+from typing import Any, NamedTuple
 
 from benchmarks.side_by_side.acl_cost import FIGURES as ACL_FIGURES
 from benchmarks.side_by_side.cells import FIGURES, Figure
@@ -22,15 +22,35 @@ ALL_FIGURES = (*FIGURES, *WORKLOAD_FIGURES, *GROWTH_FIGURES, *ACL_FIGURES, *LOAD
 ORDER = {name: place for place, name in enumerate(ALL_FIGURES)}
 
 
-# A word of the file's name -> the subject of its page.
-SUBJECTS = {
-    "workloads": "Ordinary clients",
-    "clusters": "Three brokers",
-    "tls": "TLS",
-    "acls": "ACLs",
-    "partitions": "Many partitions",
-    "busy": "Busy clusters",
+class Page(NamedTuple):
+    subject: str
+    shows: str
+
+
+ONE_BROKER = Page(
+    "One busy client", "This page shows the CPU time, start and memory of one broker under one client at full speed."
+)
+# By a word of the file's name.
+PAGES = {
+    "workloads": Page("Ordinary clients", "This page shows CPU time and latency under clients with their defaults."),
+    "clusters": Page(
+        "Three brokers", "This page shows the cost of replication, and how long a change of leader takes."
+    ),
+    "tls": Page("TLS", "This page shows the CPU time of one broker whose client uses TLS."),
+    "acls": Page("ACLs", "This page shows what 1,000 ACLs add to the CPU time of a request in kstore."),
+    "partitions": Page(
+        "Many partitions", "This page shows the cost of keyed records in many partitions, and of a slow disk."
+    ),
+    "busy": Page(
+        "Busy clusters",
+        "This page shows three brokers under high rates, TLS, many consumers, transactions, commits and new producers.",
+    ),
 }
+HOW_TO_COMPARE = (
+    "Compare only the values within a row, because other rows and pages have other clients, runs or machines."
+)
+# The names of the figures that explain the CPU time of a load. They have a table of their own.
+PARTS_OF_CPU = ("-compiled", "-user", "-system", "-requests", "-calls")
 
 
 def number(value: float) -> str:
@@ -61,13 +81,26 @@ def verdict(figure: Figure) -> str:
     return f"{figure.name}: {number(value)}, {outcome} (to reach {number(figure.reach)}{aim})"
 
 
-def line(figure: Figure) -> str:
-    interval = "-"
-    if any(figure.kafka):
-        ratio = ratio_of_pairs(figure.kafka, figure.kstore)
-        interval = f"{ratio.median:.3f} [{ratio.low:.3f}, {ratio.high:.3f}]"
-    cells = [figure.title, figure.unit, spread(figure.kafka), spread(figure.kstore), interval]
-    return "| " + " | ".join(cells) + " |"
+def ratio_text(figure: Figure) -> str:
+    if not any(figure.kafka):
+        return "-"
+    ratio = ratio_of_pairs(figure.kafka, figure.kstore)
+    interval = f" [{ratio.low:.3f}, {ratio.high:.3f}]" if len(figure.kafka) > 1 else ""
+    return f"{ratio.median:.3f}{interval}"
+
+
+def table(figures: list[Figure], other: str) -> list[str]:
+    if any(figure.kafka for figure in figures):
+        rows = [["figure", "unit", other, "kstore", "ratio"]]
+        rows += [[each.title, each.unit, spread(each.kafka), spread(each.kstore), ratio_text(each)] for each in figures]
+    else:
+        rows = [["figure", "unit", "kstore"], *([each.title, each.unit, spread(each.kstore)] for each in figures)]
+    heading, *lines = ("| " + " | ".join(row) + " |" for row in rows)
+    return [heading, "|---" * len(rows[0]) + "|", *lines]
+
+
+def is_part_of_cpu(figure: Figure) -> bool:
+    return figure.name in LOAD_FIGURES and figure.name.endswith(PARTS_OF_CPU)
 
 
 def details(name: str, runs: Mapping[str, list[Run]]) -> list[str]:
@@ -84,8 +117,9 @@ def details(name: str, runs: Mapping[str, list[Run]]) -> list[str]:
             if latency
             else ("-", "-", "-")
         )
+        rate = number(gigabytes / seconds * 1000) if gigabytes else "-"
         found.append(
-            f"| {name} | {side} | {gigabytes / seconds * 1000:.0f} | {cpu / seconds:.2f} "
+            f"| {name} | {side} | {rate} | {cpu / seconds:.2f} "
             f"| {system / cpu * 100 if cpu else 0:.0f} | {other / seconds:.2f} | {p50} | {p99} | {p999} |"
         )
     return found
@@ -95,20 +129,24 @@ def markdown(
     name: str, figures: list[Figure], runs: Mapping[str, Mapping[str, list[Run]]], facts: Mapping[str, str]
 ) -> str:
     other = "Kafka" if facts["kafka"].startswith("kafka-") else "the other kstore"
-    subject = next((SUBJECTS[word] for word in name.split("-") if word in SUBJECTS), "One busy client")
+    subject, shows = next((PAGES[word] for word in name.split("-") if word in PAGES), ONE_BROKER)
     sides = "kstore with and without them" if subject == "ACLs" else f"{facts['kafka']} and kstore side by side"
+    parts = [figure for figure in figures if is_part_of_cpu(figure)]
+    ratios = f"The ratio is kstore / {other}: the median of the pairs, with its 95 % interval."
     lines = [
         f"# {subject}: {sides}",
+        "",
+        shows,
+        HOW_TO_COMPARE,
         "",
         *(f"- {key}: {value}" for key, value in facts.items()),
         "",
         "Values are medians (smallest - largest).",
-        f"The ratio is kstore / {other}: the median of the pairs, with its 95 % interval.",
+        *([ratios] if any(figure.kafka for figure in figures) else []),
         "",
-        f"| figure | unit | {other} | kstore | ratio |",
-        "|---|---|---|---|---|",
-        *(line(figure) for figure in figures),
+        *table([figure for figure in figures if not is_part_of_cpu(figure)], other),
         "",
+        *(["The parts of the CPU time:", "", *table(parts, other), ""] if parts else []),
         *(f"- {figure.title}: {figure.notes}" for figure in figures if figure.notes),
     ]
     loads = [row for load, of_cell in runs.items() for row in details(load, of_cell)]
