@@ -175,7 +175,9 @@ cdef class Fetch:
                 self.topic_id, self.topic = wanted.topic_id, self.handler.context.topics.name_of(wanted.topic_id)
             wanted.set_topic(self.topic)
         cdef PartitionCore partition = self.handler.partitions.get(wanted.topic_partition)
-        wanted.found = partition
+        if self.payload.replica_id >= 0:
+            # Not for a consumer, whose forgotten session would keep a deleted partition in memory.
+            wanted.found = partition
         if partition is not None:
             # Dictionaries find the same object faster than an equal one.
             wanted.topic_partition = partition.topic_partition
@@ -488,7 +490,7 @@ cdef class ConsumerFetch(Fetch):
     cdef int count(self, FetchPartition wanted, FetchResult result) except -1:
         if result.error_code and wanted.topic_partition not in self.handler.partitions:
             return 0
-        if wanted.topic is not self.counted_topic:
+        if self.traffic is None or wanted.topic is not self.counted_topic:
             self.traffic, self.counted_topic = self.handler.context.traffic[wanted.topic], wanted.topic
         self.traffic.fetches += 1
         self.traffic.failed_fetches += result.error_code != 0
@@ -537,7 +539,7 @@ cdef class FollowerFetch(Fetch):
         return partition.log.has_leader_throttle and self.handler.is_throttled(partition, self.payload.replica_id)
 
     cdef int count(self, FetchPartition wanted, FetchResult result) except -1:
-        if result.size and wanted.found.log.has_leader_throttle:
+        if result.size and wanted.found is not None and wanted.found.log.has_leader_throttle:
             self.handler.count_for_throttle(wanted.found, result.size)
         return 0
 

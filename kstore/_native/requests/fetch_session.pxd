@@ -24,14 +24,16 @@ cdef class FetchPartition:
     cdef public int64_t compared_epoch
     cdef public int64_t sent_high_watermark
     cdef public int64_t sent_log_start_offset
-    # The result of the last look-up (`Fetch.find`), or None.
+    # For a follower, the result of the last look-up (`Fetch.find`).
     cdef PartitionCore found
     # The session that has subscribed to this partition, or None; and the place in the list of subscriptions.
     cdef Session subscriber
     cdef Py_ssize_t slot
+    # The next fetch reads it, unless the client has removed it from the session.
     cdef bint is_active
-    cdef bint is_listed
     cdef bint is_forgotten
+    # True exactly while it is in `Session.listed`.
+    cdef bint is_listed
     # A session reads its partitions in this order.
     cdef int64_t order
     # The bytes that a waiting fetch found at its last look.

@@ -49,10 +49,6 @@ NO_REPLICA = (-1, -1)
 cdef class FetchPartition:
     """One partition of a fetch. Within a session it also has what the last response said about it."""
 
-    @property
-    def is_subscribed(self):
-        return self.subscriber is not None
-
     cdef int set_topic(self, object topic) except -1:
         self.topic = topic
         if topic is not None:

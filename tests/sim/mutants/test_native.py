@@ -26,7 +26,7 @@ COMPLETES_EARLY = Mutant(
     "acks-all/4",
     "a waiting request is completed by any move of the high watermark",
     "_native.requests.purgatory:Purgatory.on_offset_reached",
-    "if offset >= <int64_t>request.partitions[topic_partition]:",
+    "if offset >= <int64_t>partitions[topic_partition]:",
     "if True:",
     ("tests/server/requests/test_purgatory.py",),
 )
