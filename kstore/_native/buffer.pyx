@@ -76,10 +76,16 @@ cdef object uuid_bytes(bytes_ptr p):
 
 cdef int writer_grow(Writer* w, Py_ssize_t size) except -1:
     cdef Py_ssize_t capacity = max(w.capacity * 2, w.size + size, 256)
-    cdef PyObject* owner = new_bytes(NULL, capacity)
-    if w.size:
-        memcpy(bytes_data(owner), w.data, <size_t>w.size)
-    Py_XDECREF(w.owner)
+    cdef PyObject* owner = w.owner
+    if owner == NULL:
+        owner = new_bytes(NULL, capacity)
+        if w.size:
+            memcpy(bytes_data(owner), w.data, <size_t>w.size)
+    else:
+        size = w.size
+        writer_init(w, NULL, 0)  # A resize that fails frees the bytes.
+        resize_bytes(&owner, capacity)
+        w.size = size
     w.owner = owner
     w.data = <unsigned char*>bytes_data(owner)
     w.capacity = capacity
