@@ -204,12 +204,14 @@ class ShardRunner(Generic[ShardType]):
 
     def _share(self, write: Write) -> bool:
         """Adds the write to the shared batch. False if it has to be appended on its own."""
-        if self._shared is not None:
+        monotonic_ms = self._monotonic_ms()
+        if self._shared is not None and monotonic_ms < self._shared.closes_ms:
             return self._shared.add(write)
+        self._append_shared()
         partition = self._context.replicas.partitions.get(self.topic_partition)
         if partition is None:
             return False
-        shared = SharedBatch(partition.log.config, self._monotonic_ms())
+        shared = SharedBatch(partition.log.config, self._settings().timeout_ms, monotonic_ms)
         self._shared = shared if shared.add(write) else None
         return self._shared is not None
 
@@ -218,10 +220,7 @@ class ShardRunner(Generic[ShardType]):
         if shared is None:
             return
         settings = self._settings()
-        timeout_ms = settings.timeout_ms
-        if (waited_ms := self._monotonic_ms() - shared.since_ms) > timeout_ms // 10:
-            # Not after each short wait, because timers of equal length are cheaper.
-            timeout_ms = max(1, timeout_ms - waited_ms)
+        timeout_ms = shared.timeout_left_ms(self._monotonic_ms())
         append = CoordinatorAppend(
             self._context, settings.acks, timeout_ms, on_done=self._on_late_append, on_refusal=shared.refuse
         )
@@ -267,7 +266,8 @@ class ShardRunner(Generic[ShardType]):
         pending = self._pending
         while pending and pending[0][1].is_done:
             write, append = pending.popleft()
-            self._report(write, append)
+            with isolated("%s: the result of a write", self.topic_partition):
+                self._report(write, append)
             if not pending:
                 self._append_shared()
 

@@ -9,26 +9,35 @@ from kstore.log.config import LogConfig
 
 LARGEST_BYTES = 64 * 1024
 # More than the fields of a record need beside its key and value.
-RECORD_OVERHEAD = 32
-BATCH_OVERHEAD = 128
+RECORD_OVERHEAD_BYTES = 32
+BATCH_OVERHEAD_BYTES = 128
 
 
 class SharedBatch:
-    """`since_ms` is the time of the first write. Its timeout counts from then."""
+    """Its writes have one timeout. A write at or after `closes_ms` needs another batch, so that none loses or gains
+    more than a tenth of its own timeout."""
 
-    __slots__ = ("_room", "since_ms", "writes")
+    __slots__ = ("_deadline_ms", "_room", "_timeout_ms", "closes_ms", "writes")
 
-    def __init__(self, config: LogConfig, monotonic_ms: int) -> None:
+    def __init__(self, config: LogConfig, timeout_ms: int, monotonic_ms: int) -> None:
         # A write must not fail because of the others. Half of the limit leaves room for a codec that adds bytes.
-        self._room = min(LARGEST_BYTES, config.max_message_bytes // 2, config.segment_bytes // 2) - BATCH_OVERHEAD
-        self.since_ms = monotonic_ms
+        limit = min(LARGEST_BYTES, config.max_message_bytes // 2, config.segment_bytes // 2)
+        self._room = limit - BATCH_OVERHEAD_BYTES
+        self._timeout_ms = timeout_ms
+        self._deadline_ms = monotonic_ms + timeout_ms
+        self.closes_ms = monotonic_ms + timeout_ms // 10
         self.writes: list[Write] = []
+
+    def timeout_left_ms(self, monotonic_ms: int) -> int:
+        if monotonic_ms < self.closes_ms:
+            return self._timeout_ms  # Timers of equal length are cheaper.
+        return max(self._timeout_ms // 10, self._deadline_ms - monotonic_ms)
 
     def add(self, write: Write) -> bool:
         """False if the batch has no room for the write."""
         room = self._room
         for key, value in write.records:
-            room -= RECORD_OVERHEAD + len(key) + len(value or b"")
+            room -= RECORD_OVERHEAD_BYTES + len(key) + len(value or b"")
         if room < 0:
             return False
         self._room = room

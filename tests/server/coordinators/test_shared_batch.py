@@ -3,6 +3,7 @@
 import pytest
 
 from kstore._native.batches.batch import iter_batches
+from kstore.clock import ManualClock
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.protocol.messages.offset_commit import OffsetCommitRequest
 from kstore.protocol.messages.offset_delete import OffsetDeleteRequest
@@ -11,6 +12,7 @@ from tests.server.coordinators.test_shard_runner import (
     NONE,
     NOT_AVAILABLE,
     NOT_COORDINATOR,
+    ONE,
     offsets_log,
     start,  # noqa: F401
 )
@@ -23,11 +25,12 @@ INVALID_COMMIT_OFFSET_SIZE = 28
 class Scene:
     """The offsets topic has a follower, which fetches only in `replicate`."""
 
-    def __init__(self, broker, client):
+    def __init__(self, broker, client, *, has_follower=True):
         self.broker, self.client = broker, client
         self.commit(0)  # The first append of a log waits for the disk.
         assert self.codes(1) == [NONE]
-        with_follower(broker, GROUPS_TOPIC)
+        if has_follower:
+            with_follower(broker, GROUPS_TOPIC)
 
     def commit(self, *offsets, metadata=""):
         for offset in offsets:
@@ -60,7 +63,7 @@ def committed(client):
 
 @pytest.fixture
 def scene(start):  # noqa: F811
-    return lambda **overrides: Scene(*start(**overrides))
+    return lambda **overrides: Scene(*start(**{"offsets__commit__timeout__ms": "600000", **overrides}))
 
 
 def test_last_commit_of_a_batch_counts_when_it_is_replicated(scene, start):  # noqa: F811
@@ -113,3 +116,44 @@ def test_collected_commits_end_with_the_leadership(scene):
     log = scene.broker.call(offsets_log)
     scene.broker.call(lambda app: app.context.effects.deliver(app.context.replicas.stop(KEY)))
     assert (scene.codes(3), log.log_end_offset) == ([NOT_COORDINATOR] * 3, 2)
+
+
+def test_late_commit_does_not_share_the_timeout_of_earlier_ones(start_broker):
+    clock = ManualClock()
+    broker = start_broker(overrides=ONE | {"offsets.commit.timeout.ms": "60000"}, clock=clock)
+    client = broker.connect()
+    client.create_topic("orders")
+    Member(client, "g").find()
+    scene = Scene(broker, client)
+    scene.commit(1, 2, 3)
+    scene.wait_for_writes(3)
+    clock.advance(59_999)
+    scene.commit(4)
+    scene.wait_for_writes(4)
+    scene.replicate()
+    assert scene.codes(3) == [NONE] * 3
+    scene.replicate()
+    assert (scene.codes(1), scene.batch_sizes()) == ([NONE], [1, 1, 2, 1])
+
+
+def test_all_commits_of_a_refused_batch_fail(scene):
+    scene = scene()
+    scene.commit(1, 2, 3)
+    scene.wait_for_writes(3)
+
+    def commit_first_and_lose_the_disk(app):
+        partition = app.context.replicas.get(*KEY)
+        partition.leader.followers[2].end_offset = partition.log.log_end_offset
+        app.context.effects.deliver(partition.leader.advance_high_watermark())
+        partition.awaits_epoch = True
+
+    scene.broker.call(commit_first_and_lose_the_disk)
+    assert (scene.codes(3), committed(scene.client)) == ([NONE, NOT_COORDINATOR, NOT_COORDINATOR], 1)
+
+
+def test_commits_that_wait_for_a_flush_are_flushed_too(start):  # noqa: F811
+    broker, client = start(log__flush__interval__messages="1")
+    scene = Scene(broker, client, has_follower=False)
+    scene.commit(*range(1, 21))
+    assert scene.codes(20) == [NONE] * 20
+    assert (broker.call(lambda app: offsets_log(app).recovery_point), committed(client)) == (21, 20)
