@@ -26,8 +26,8 @@ if TYPE_CHECKING:
 class Addition:
     """Adds `partitions`. When `is_done`, `error` tells why this has failed, or is None.
 
-    While the markers of the last transaction are being written, it tries again for a short time, because the producer
-    would wait longer before it repeats its request.
+    While the markers of the last transaction are being written, it waits for a short time, or asks another broker
+    again, because the producer would wait longer before it repeats its request.
     """
 
     def __init__(
@@ -51,11 +51,12 @@ class Addition:
     def _start(self) -> None:
         self.is_done = False
         self.error: KafkaError | None = None
+        max_wait_ms = self._config.add_partitions_to_txn_retry_backoff_max_ms
         self._coordinator.decide(
             self._transactional_id,
             self,
             lambda shard, monotonic_ms: shard.add_partitions(
-                self, self._transactional_id, self._producer, self._partitions, monotonic_ms
+                self, self._transactional_id, self._producer, self._partitions, monotonic_ms, max_wait_ms=max_wait_ms
             ),
         )
 
