@@ -17,7 +17,7 @@ from kstore.errors import (
     KafkaError,
     NotCoordinatorError,
 )
-from kstore.isolation import isolated
+from kstore.isolation import isolated, log_failure
 from kstore.model import NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, TopicPartition
 from kstore.server.coordinators.coordinator_append import ALL_REPLICAS, CoordinatorAppend, marker_batch
 from kstore.server.coordinators.log_replay import load
@@ -266,8 +266,10 @@ class ShardRunner(Generic[ShardType]):
         pending = self._pending
         while pending and pending[0][1].is_done:
             write, append = pending.popleft()
-            with isolated("%s: the result of a write", self.topic_partition):
+            try:
                 self._report(write, append)
+            except Exception as error:
+                log_failure(error, "%s: the result of a write", self.topic_partition)
             if not pending:
                 self._append_shared()
 

@@ -51,10 +51,8 @@ class Scene:
         return [self.client.receive().topics[0].partitions[0].error_code for _ in range(count)]
 
     def batch_sizes(self):
-        return [
-            batch.last_offset + 1 - batch.base_offset
-            for batch in iter_batches(self.client.fetch(GROUPS_TOPIC, 0).records)
-        ]
+        batches = iter_batches(self.client.fetch(GROUPS_TOPIC, 0).records)
+        return [batch.next_offset - batch.base_offset for batch in batches]
 
 
 def committed(client):
