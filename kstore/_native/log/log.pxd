@@ -4,7 +4,7 @@ from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.batches.replicated cimport ReplicatedBatches
 from kstore._native.log.append_rules cimport AppendRulesCore
 from kstore._native.log.fields cimport LeaderEpochCacheCore, LogDirCore
-from kstore._native.log.producers cimport BatchMetadata, ProducerStateCore
+from kstore._native.log.producers cimport BatchMetadata, CompletedTxn, ProducerStateCore
 from kstore._native.log.recent_records cimport LogTail, RecentRecords
 from kstore._native.log.segment cimport SegmentCore
 
@@ -80,6 +80,7 @@ cdef class LogCore:
     cpdef bint maybe_increment_high_watermark(self, int64_t offset) except -1
     cpdef int64_t update_high_watermark(self, int64_t offset) except? -1
     cdef int set_high_watermark(self, int64_t offset) except -1
+    cpdef int _update_first_unstable_offset(self) except -1
 
     cpdef LogAppendInfo append_as_leader(
         self, object records, Py_ssize_t position, Py_ssize_t size, int32_t leader_epoch, int64_t now_ms, str origin=*,
@@ -100,6 +101,7 @@ cdef class LogCore:
         self, SegmentCore segment, object buffer, Py_ssize_t position, const uint8_t *data, LogAppendInfo info
     ) except -1
     cdef int add_to_producer(self, RecordBatch batch, SegmentCore segment, int64_t position, int64_t now_ms) except -1
+    cdef int end_transaction(self, SegmentCore segment, CompletedTxn completed) except -1
     cdef LogAppendInfo new_info(self, int64_t first_offset, int64_t last_offset, int64_t size, int64_t max_timestamp)
 
     cdef int64_t end_for(self, str upper_bound) except? -1

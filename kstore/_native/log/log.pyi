@@ -5,6 +5,7 @@ from typing import Any
 from typing_extensions import Buffer
 
 from kstore._native.batches.batch import RecordBatch
+from kstore._native.log.producers import CompletedTxn
 from kstore._native.log.recent_records import RecentRecords
 from kstore._native.log.segment import SegmentCore
 from kstore._native.storage.file_records import FileSlice
@@ -54,6 +55,7 @@ class LogCore:
     def must_flush(self) -> bool: ...
     def maybe_increment_high_watermark(self, offset: int) -> bool: ...
     def update_high_watermark(self, offset: int) -> int: ...
+    def _update_first_unstable_offset(self) -> None: ...
     def reset_positions(self) -> None: ...
     def append_as_leader(
         self,
@@ -97,21 +99,8 @@ class LogCore:
         """The error for a follower's batch that does not continue the log (`wrong_offsets.py`)."""
 
     @abstractmethod
-    def end_transaction(
-        self,
-        segment: Segment,
-        producer_id: int,
-        epoch: int,
-        marker_type: int,
-        coordinator_epoch: int,
-        offset: int,
-        now_ms: int,
-    ) -> None:
-        """Adds a marker that is in the log to the producer state and the transaction index (`log_state.py`)."""
-
-    @abstractmethod
-    def _update_first_unstable_offset(self) -> None:
-        """Finds the first transaction that is open or not replicated (`log_state.py`)."""
+    def index_abort(self, segment: Segment, completed: CompletedTxn) -> None:
+        """Adds an aborted transaction to the transaction index (`log_state.py`)."""
 
     @abstractmethod
     def aborted_in(self, data: FetchData, wait: bool) -> list[AbortedTxn]:

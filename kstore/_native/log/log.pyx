@@ -37,7 +37,7 @@ from kstore._native.libkstore cimport (
     ks_sequence_add,
 )
 from kstore._native.log.append_rules cimport single_batch
-from kstore._native.log.producers cimport BatchMetadata
+from kstore._native.log.producers cimport BatchMetadata, CompletedTxn, OpenTxn
 from kstore._native.log.recent_records cimport LogTail, RecentRecords
 from kstore._native.log.segment cimport SegmentCore
 
@@ -198,6 +198,24 @@ cdef class LogCore:
             self.producer_state.on_high_watermark(offset)
             self._update_first_unstable_offset()
         return self.report_change()
+
+    cpdef int _update_first_unstable_offset(self) except -1:
+        """Finds the first transaction that is open or not replicated."""
+        cdef OpenTxn txn = self.producer_state.first_unstable_txn()
+        if txn is None:
+            self.first_unstable_offset = -1
+        elif txn.first_offset < self.log_start_offset:
+            self.first_unstable_offset = self.log_start_offset
+        elif txn.first_offset != self.first_unstable_offset:
+            self.first_unstable_offset = txn.first_offset
+            if txn.position < 0:
+                segment = None
+            elif txn.segment_base_offset == self._active.base_offset:
+                segment = self._active
+            else:
+                segment = self.segments.get(txn.segment_base_offset)
+            self.first_unstable_position.set(txn.first_offset, segment, txn.position)
+        return 0
 
     def reset_positions(self):
         """Forgets the cached positions, because segments were truncated or replaced."""
@@ -384,7 +402,10 @@ cdef class LogCore:
         if attributes & KS_CONTROL:
             marker_type, coordinator_epoch = batch.control_record() or (None, None)
             if marker_type in (ABORT_MARKER, COMMIT_MARKER):
-                self.end_transaction(segment, producer_id, epoch, marker_type, coordinator_epoch, base_offset, now_ms)
+                completed = self.producer_state.append_marker(
+                    producer_id, epoch, coordinator_epoch, base_offset, now_ms, marker_type == ABORT_MARKER
+                )
+                self.end_transaction(segment, completed)
             return 0
         cdef bint begins_transaction = self.producer_state.append_data(
             producer_id, epoch, last_sequence(batch), base_offset, ks_batch_last_offset(batch.data),
@@ -394,6 +415,14 @@ cdef class LogCore:
         if begins_transaction and self.first_unstable_offset < 0:
             self._update_first_unstable_offset()
         return 0
+
+    cdef int end_transaction(self, SegmentCore segment, CompletedTxn completed) except -1:
+        """Acts on a marker in the segment. `completed` is None if its transaction had no records here."""
+        if completed is not None:
+            if completed.is_aborted:
+                self.index_abort(segment, completed)
+            self.producer_state.complete(completed)
+        return self._update_first_unstable_offset()
 
     cdef LogAppendInfo new_info(self, int64_t first_offset, int64_t last_offset, int64_t size, int64_t max_timestamp):
         cdef LogAppendInfo info = LogAppendInfo.__new__(LogAppendInfo)

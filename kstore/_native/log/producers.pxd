@@ -34,6 +34,23 @@ cdef class ProducerEntry:
     cpdef int set_epoch(self, int epoch) except -1
 
 
+cdef class OpenTxn:
+    cdef readonly int64_t producer_id
+    cdef readonly int64_t first_offset
+    # The offset of its marker, -1 while it is open.
+    cdef readonly int64_t last_offset
+    # The place of its first batch, -1 if it is unknown.
+    cdef readonly int64_t segment_base_offset
+    cdef readonly int64_t position
+
+
+cdef class CompletedTxn:
+    cdef readonly int64_t producer_id
+    cdef readonly int64_t first_offset
+    cdef readonly int64_t last_offset
+    cdef readonly bint is_aborted
+
+
 cdef class ProducerStateCore:
     cdef public object topic_partition
     cdef public int64_t map_end_offset
@@ -56,3 +73,12 @@ cdef class ProducerStateCore:
         self, int64_t producer_id, int epoch, int64_t last_sequence, int64_t first_offset, int64_t last_offset,
         int64_t timestamp, int64_t now_ms, bint transactional, int64_t segment_base_offset=*, int64_t position=*,
     ) except -1
+    cpdef int begin_transaction(
+        self, ProducerEntry entry, int64_t first_offset, int64_t segment_base_offset, int64_t position
+    ) except -1
+    cpdef CompletedTxn append_marker(
+        self, int64_t producer_id, int epoch, int coordinator_epoch, int64_t offset, int64_t now_ms, bint aborted
+    )
+    cpdef int complete(self, CompletedTxn completed) except -1
+    cpdef OpenTxn first_unstable_txn(self)
+    cpdef int on_high_watermark(self, int64_t high_watermark) except -1

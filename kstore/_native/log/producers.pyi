@@ -1,5 +1,3 @@
-from abc import abstractmethod
-
 class BatchMetadata:
     def __init__(self, last_sequence: int, last_offset: int, offset_delta: int, timestamp: int) -> None: ...
     @property
@@ -39,6 +37,23 @@ class ProducerEntry:
     def last_offset_delta(self) -> int: ...
     def set_epoch(self, epoch: int) -> None: ...
 
+class OpenTxn:
+    producer_id: int
+    first_offset: int
+    last_offset: int
+    segment_base_offset: int
+    position: int
+    def __init__(
+        self, producer_id: int, first_offset: int, segment_base_offset: int = -1, position: int = -1
+    ) -> None: ...
+    def without_position(self) -> OpenTxn: ...
+
+class CompletedTxn:
+    producer_id: int
+    first_offset: int
+    last_offset: int
+    is_aborted: bool
+
 class ProducerStateCore:
     def has_open_transaction(self, producer_id: int, epoch: int) -> bool: ...
     def find_duplicate(
@@ -61,11 +76,9 @@ class ProducerStateCore:
         segment_base_offset: int = -1,
         position: int = -1,
     ) -> bool: ...
-
-    # The steps that `ProducerState` in `log/producers/producer_state.py` adds:
-
-    @abstractmethod
-    def begin_transaction(
-        self, entry: ProducerEntry, first_offset: int, segment_base_offset: int, position: int
-    ) -> None:
-        """Notes the first batch of a producer's transaction."""
+    def append_marker(
+        self, producer_id: int, epoch: int, coordinator_epoch: int, offset: int, now_ms: int, *, aborted: bool
+    ) -> CompletedTxn | None: ...
+    def complete(self, completed: CompletedTxn) -> None: ...
+    def first_unstable_txn(self) -> OpenTxn | None: ...
+    def on_high_watermark(self, high_watermark: int) -> None: ...

@@ -1,6 +1,7 @@
-"""The producers of one partition: duplicates, sequence gaps and fenced epochs (rule producer-state).
+"""The producers of one partition: duplicates, sequence gaps, fenced epochs and open transactions (rules producer-state
+and last-stable-offset).
 
-`log/producers/producer_state.py` adds transactions and snapshots (ProducerStateEntry.java, ProducerAppendInfo.java).
+`log/producers/producer_state.py` adds expiry and snapshots (ProducerStateEntry.java, ProducerAppendInfo.java).
 """
 
 cimport cython
@@ -97,7 +98,8 @@ cdef class ProducerEntry:
     def batches(self, batches):
         cdef BatchMetadata batch
         self.batch_count = 0
-        for batch in batches:
+        for each in batches:
+            batch = <BatchMetadata?>each
             self.add_batch(StoredBatch(batch.last_sequence, batch.last_offset, batch.offset_delta, batch.timestamp))
 
     cdef void add_batch(self, StoredBatch batch) noexcept:
@@ -125,6 +127,35 @@ cdef class ProducerEntry:
             self.batch_count = 0
             self.epoch = epoch
         return 0
+
+
+@cython.final
+cdef class OpenTxn:
+    """A transaction that holds back the last stable offset (TxnMetadata.java)."""
+
+    def __cinit__(self, int64_t producer_id, int64_t first_offset, int64_t segment_base_offset=-1, int64_t position=-1):
+        self.producer_id = producer_id
+        self.first_offset = first_offset
+        self.segment_base_offset = segment_base_offset
+        self.position = position
+        self.last_offset = -1
+
+    def without_position(self):
+        """The same transaction, for another log that has its records at other positions."""
+        cdef OpenTxn txn = OpenTxn(self.producer_id, self.first_offset)
+        txn.last_offset = self.last_offset
+        return txn
+
+
+@cython.final
+cdef class CompletedTxn:
+    """A transaction whose marker is at `last_offset`."""
+
+    def __cinit__(self, int64_t producer_id, int64_t first_offset, int64_t last_offset, bint is_aborted):
+        self.producer_id = producer_id
+        self.first_offset = first_offset
+        self.last_offset = last_offset
+        self.is_aborted = is_aborted
 
 
 cdef class ProducerStateCore:
@@ -220,3 +251,59 @@ cdef class ProducerStateCore:
             return False
         self.begin_transaction(entry, first_offset, segment_base_offset, position)
         return True
+
+    # --- transactions ---
+
+    cpdef int begin_transaction(
+        self, ProducerEntry entry, int64_t first_offset, int64_t segment_base_offset, int64_t position
+    ) except -1:
+        entry.current_txn_first_offset = first_offset
+        self.ongoing[first_offset] = OpenTxn(entry.producer_id, first_offset, segment_base_offset, position)
+        return 0
+
+    cpdef CompletedTxn append_marker(
+        self, int64_t producer_id, int epoch, int coordinator_epoch, int64_t offset, int64_t now_ms, bint aborted
+    ):
+        """Adds a marker that is in the log. Returns the transaction that it ends, or None if that had no records.
+
+        The caller writes the index entry of an aborted transaction (`aborted_txn`) and then calls `complete`.
+        """
+        cdef CompletedTxn completed = None
+        cdef ProducerEntry entry = self.producers.get(producer_id)
+        if entry is None:
+            entry = self.producers[producer_id] = ProducerEntry(producer_id, epoch)
+        if entry.current_txn_first_offset >= 0:
+            completed = CompletedTxn(producer_id, entry.current_txn_first_offset, offset, aborted)
+        entry.set_epoch(epoch)
+        entry.coordinator_epoch = coordinator_epoch
+        entry.last_marker_offset = offset
+        entry.current_txn_first_offset = -1
+        entry.last_timestamp = now_ms
+        return completed
+
+    cpdef int complete(self, CompletedTxn completed) except -1:
+        """Ends a transaction. It holds back the last stable offset until its marker is replicated."""
+        cdef OpenTxn txn = None if completed is None else self.ongoing.pop(completed.first_offset, None)
+        if txn is None:
+            raise AssertionError(f"{self.topic_partition}: a marker ends a transaction that was not started")
+        txn.last_offset = completed.last_offset
+        self.unreplicated[txn.first_offset] = txn
+        return 0
+
+    cpdef OpenTxn first_unstable_txn(self):
+        """The earliest transaction that is open, or whose marker is not below the high watermark."""
+        cdef OpenTxn ended, first = None
+        for first in self.ongoing.values():
+            break
+        for ended in self.unreplicated.values():
+            if first is None or ended.first_offset < first.first_offset:
+                first = ended
+        return first
+
+    cpdef int on_high_watermark(self, int64_t high_watermark) except -1:
+        """Forgets the transactions whose marker is below the offset."""
+        cdef OpenTxn txn
+        for txn in list(self.unreplicated.values()):
+            if txn.last_offset < high_watermark:
+                del self.unreplicated[txn.first_offset]
+        return 0

@@ -1,4 +1,4 @@
-"""The state of one partition's log, and the rules by which its start and its first unstable offset move.
+"""The state of one partition's log, and the rules by which its start moves.
 
 `LogCore` (`_native/log/log.pyx`) appends, reads and moves the high watermark. The other modules of this package are
 functions on this state, and `PartitionLog` offers them as methods. An underscore marks attributes that only they use
@@ -7,7 +7,6 @@ functions on this state, and `PartitionLog` offers them as methods. An underscor
 
 from threading import Lock
 
-from kstore._native.batches.record import ABORT_MARKER
 from kstore._native.log.log import LogCore
 from kstore.errors import OffsetOutOfRangeError
 from kstore.log.config import LogConfig
@@ -16,6 +15,7 @@ from kstore.log.partition.durability import Durability
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.loading import LoadedLog
+from kstore.log.producers.producer_entry import CompletedTxn
 from kstore.log.segment.segment import Segment
 from kstore.model import LONG_MAX
 
@@ -122,41 +122,12 @@ class LogState(LogCore):
 
     # --- offsets ---
 
-    def end_transaction(
-        self,
-        segment: Segment,
-        producer_id: int,
-        epoch: int,
-        marker_type: int,
-        coordinator_epoch: int,
-        offset: int,
-        now_ms: int,
-    ) -> None:
-        """Adds a marker that is in the log, and an entry of the transaction index if it aborts the transaction."""
-        state = self.producer_state
-        is_aborted = marker_type == ABORT_MARKER
-        completed = state.append_marker(producer_id, epoch, coordinator_epoch, offset, now_ms, aborted=is_aborted)
-        if completed is not None:
-            if is_aborted:
-                self._has_aborted = True
-                try:
-                    segment.index_aborted_txn(state.aborted_txn(completed))
-                except OSError as error:
-                    self.log_dir.io_error(f"appending records to {self.topic_partition}", error)
-            state.complete(completed)
-        if state.ongoing or state.unreplicated or self.first_unstable_offset >= 0:
-            self._update_first_unstable_offset()
-
-    def _update_first_unstable_offset(self) -> None:
-        txn = self.producer_state.first_unstable_txn()
-        if txn is None:
-            self.first_unstable_offset = -1
-        elif txn.first_offset < self.log_start_offset:
-            self.first_unstable_offset = self.log_start_offset
-        elif txn.first_offset != self.first_unstable_offset:
-            self.first_unstable_offset = txn.first_offset
-            segment = self.segments.get(txn.segment_base_offset) if txn.position >= 0 else None
-            self.first_unstable_position.set(txn.first_offset, segment, txn.position)
+    def index_abort(self, segment: Segment, completed: CompletedTxn) -> None:
+        self._has_aborted = True
+        try:
+            segment.index_aborted_txn(self.producer_state.aborted_txn(completed))
+        except OSError as error:
+            self.log_dir.io_error(f"appending records to {self.topic_partition}", error)
 
     def maybe_increment_log_start_offset(self, offset: int) -> bool:
         """Raises the log start to `offset`, as for DeleteRecords, retention or a follower. True if it moved.

@@ -3,7 +3,7 @@
 It finds duplicate batches, refuses sequence gaps and fenced epochs, and gives the first unstable offset and the
 entries of the transaction index. It depends only on the records of the log and the time of their append, so it can be
 rebuilt from a snapshot and the batches after it (ProducerStateManager.java, ProducerAppendInfo.java, KIP-98, KIP-360;
-rules producer-state and last-stable-offset). `_native/log/producers.pyx` checks and adds each batch.
+rules producer-state and last-stable-offset). `_native/log/producers.pyx` checks and adds each batch and marker.
 """
 
 import logging
@@ -71,39 +71,6 @@ class ProducerState(ProducerStateCore):
 
     # --- transactions ---
 
-    def begin_transaction(
-        self, entry: ProducerEntry, first_offset: int, segment_base_offset: int, position: int
-    ) -> None:
-        entry.current_txn_first_offset = first_offset
-        self.ongoing[first_offset] = OpenTxn(entry.producer_id, first_offset, segment_base_offset, position)
-
-    def append_marker(
-        self,
-        producer_id: int,
-        epoch: int,
-        coordinator_epoch: int,
-        offset: int,
-        now_ms: int,
-        *,
-        aborted: bool,
-    ) -> CompletedTxn | None:
-        """Adds a marker that is in the log. Returns the transaction that it ends, or None if that had no records.
-
-        The caller writes the index entry of an aborted transaction (`aborted_txn`) and then calls `complete`.
-        """
-        entry = self.producers.get(producer_id)
-        if entry is None:
-            entry = self.producers[producer_id] = ProducerEntry(producer_id, epoch)
-        completed = None
-        if entry.current_txn_first_offset >= 0:
-            completed = CompletedTxn(producer_id, entry.current_txn_first_offset, offset, aborted)
-        entry.set_epoch(epoch)
-        entry.coordinator_epoch = coordinator_epoch
-        entry.last_marker_offset = offset
-        entry.current_txn_first_offset = -1
-        entry.last_timestamp = now_ms
-        return completed
-
     def last_stable_offset_after(self, completed: CompletedTxn) -> int:
         """The first offset of another open transaction, or the offset after the marker. Ignores the high watermark."""
         for txn in self.ongoing.values():
@@ -120,37 +87,8 @@ class ProducerState(ProducerStateCore):
             self.last_stable_offset_after(completed),
         )
 
-    def complete(self, completed: CompletedTxn) -> None:
-        """Ends a transaction. It holds back the last stable offset until its marker is replicated."""
-        txn = self.ongoing.pop(completed.first_offset, None)
-        if txn is None:
-            raise AssertionError(f"{self.topic_partition}: {completed} ends a transaction that was not started")
-        txn.last_offset = completed.last_offset
-        self.unreplicated[txn.first_offset] = txn
-
-    # --- the last stable offset ---
-
-    def first_unstable_txn(self) -> OpenTxn | None:
-        """The earliest transaction that is open, or whose marker is not below the high watermark."""
-        if not self.ongoing and not self.unreplicated:
-            return None
-        first = next(iter(self.ongoing.values()), None)
-        if self.unreplicated:
-            ended = self.unreplicated[min(self.unreplicated)]
-            if first is None or ended.first_offset < first.first_offset:
-                return ended
-        return first
-
-    def on_high_watermark(self, high_watermark: int) -> None:
-        if self.unreplicated:
-            self._remove_replicated(high_watermark)
-
-    def _remove_replicated(self, offset: int) -> None:
-        for first_offset in [key for key, txn in self.unreplicated.items() if txn.last_offset < offset]:
-            del self.unreplicated[first_offset]
-
     def on_log_start_offset(self, log_start_offset: int) -> None:
-        self._remove_replicated(log_start_offset)
+        self.on_high_watermark(log_start_offset)
         self.map_end_offset = max(self.map_end_offset, log_start_offset)
         self.snapshot_offset = max(self.snapshots.offsets, default=log_start_offset)
 

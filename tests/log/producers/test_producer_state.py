@@ -318,7 +318,8 @@ def test_snapshot_brings_an_open_transaction_back() -> None:
     assert again.unstable == 5
     again.append(1, 6, transactional=True)
     assert again.unstable == 5
-    assert again.marker(7) == CompletedTxn(PID, 5, 7, False)
+    ended = again.marker(7)
+    assert (ended.producer_id, ended.first_offset, ended.last_offset, ended.is_aborted) == (PID, 5, 7, False)
 
 
 def test_snapshot_after_the_marker_has_no_transaction() -> None:

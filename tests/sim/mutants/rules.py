@@ -515,7 +515,7 @@ MUTANTS = (
     Mutant(
         "last-stable-offset",
         "a transaction is stable before its marker is replicated",
-        "log.producers.producer_state:ProducerState.complete",
+        "_native.log.producers:ProducerStateCore.complete",
         "self.unreplicated[txn.first_offset] = txn",
         "pass",
         ("tests/log/producers",),
