@@ -5,14 +5,15 @@ import os
 import threading
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import ExitStack
+from itertools import chain
 from typing import TYPE_CHECKING, cast
 
 from kstore.clock import Clock
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize, delete_topics
 from kstore.embedded.broker_host import BrokerHost
-from kstore.embedded.closing import Closable, Parts, close_all, open_or_undo, take
-from kstore.embedded.log import Log
+from kstore.embedded.closing import Closable, close_all, open_or_undo, take
+from kstore.embedded.log import Log, OpenLogs
 from kstore.embedded.memory_directory import discard, memory_directory, remove_with
 from kstore.embedded.options import OptionValue, codec, topic_configs
 from kstore.embedded.partitioner import partition_of
@@ -53,7 +54,7 @@ class Broker(Closable):
         retention. Raises DirectoryInUseError, ConfigError, OSError.
         """
         overrides = [f"{key}={value}" for key, value in (config or {}).items()]
-        self._logs: Parts[Log] = Parts(lambda log: log.is_closed)
+        self._logs = OpenLogs()
         self.path: str
 
         def start(undo: ExitStack) -> None:
@@ -128,9 +129,7 @@ class Broker(Closable):
         if not known and context.config.auto_create_topics_enable:
             self._host.run(context.topics.auto_create([topic]))
         found = self._host.do(lambda: context.replicas.get(topic, partition))
-        log = Log(self._host, found, compression=own_codec, level=compression_level)
-        self._logs.add(log)
-        return log
+        return Log(self._host, found, compression=own_codec, level=compression_level, siblings=self._logs)
 
     def scan(
         self,
@@ -172,11 +171,10 @@ class Broker(Closable):
         self._host.run_to_end(self._close)
 
     def _close(self) -> None:
-        closes: list[Callable[[], object]] = [log.close for log in self._logs]
-        closes.append(self._host.close)
+        closes: list[Callable[[], object]] = [self._host.close]
         if self._on_closed is not None and not self._host.is_forked:
             closes.append(self._on_closed)
-        close_all([*closes, lambda: _open.discard(self)])
+        close_all(chain(self._logs.closes(), closes, [lambda: _open.discard(self)]))
 
     def _check(self) -> None:
         self._host.check()

@@ -61,14 +61,17 @@ class Parts(Generic[Resource]):
     def __init__(self, has_ended: Callable[[Resource], bool]) -> None:
         self._has_ended = has_ended
         self._parts: dict[Resource, None] = {}
+        self._sweep_size = 0
 
     def __iter__(self) -> Iterator[Resource]:
         return iter(self._parts.copy())
 
     def add(self, part: Resource) -> None:
-        """Also forgets the objects that have ended."""
-        for ended in filter(self._has_ended, self):
-            self._parts.pop(ended, None)
+        """Also forgets the objects that have ended, whenever the number has doubled."""
+        if len(self._parts) >= self._sweep_size:
+            for ended in filter(self._has_ended, self):
+                self._parts.pop(ended, None)
+            self._sweep_size = 2 * len(self._parts)
         self._parts[part] = None
 
 

@@ -9,9 +9,10 @@ belong together are appended with `extend` as one batch. After a crash, the log 
 """
 
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Literal, NoReturn, cast, overload
+from weakref import ref
 
 from kstore._native.batches.record import Record
 from kstore._native.library.encoder import Encoder
@@ -58,6 +59,7 @@ class Log(LogCallsCore, ReadableLog, Closable):
         compression: int,
         level: int | None = None,
         close: Callable[[], object] | None = None,
+        siblings: "OpenLogs | None" = None,
     ) -> None:
         ReadableLog.__init__(self, partition.topic_partition)
         # `_host` is replaced when the log is closed.
@@ -69,7 +71,10 @@ class Log(LogCallsCore, ReadableLog, Closable):
             compression, level = config.target_compression, config.compression_level
         self._encoder = Encoder(compression, level, Message, host.warnings_given, host.clock)
         self._close = close
-        self._batches: Parts[Batch] = Parts(lambda batch: batch._has_ended)
+        self._batches = Parts(_has_ended)
+        self._siblings = siblings
+        if siblings is not None:
+            siblings.add(self)
 
     @overload
     @classmethod
@@ -203,6 +208,8 @@ class Log(LogCallsCore, ReadableLog, Closable):
             largest_batch=min(config.max_message_bytes, config.segment_bytes),
         )
         self._batches.add(batch)
+        if self._siblings is not None:
+            self._siblings.batches.add(batch)
         self._host.check()  # A `close` since the first check has not seen this batch.
         return batch
 
@@ -354,6 +361,33 @@ class Log(LogCallsCore, ReadableLog, Closable):
         """Refuses further use, and wakes waiting threads."""
         self._host = cast("Host", _Closed(f"the log {self._partition.topic_partition} is closed"))
         self._owner.wake_waiters(self._partition)
+
+
+class OpenLogs:
+    """The logs that a store or a broker has handed out, and closes at its end.
+
+    It keeps no log alive, because a program may ask for a new one for each record. It keeps their open batches, whose
+    records must be written. As in `Parts`, each change is one operation that needs no lock.
+    """
+
+    def __init__(self) -> None:
+        self._logs: set[ref[Log]] = set()
+        self.batches = Parts(_has_ended)
+
+    def add(self, log: Log) -> None:
+        self._logs.add(ref(log, self._logs.discard))
+
+    def closes(self) -> Iterator[Callable[[], object]]:
+        """The batches come last, because a log may begin another one until it is closed."""
+        for reference in self._logs.copy():
+            if (log := reference()) is not None:
+                yield log.close
+        for batch in self.batches:
+            yield batch.close
+
+
+def _has_ended(batch: Batch) -> bool:
+    return batch._has_ended
 
 
 def _size_of(name: str, size: float) -> int:

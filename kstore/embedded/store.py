@@ -7,6 +7,7 @@ one at a time.
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
+from itertools import chain
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, cast, overload
 
 from kstore._native.system_clock import SystemClock
@@ -14,11 +15,11 @@ from kstore.clock import Clock
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage, TopicImage
 from kstore.cluster.metadata_log import MetadataLog, SnapshotWrite
 from kstore.cluster.topic_changes import TopicSize, config_records, delete_topics, grow_topic
-from kstore.embedded.closing import Closable, Parts, close_all, open_or_undo, take
+from kstore.embedded.closing import Closable, close_all, open_or_undo, take
 from kstore.embedded.descriptors import limit_read_files
 from kstore.embedded.directories import refuse_foreign_folders, refuse_partition
 from kstore.embedded.host import LocalHost
-from kstore.embedded.log import Log
+from kstore.embedded.log import Log, OpenLogs
 from kstore.embedded.memory_directory import discard, memory_directory, remove_with
 from kstore.embedded.metadata_creation import create_metadata, partitions_without_metadata
 from kstore.embedded.options import OptionValue, codec, topic_configs
@@ -156,7 +157,7 @@ class LogStore(Closable):
     def __init__(self, host: StoreHost, path: str) -> None:
         self._host = host
         self.path = path
-        self._logs: Parts[Log] = Parts(lambda log: log.is_closed)
+        self._logs = OpenLogs()
 
     @overload
     @classmethod
@@ -272,9 +273,7 @@ class LogStore(Closable):
         """
         own_codec = codec(compression)
         found = self._host.do(lambda: self._host.replicas.get(topic, partition))
-        log = Log(self._host, found, compression=own_codec, level=compression_level)
-        self._logs.add(log)
-        return log
+        return Log(self._host, found, compression=own_codec, level=compression_level, siblings=self._logs)
 
     def scan(
         self,
@@ -320,7 +319,7 @@ class LogStore(Closable):
 
         Raises KstoreError if a batch could not be written, KafkaStorageError.
         """
-        self._host.run_to_end(lambda: close_all([*(log.close for log in self._logs), self._host.close]))
+        self._host.run_to_end(lambda: close_all(chain(self._logs.closes(), [self._host.close])))
 
     def _check(self) -> None:
         self._host.check()

@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+import weakref
 from collections.abc import Callable
 from pathlib import Path
 
@@ -258,3 +259,28 @@ def test_hanging_call_raises_closed_error_after_broker_close(monkeypatch: pytest
     broker.close()
     calling.join(30)
     assert [type(error) for error in told] == [kstore.ClosedError]
+
+
+@pytest.mark.parametrize("open_owner", [kstore.LogStore.open, kstore.Broker])
+def test_owner_keeps_no_log_that_the_program_has_dropped(
+    open_owner: Callable[[Path], kstore.LogStore | kstore.Broker], tmp_path: Path
+) -> None:
+    with open_owner(tmp_path) as owner:
+        owner.create("orders")
+        kept, dropped = owner.log("orders"), weakref.ref(owner.log("orders"))
+        assert dropped() is None
+        assert len(owner._logs._logs) == 1
+    assert kept.is_closed
+
+
+@pytest.mark.parametrize("open_owner", [kstore.LogStore.open, kstore.Broker])
+def test_close_writes_the_open_batch_of_a_dropped_log(
+    open_owner: Callable[[Path], kstore.LogStore | kstore.Broker], tmp_path: Path
+) -> None:
+    with open_owner(tmp_path) as owner:
+        owner.create("orders")
+        for _ in range(5):
+            owner.log("orders").batch(linger_ms=600_000).append(b"value")
+            owner.log("orders").batch().close()
+    with kstore.LogStore.open(tmp_path) as store:
+        assert store.log("orders").end_offset == 5
