@@ -42,6 +42,9 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
         for bench in (session.benchmarks if session else [])
         if "bytes" in bench.extra_info
     ]
+    for bench in session.benchmarks if session else []:
+        for line in bench.extra_info.get("lines", ()):
+            terminalreporter.write_line(line)
     if sizes:
         terminalreporter.write_line("\nMemory:")
     for name, size in sizes:
