@@ -226,6 +226,10 @@ class Log(LogCallsCore, ReadableLog, Closable):
     def _check(self) -> None:
         self._host.check()
 
+    def _is_intact(self) -> bool:
+        self._host.check()
+        return self._partition.leader is not None and self._partition.log.log_dir.failure is None
+
     def _stable_end(self) -> int:
         return self._host.do(lambda: self._partition.log.last_stable_offset)
 

@@ -47,6 +47,12 @@ cdef object order_error(int64_t base_offset, int64_t last_offset, Py_ssize_t pos
     return placed(CorruptRecordError(why), position, base_offset)
 
 
+cdef bint has_record_at(const uint8_t *header, int64_t offset) noexcept:
+    if ks_load16(header + KS_BATCH_ATTRIBUTES) & KS_CONTROL:
+        return False
+    return ks_load64(header + KS_BATCH_BASE_OFFSET) <= offset <= ks_batch_last_offset(header)
+
+
 @cython.final
 @cython.freelist(8)
 cdef class Piece:
@@ -127,6 +133,13 @@ cdef class Piece:
             self.failure = error
             raise
         raise StopIteration
+
+    def has_record_at(self, int64_t offset):
+        """True if the current or the next batch has this offset, and is no control batch. False says nothing."""
+        cdef const uint8_t *following = <uint8_t *>PyBytes_AS_STRING(self.buffer) + self.position
+        if self.is_in_batch and has_record_at(self.batch.data, offset):
+            return True
+        return len(self.buffer) - self.position >= KS_BATCH_HEADER_SIZE and has_record_at(following, offset)
 
     def batches(self, bint only_transactional=False):
         """Iterates over the batches instead, also over those of aborted transactions and control records."""

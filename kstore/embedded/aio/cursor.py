@@ -1,17 +1,20 @@
 """Cursors for asyncio."""
 
 import asyncio
+from asyncio.tasks import sleep
 from collections.abc import AsyncIterator, Callable
 from functools import partial
+from time import perf_counter
 
 from kstore._native.batches.record import Record
 from kstore.embedded.aio.iterator import LogIterator
-from kstore.embedded.aio.threads import in_thread
+from kstore.embedded.aio.threads import LONGEST_TURN_S, in_thread
 from kstore.embedded.reading.arguments import limit_of
 from kstore.embedded.reading.cursor import Cursor
+from kstore.embedded.reading.cursor_file import Place
 from kstore.embedded.reading.isolation import READ_UNCOMMITTED, Isolation
 from kstore.embedded.reading.progress import Progress
-from kstore.errors import OffsetOutOfRangeError
+from kstore.errors import NotCachedError, OffsetOutOfRangeError
 from kstore.times import Duration, seconds_of
 
 
@@ -22,6 +25,7 @@ class AsyncCursor:
         self._cursor = cursor
         self.path = cursor.path
         self._writing: asyncio.Future[None] | None = None
+        self._turn_began = perf_counter()
 
     def __repr__(self) -> str:
         return f"<AsyncCursor of {self._cursor!r}>"
@@ -47,12 +51,27 @@ class AsyncCursor:
     async def commit(self, record: Record | None = None, *, flush: bool = False) -> None:
         """Stores the place after `record`, or after the last delivered one, like `Cursor.commit`."""
         place = self._cursor._place_to_commit(record)
-        if place is not None:
+        if place is None:
+            return
+        if flush or not self._store_at_once(place):
             await self._write(partial(self._cursor._store, place, flush=flush))
+        elif perf_counter() - self._turn_began >= LONGEST_TURN_S:
+            await sleep(0)
+            self._turn_began = perf_counter()
 
     async def reset(self, offset: int | None = None) -> None:
         """Makes the next read begin at `offset`, or at the start of the log."""
         await self._write(partial(self._cursor.reset, offset))
+
+    def _store_at_once(self, place: Place) -> bool:
+        """False if the write would wait for the disk, or pass an earlier one."""
+        if self._writing is not None and not self._writing.done():
+            return False
+        try:
+            self._cursor._store(place, flush=False, wait=False)
+        except NotCachedError:
+            return False
+        return True
 
     async def _write(self, write: Callable[[], None]) -> None:
         """Writes the file in the order of the calls, also if a caller is cancelled."""
@@ -86,7 +105,7 @@ class CursorIterator(AsyncIterator[Record]):
             raise StopAsyncIteration
         if self._started is None:
             place, progress = await in_thread(cursor._locate, self._isolation, follows=self._follows)
-            cursor._on_start(place)
+            cursor._on_start(place, progress)
             records = LogIterator(progress, iter, limit=self._limit, follows=self._follows, timeout_s=self._timeout_s)
             self._started = progress, records
         progress, records = self._started

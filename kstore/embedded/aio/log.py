@@ -16,7 +16,7 @@ from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
 from kstore.embedded.aio.cursor import AsyncCursor
 from kstore.embedded.aio.iterator import LogIterator
-from kstore.embedded.aio.threads import Opening, in_thread
+from kstore.embedded.aio.threads import LONGEST_TURN_S, Opening, in_thread
 from kstore.embedded.aio.waiting import wait_in_files, wait_in_log
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
 from kstore.embedded.log import Log
@@ -36,9 +36,6 @@ if TYPE_CHECKING:
     from kstore.embedded.options import LogOptions
 
 Result = TypeVar("Result")
-
-# Appends let other tasks run if the last such pause was so long ago.
-LONGEST_TURN_S = 0.001
 
 
 class AsyncReadonlyLog:

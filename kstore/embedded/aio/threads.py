@@ -9,6 +9,9 @@ from typing import Any, ParamSpec, Protocol, Self, TypeVar
 Result = TypeVar("Result")
 Arguments = ParamSpec("Arguments")
 
+# Appends and commits on the event loop let other tasks run if the last such pause was so long ago.
+LONGEST_TURN_S = 0.001
+
 
 async def in_thread(
     function: Callable[Arguments, Result], /, *arguments: Arguments.args, **options: Arguments.kwargs

@@ -2,16 +2,17 @@
 
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from weakref import ref
 
 from kstore._native.batches.record import Record
 from kstore.embedded.reading.arguments import limit_of
-from kstore.embedded.reading.cursor_file import Place, checksum_of, place_after, read_place, write_place
+from kstore.embedded.reading.cursor_file import CursorFile, Place, checksum_of, place_after
 from kstore.embedded.reading.isolation import READ_UNCOMMITTED, Isolation
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.reading.source import Source
-from kstore.errors import CursorError, LogTruncatedError, OffsetOutOfRangeError
+from kstore.errors import CursorError, LogTruncatedError, NotCachedError, OffsetOutOfRangeError
 from kstore.log.storage.directory import CURSOR_SUFFIX
 from kstore.times import Duration, seconds_of
 
@@ -40,10 +41,13 @@ class Cursor:
     def __init__(self, log: Source, path: str) -> None:
         self._log = log
         self.path = path
+        self._file = CursorFile(path, log._topic_partition)
         # The last record that was delivered or passed, and the offset to commit.
         self._record: Record | None = None
         self._next_offset: int | None = None
         self._started_at = Place(0)
+        # The way of the last iterator. It is weak, so that an abandoned iterator frees its buffer.
+        self._progress: Callable[[], Progress | None] = lambda: None
 
     def __repr__(self) -> str:
         return f"<Cursor of {self._log._topic_partition} in {self.path!r}>"
@@ -60,7 +64,7 @@ class Cursor:
         """
         limit = limit_of(limit)
         place, progress = self._locate(isolation, follows=False)
-        self._on_start(place)
+        self._on_start(place, progress)
         return self._deliver(progress.records(limit), progress if limit is None else None)
 
     def __iter__(self) -> Iterator[Record]:
@@ -70,7 +74,7 @@ class Cursor:
         """As `read`, but waits for new records like `Log.follow`."""
         wait_s = seconds_of("timeout_s", timeout_s)
         place, progress = self._locate(isolation, follows=True)
-        self._on_start(place)
+        self._on_start(place, progress)
         return self._deliver(progress.follow(wait_s), progress)
 
     def commit(self, record: Record | None = None, *, flush: bool = False) -> None:
@@ -92,13 +96,24 @@ class Cursor:
 
     def _committed(self) -> Place:
         start_offset, _ = self._log._bounds()
-        return read_place(self.path, self._log._topic_partition) or Place(start_offset)
+        return self._file.read() or Place(start_offset)
 
-    def _store(self, place: Place, *, flush: bool) -> None:
-        # Pass the transaction markers that follow, so that their deletion does not count as a loss of records.
+    def _store(self, place: Place, *, flush: bool, wait: bool = True) -> None:
+        """Without `wait` it raises NotCachedError and stores nothing if it would wait for the disk."""
+        progress = self._progress()
+        if progress is None or not progress.has_record_at(place.offset) or not self._log._is_intact():
+            place = self._pass_markers(place, wait)
+        self._file.write(place, flush, wait)
+
+    def _pass_markers(self, place: Place, wait: bool) -> Place:
+        """Passes the transaction markers that follow, so that their deletion does not count as a loss of records."""
+        if not wait:
+            if self._is_cached_marker(place.offset):
+                raise NotCachedError("transaction markers may have to be read from the disk")
+            return place
         while (marker := self._marker_at(place.offset)) is not None and not self._is_replaced(place):
             place = place_after(marker, marker.offset + 1)
-        write_place(self.path, self._log._topic_partition, place, flush=flush)
+        return place
 
     def _locate(self, isolation: Isolation, *, follows: bool) -> tuple[Place, Progress]:
         """Raises CursorError if the log does not go on at the committed place."""
@@ -139,6 +154,12 @@ class Cursor:
         except OffsetOutOfRangeError:
             return None
 
+    def _is_cached_marker(self, offset: int) -> bool:
+        try:
+            return self._log._is_marker(offset, wait=False)
+        except OffsetOutOfRangeError:
+            return False
+
     def _marker_at(self, offset: int) -> Record | None:
         try:
             batch = batch_from(self._log._fetch, offset) if self._log._is_marker(offset) else None
@@ -165,8 +186,9 @@ class Cursor:
         except OffsetOutOfRangeError as error:
             raise self._lost_place(error) from error
 
-    def _on_start(self, place: Place) -> None:
+    def _on_start(self, place: Place, progress: Progress) -> None:
         self._record, self._next_offset, self._started_at = None, None, place
+        self._progress = ref(progress)
 
     def _on_record(self, record: Record) -> None:
         self._record, self._next_offset = record, record.offset + 1

@@ -12,7 +12,8 @@ from typing import NamedTuple
 from zlib import crc32
 
 from kstore._native.batches.record import Record
-from kstore.errors import CursorError
+from kstore._native.library.overwriting import overwrite
+from kstore.errors import CursorError, NotCachedError
 from kstore.log.storage.checkpoint_file import replace_file
 from kstore.model import TopicPartition
 
@@ -35,36 +36,50 @@ def place_after(record: Record | None, offset: int) -> Place:
 
 def checksum_of(record: Record) -> int:
     checksum = crc32(b"%d" % record.timestamp)
-    for part in (record.key, record.value, *(value for _, value in record.headers)):
+    parts = [record.key, record.value]
+    for _, value in record.headers:
+        parts.append(value)
+    for part in parts:
         checksum = crc32(b"-" if part is None else part, crc32(b"|", checksum))
     return checksum
 
 
-def read_place(path: str, topic_partition: TopicPartition) -> Place | None:
-    """None if the file is missing or empty. Raises CursorError, OSError."""
-    try:
-        with open(path, "rb", buffering=0) as file:
-            content = file.read(MAX_BYTES)
-    except FileNotFoundError:
-        return None
-    if not content:
-        return None
-    line = LINE.fullmatch(content)
-    if line is None or crc32(line[1]) != int(line[6], 16):
-        raise CursorError(f"{path} is damaged or is no cursor file: delete it to read the log from its start")
-    if line[2].decode() != str(topic_partition):
-        raise CursorError(f"{path} is a cursor of {line[2].decode()}, not of {topic_partition}: choose another file")
-    return Place(int(line[3]), int(line[4]), int(line[5], 16))
+class CursorFile:
+    """The file is open only during a call, so any number of cursors stay within the limit of open files."""
 
+    def __init__(self, path: str, topic_partition: TopicPartition) -> None:
+        self._path = path
+        self._name = str(topic_partition).encode()
+        # The last valid content that was seen. A file that still has it needs no other check.
+        self._known: bytes | None = None
 
-def write_place(path: str, topic_partition: TopicPartition, place: Place, *, flush: bool) -> None:
-    """Raises CursorError instead of overwriting another file, OSError."""
-    text = "kstore-cursor 1 {} {:020} {:020} {:08x}".format(topic_partition, *place).encode()
-    line = b"%s %08x\n" % (text, crc32(text))
-    if read_place(path, topic_partition) is None:
-        replace_file(os.path.abspath(path), line)
-        return
-    with open(path, "r+b", buffering=0) as file:
-        file.write(line)
-        if flush:
-            os.fdatasync(file.fileno())
+    def read(self) -> Place | None:
+        """None if the file is missing or empty. Raises CursorError, OSError."""
+        path = self._path
+        try:
+            with open(path, "rb", buffering=0) as file:
+                content = file.read(MAX_BYTES)
+        except FileNotFoundError:
+            return None
+        if not content:
+            return None
+        line = LINE.fullmatch(content)
+        if line is None or crc32(line[1]) != int(line[6], 16):
+            raise CursorError(f"{path} is damaged or is no cursor file: delete it to read the log from its start")
+        if line[2] != self._name:
+            raise CursorError(
+                f"{path} is a cursor of {line[2].decode()}, not of {self._name.decode()}: choose another file"
+            )
+        self._known = content
+        return Place(int(line[3]), int(line[4]), int(line[5], 16))
+
+    def write(self, place: Place, flush: bool, wait: bool) -> None:
+        """Raises CursorError instead of overwriting another file, OSError, and without `wait` NotCachedError."""
+        text = b"kstore-cursor 1 %s %020d %020d %08x" % (self._name, *place)
+        line = b"%s %08x\n" % (text, crc32(text))
+        if self._known is None or not overwrite(self._path, self._known, line, flush, wait):
+            if not wait:
+                raise NotCachedError(f"{self._path} has to be checked or created")
+            if self.read() is None or not overwrite(self._path, None, line, flush, wait):
+                replace_file(os.path.abspath(self._path), line)
+        self._known = line

@@ -53,6 +53,11 @@ class Progress:
         """The offset at which the next piece begins."""
         return self._offset if self._piece is None else self._piece.next_offset
 
+    def has_record_at(self, offset: int) -> bool:
+        """True if the current piece shows that `offset` is no transaction marker. False says nothing."""
+        piece = self._piece
+        return piece is not None and piece.has_record_at(offset)
+
     def next_piece(self, wait: bool = True) -> Piece | None:
         """The piece after the batches that were taken from the last one. None if no more records are visible now.
 

@@ -25,6 +25,11 @@ class Source(ABC):
     def _check(self) -> None:
         """Raises ClosedError."""
 
+    def _is_intact(self) -> bool:
+        """False if the log is known to be deleted or offline, so that a read raises. Raises ClosedError."""
+        self._check()
+        return True
+
     @abstractmethod
     def _bounds(self) -> tuple[int, int]:
         """(start offset, end offset) of the readable records."""
@@ -84,8 +89,8 @@ class Source(ABC):
         """None if the offset has no record. Raises OffsetOutOfRangeError below the start, CorruptRecordError."""
         return next(piece_of(reader.content(self._fetch(offset, 1)), offset, offset + 1), None)
 
-    def _is_marker(self, offset: int) -> bool:
-        """Reads only the header of the batch."""
-        records = self._fetch(offset, 1)
+    def _is_marker(self, offset: int, *, wait: bool = True) -> bool:
+        """Reads only the header of the batch. Without `wait` it may raise NotCachedError."""
+        records = self._fetch(offset, 1) if wait else self._fetch_cached(offset, 1)
         header = None if isinstance(records, bytes) else next(iter(records.batch_headers()), None)
         return header is not None and header.attributes & CONTROL != 0 and header.base_offset == offset

@@ -9,6 +9,7 @@ import pytest
 
 import kstore
 from tests.embedded.logs import fill, first_segment, flip, offsets
+from tests.embedded.reading.test_isolation import Transactions
 
 
 async def listed(records):
@@ -155,4 +156,43 @@ def test_iterator_does_not_go_on_after_an_invalid_record(writer):
 
     fill(writer, 2)
     flip(first_segment(writer), 65)
+    asyncio.run(main())
+
+
+def test_commits_on_the_loop_keep_their_order_with_those_in_a_thread(writer):
+    async def main():
+        cursor = kstore.AsyncLog(writer).cursor("mailer")
+        await cursor.reset()
+        await asyncio.gather(cursor.commit(writer[0], flush=True), cursor.commit(writer[1]))
+        assert cursor.offset == 2
+
+    fill(writer, 3)
+    asyncio.run(main())
+
+
+def test_commit_passes_a_transaction_marker(writer):
+    async def main():
+        cursor = kstore.AsyncLog(writer).cursor("mailer")
+        await cursor.reset()
+        records = cursor.read()
+        await anext(records)
+        await cursor.commit()
+        assert cursor.offset == 2
+
+    transactions = Transactions(writer)
+    transactions.write(7)
+    transactions.end(7, commit=True)
+    asyncio.run(main())
+
+
+def test_commits_in_a_row_let_other_tasks_run(writer, monkeypatch):
+    async def main():
+        cursor, ran = kstore.AsyncLog(writer).cursor("mailer"), []
+        await cursor.reset()
+        asyncio.get_running_loop().call_soon(ran.append, True)
+        await cursor.commit(writer[0])
+        assert ran
+
+    monkeypatch.setattr("kstore.embedded.aio.cursor.LONGEST_TURN_S", 0)
+    fill(writer, 1)
     asyncio.run(main())

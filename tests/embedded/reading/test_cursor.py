@@ -217,3 +217,55 @@ def test_truncation_of_passed_markers_and_aborted_records_is_noticed(writer, cur
     fill(writer, 4)
     with pytest.raises(kstore.CursorError, match="offset 3 has another record"):
         cursor.read()
+
+
+def test_commits_keep_no_file_open(writer, cursor):
+    fill(writer, 3)
+    for _ in cursor:
+        cursor.commit()
+    assert cursor.path not in {os.path.realpath(link) for link in Path("/proc/self/fd").iterdir()}
+
+
+def test_commit_creates_a_file_again_that_was_deleted_meanwhile(writer, cursor):
+    fill(writer, 3)
+    for record in cursor:
+        cursor.commit()
+        assert cursor.offset == record.offset + 1
+        os.unlink(cursor.path)
+
+
+def test_two_readers_of_one_cursor_commit_in_turn(writer):
+    fill(writer, 4)
+    cursors = [writer.cursor("mailer"), writer.cursor("mailer")]
+    for record in writer:
+        cursors[record.offset % 2].commit(record)
+        assert writer.cursor("mailer").offset == record.offset + 1
+
+
+def test_commit_within_a_piece_does_not_reach_a_new_topic_of_the_same_name():
+    with kstore.LogStore.open(None) as store:
+        store.create("orders")
+        fill(store.log("orders"), 3)
+        cursor = store.log("orders").cursor("mailer")
+        records = cursor.read()
+        next(records)
+        store.delete("orders")
+        store.create("orders")
+        with pytest.raises(kstore.UnknownTopicOrPartitionError):
+            cursor.commit()
+        assert not os.path.exists(cursor.path)
+
+
+def test_commit_within_a_piece_passes_markers_and_raises_after_close(writer):
+    transactions, cursor = Transactions(writer), writer.cursor("mailer")
+    transactions.write(7)
+    transactions.end(7, commit=True)
+    fill(writer, 2)
+    records = cursor.read()
+    next(records)
+    cursor.commit()
+    assert cursor.offset == 2
+    next(records)
+    writer.close()
+    with pytest.raises(kstore.ClosedError):
+        cursor.commit()
