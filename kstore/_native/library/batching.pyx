@@ -4,6 +4,7 @@ No lock is taken. From the look at `_filling` to the added record no Python code
 the thread keeps the GIL.
 """
 
+from cpython.object cimport PyObject, PyTypeObject
 from libc.stdint cimport int64_t
 
 from kstore._native.batches.builder cimport BatchBuilder
@@ -25,6 +26,12 @@ cdef class PendingCore:
     cdef readonly object _batch
     cdef readonly FillingCore _filling
     cdef readonly int64_t _index
+
+
+cdef inline PendingCore new_pending(type kind):
+    """`PendingCore.__new__(kind)` without the look-up of the method and the tuples of its arguments."""
+    cdef tuple no_arguments = ()
+    return (<PyTypeObject *>kind).tp_new(kind, <PyObject *>no_arguments, NULL)
 
 
 cdef inline Py_ssize_t size_of(bytes data) noexcept:
@@ -67,7 +74,7 @@ cdef class BatchCore:
         if pairs is not None:
             for name, content in pairs:
                 size += HEADER_OVERHEAD + size_of(name) + size_of(content)
-        cdef PendingCore pending = PendingCore.__new__(self._pending_type)
+        cdef PendingCore pending = new_pending(self._pending_type)
         pending._batch = self
         while pending._filling is None:
             is_usable = self._guard.refusal is None and self._error is None
