@@ -6,6 +6,8 @@ where a record is split.
 
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from cpython.object cimport PyTypeObject
+from cpython.type cimport PyType_Modified
 from cpython.unicode cimport PyUnicode_DecodeUTF8
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
@@ -21,6 +23,24 @@ from kstore._native.libkstore cimport (
     ks_record_read,
     ks_record_read_header,
 )
+
+cdef extern from "structmember.h":
+    enum: T_OBJECT_EX, READONLY
+    ctypedef struct PyMemberDef:
+        const char *name
+        int type
+        Py_ssize_t offset
+        int flags
+    object PyDescr_NewMember(PyTypeObject *owner, PyMemberDef *member)
+
+# Cython has no operator for the position of a field that holds an object, so these name the struct that it generates.
+cdef extern from *:
+    """
+    #define POSITION_OF(field) offsetof(struct __pyx_obj_6kstore_7_native_7batches_6record_Record, field)
+    """
+    const Py_ssize_t KEY_POSITION "POSITION_OF(key)"
+    const Py_ssize_t VALUE_POSITION "POSITION_OF(value)"
+    const Py_ssize_t HEADERS_POSITION "POSITION_OF(headers)"
 
 ABORT_MARKER, COMMIT_MARKER = range(2)
 
@@ -76,6 +96,33 @@ cdef class Record:
             f"Record(offset={self.offset}, timestamp={self.timestamp}, "
             f"key={self.key!r}, value={self.value!r}, headers={self.headers!r})"
         )
+
+
+cdef PyMemberDef slots[3]
+
+
+cdef int make_slot(PyMemberDef *slot, const char *name, Py_ssize_t position) except -1:
+    slot.name = name
+    slot.type = T_OBJECT_EX
+    slot.offset = position
+    slot.flags = READONLY
+    (<dict>(<PyTypeObject *>Record).tp_dict)[name.decode("ascii")] = PyDescr_NewMember(<PyTypeObject *>Record, slot)
+    return 0
+
+
+cdef int make_slots() except -1:
+    """Replaces the properties that Cython makes for the objects in a Record with read-only slots.
+
+    The interpreter reads a slot directly. For a property it searches the type and calls two functions.
+    """
+    make_slot(&slots[0], b"key", KEY_POSITION)
+    make_slot(&slots[1], b"value", VALUE_POSITION)
+    make_slot(&slots[2], b"headers", HEADERS_POSITION)
+    PyType_Modified(Record)
+    return 0
+
+
+make_slots()
 
 
 cdef object placed(error, position, offset=None):
