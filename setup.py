@@ -6,6 +6,7 @@ KSTORE_PROFILE=1   keep frame pointers, for perf
 KSTORE_UNOPTIMIZED=1  -O0, for the fastest build (the simulator's mutants)
 """
 
+import gc
 import os
 import re
 import subprocess
@@ -31,6 +32,9 @@ STRICT = os.environ.get("KSTORE_STRICT") == "1"
 SANITIZE = os.environ.get("KSTORE_SANITIZE") == "1"
 PROFILE = os.environ.get("KSTORE_PROFILE") == "1"
 UNOPTIMIZED = os.environ.get("KSTORE_UNOPTIMIZED") == "1"
+
+# The module with Cython's helpers, which each other module would otherwise compile again. A mutant is built alone.
+SHARED_HELPERS = None if UNOPTIMIZED else "kstore._native._cython_helpers"
 
 optimize = ["-O1", "-g", "-fno-omit-frame-pointer"] if SANITIZE else ["-O2", "-g0"]
 if UNOPTIMIZED:
@@ -124,11 +128,14 @@ def show(progress: str) -> None:
 
 
 def to_c(modules: list[Extension]) -> list[Extension]:
+    # Cython's trees live long, so frequent collections free little. Its worker processes inherit the threshold.
+    gc.set_threshold(200_000)
     return cythonize(
         modules,
         build_dir="build/cython",
         nthreads=CORES,
         quiet=True,
+        shared_utility_qualified_name=SHARED_HELPERS,
         compiler_directives={
             "language_level": 3,
             "boundscheck": False,
@@ -137,6 +144,7 @@ def to_c(modules: list[Extension]) -> list[Extension]:
             "initializedcheck": False,
             "embedsignature": True,
             "binding": True,
+            "auto_pickle": False,
             "freethreading_compatible": False,
         },
     )
@@ -155,6 +163,7 @@ def extension(source: str) -> Extension:
 
 
 modules = [str(path.relative_to(ROOT)) for path in sorted((ROOT / NATIVE).rglob("*.pyx"))]
+helpers = [SHARED_HELPERS.replace(".", "/") + ".c"] if SHARED_HELPERS else []  # Cython generates it
 
 # Cython's worker processes may import this file again.
 if __name__ == "__main__":
@@ -178,5 +187,5 @@ if __name__ == "__main__":
         ]
         if core_sources
         else [],
-        ext_modules=[extension(source) for source in modules],
+        ext_modules=[extension(source) for source in modules + helpers],
     )

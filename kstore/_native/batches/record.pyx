@@ -48,6 +48,7 @@ ABORT_MARKER, COMMIT_MARKER = range(2)
 @cython.final
 @cython.no_gc
 @cython.freelist(512)
+@cython.auto_pickle(True)
 cdef class Record:
     def __init__(self, int64_t offset, int64_t timestamp, key, value, headers=()):
         self.offset = offset
