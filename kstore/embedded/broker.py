@@ -19,7 +19,7 @@ from kstore.embedded.options import OptionValue, codec, topic_configs
 from kstore.embedded.partitioner import partition_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.scan import Offsets, Scan, topic_ranges
-from kstore.embedded.store import config_of, find_topic
+from kstore.embedded.standalone import config_of, find_topic
 from kstore.protocol.schema import Message
 from kstore.server.app import App
 from kstore.times import Time

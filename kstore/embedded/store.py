@@ -12,12 +12,11 @@ from typing import TYPE_CHECKING, Any, Literal, NoReturn, cast, overload
 
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
-from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage, TopicImage
+from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.metadata_log import MetadataLog, SnapshotWrite
 from kstore.cluster.topic_changes import TopicSize, config_records, delete_topics, grow_topic
 from kstore.embedded.closing import Closable, close_all, open_or_undo, take
 from kstore.embedded.descriptors import limit_read_files
-from kstore.embedded.directories import refuse_foreign_folders, refuse_partition
 from kstore.embedded.host import LocalHost
 from kstore.embedded.log import Log, OpenLogs
 from kstore.embedded.memory_directory import discard, memory_directory, remove_with
@@ -26,7 +25,8 @@ from kstore.embedded.options import OptionValue, codec, topic_configs
 from kstore.embedded.partitioner import partition_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.scan import Offsets, Scan, topic_ranges
-from kstore.errors import ConfigError, KstoreError, UnknownTopicOrPartitionError
+from kstore.embedded.standalone import config_of, find_topic
+from kstore.errors import KstoreError
 from kstore.log.dirs.background_work import Work
 from kstore.log.dirs.manager import LogManager
 from kstore.protocol.schema import Message
@@ -328,29 +328,12 @@ class LogStore(Closable):
         return f"<LogStore in {self.path!r}>"
 
 
-def config_of(directory: str, overrides: Sequence[str], *, host: str = "127.0.0.1", port: int = 0) -> ServerConfig:
-    """The configuration of a standalone broker with this directory. Raises ConfigError."""
-    refuse_partition(directory)
-    refuse_foreign_folders(directory)
-    config = ServerConfig.from_arguments(directory, port, overrides, host=host)
-    if config.log_dirs != (directory,):
-        raise ConfigError(f"{directory!r} has commas or spaces that Kafka's log.dirs has a meaning for")
-    return config
-
-
 def open_or_create_metadata(directory: str, config: ServerConfig, logs: LogManager, now_ms: int) -> MetadataLog:
     """Opens or creates the metadata log. Raises ConfigError, CorruptRecordError, KstoreError, OSError."""
     partitions = partitions_without_metadata(directory)
     if partitions:
         return create_metadata(directory, logs, partitions, now_ms=now_ms)
     return open_metadata(config, logs, now_ms=now_ms)
-
-
-def find_topic(image: ClusterImage, topic: str) -> TopicImage:
-    found = image.topics.get(topic)
-    if found is None:
-        raise UnknownTopicOrPartitionError(f"there is no topic {topic!r}")
-    return found
 
 
 class _NoTimers:

@@ -6,7 +6,7 @@ A clock that moved by seven days would also expire every live member, and every 
 from operator import methodcaller
 from typing import TYPE_CHECKING
 
-from kstore.embedded.store import find_topic
+from kstore.embedded.standalone import find_topic
 from kstore.model import TopicPartition
 from kstore.testing.coordinators import (
     committed_offsets,

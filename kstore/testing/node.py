@@ -9,7 +9,7 @@ from kstore._native.network.connection import Request
 from kstore.cluster.image import ClusterImage
 from kstore.embedded.broker_host import BrokerHost
 from kstore.embedded.memory_directory import memory_directory, remove_with
-from kstore.embedded.store import config_of
+from kstore.embedded.standalone import config_of
 from kstore.errors import ClosedError, ConfigError
 from kstore.server.app import App
 from kstore.server.config.endpoints import Endpoint, parse_endpoints

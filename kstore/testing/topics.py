@@ -4,12 +4,12 @@ import contextlib
 import os
 from collections.abc import Iterable, Iterator
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kstore._native.batches.batch import NONE
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize
 from kstore.cluster.topic_names import INTERNAL_TOPICS
-from kstore.embedded.log import Log
 from kstore.embedded.message import Message, pairs
 from kstore.embedded.options import OptionValue, topic_configs
 from kstore.embedded.partitioner import partition_of
@@ -18,10 +18,15 @@ from kstore.errors import NotEnoughReplicasError, TopicAlreadyExistsError
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol import schema
 from kstore.replica.partition import Partition
+from kstore.testing.node import Node
 from kstore.testing.nodes import Nodes
-from kstore.testing.records import TopicRecord, as_records, header_bytes, to_bytes
 from kstore.testing.refusals import Refusals
 from kstore.testing.waiting import CLIENT_TIMEOUT_S, in_thread, poll, wait_for
+
+# These are imported at their first use, because a test that has only clients needs neither.
+if TYPE_CHECKING:
+    from kstore.embedded.log import Log
+    from kstore.testing.records import TopicRecord
 
 BROKER_DEFAULT = -1
 # The default batch.size of Java's producer.
@@ -65,6 +70,8 @@ class TopicHelpers:
 
         Records without a partition go where Java's producer sends their key, and without a key to each in turn.
         """
+        from kstore.testing.records import as_records, header_bytes, to_bytes
+
         wanted = as_records(records)
         messages = [
             Message(to_bytes(each.value), to_bytes(each.key), header_bytes(each), each.timestamp_ms) for each in wanted
@@ -91,7 +98,7 @@ class TopicHelpers:
 
     def _append(self, key: TopicPartition, messages: list[Message]) -> None:
         node, replica = self._nodes.leader(key)
-        log, config = Log(node.host, replica, compression=NONE), replica.log.config
+        log, config = _log_of(node, replica), replica.log.config
         for batch in _batches(messages, min(BATCH_BYTES, config.max_message_bytes, config.segment_bytes)):
             end_offset = log.extend(batch).stop
         wait_for(f"min.insync.replicas of {key} to have the records", lambda: replica.log.high_watermark >= end_offset)
@@ -123,7 +130,7 @@ class TopicHelpers:
         partition: int | None = None,
         isolation: Isolation = READ_COMMITTED,
         timeout_s: float = CLIENT_TIMEOUT_S,
-    ) -> list[TopicRecord]:
+    ) -> list["TopicRecord"]:
         """All records, by partition and offset. Waits for `at_least` of them, or raises AssertionError."""
         __tracebackhide__ = True
         found = self._wait_for_records(topic, partition, isolation, at_least, timeout_s)
@@ -149,6 +156,7 @@ class TopicHelpers:
         """
         __tracebackhide__ = True
         from kstore.testing.difference import difference
+        from kstore.testing.records import as_records
 
         wanted = as_records(expected)
         found = self._wait_for_records(topic, partition, isolation, len(wanted), timeout_s)
@@ -173,20 +181,20 @@ class TopicHelpers:
             if state.leader == NO_LEADER:
                 continue
             node, replica = self._nodes.leader(TopicPartition(topic, index))
-            log = Log(node.host, replica, compression=NONE)
+            log = _log_of(node, replica)
             offset = node.host.do(partial(getattr, replica.log, "last_stable_offset"))
             if count := sum(1 for _ in log.read(offset)):
                 records = f"{count} record{'' if count == 1 else 's'} of partition {index} from offset {offset} on"
                 yield f'An open transaction hides {records}. Commit it, or pass isolation="read_uncommitted".'
 
-    def _describe(self, topic: str, found: list[TopicRecord]) -> str:
+    def _describe(self, topic: str, found: list["TopicRecord"]) -> str:
         if topic not in self._nodes.image.topics:
             return f"topic {topic!r} does not exist (the topics are {list(self.topics)})"
         return f"topic {topic!r} has {len(found)} record{'' if len(found) == 1 else 's'}"
 
     def _wait_for_records(
         self, topic: str, partition: int | None, isolation: Isolation, count: int, timeout_s: float
-    ) -> list[TopicRecord]:
+    ) -> list["TopicRecord"]:
         found: dict[int, list[TopicRecord]] = {}
 
         def has_enough() -> bool:
@@ -200,19 +208,29 @@ class TopicHelpers:
         poll(has_enough, timeout_s)
         return [record for index in sorted(found) for record in found[index]]
 
-    def _read_more(self, key: TopicPartition, isolation: Isolation, records: list[TopicRecord]) -> None:
+    def _read_more(self, key: TopicPartition, isolation: Isolation, records: list["TopicRecord"]) -> None:
+        from kstore.testing.records import TopicRecord
+
         node, replica = self._nodes.leader(key)
         wait_for_followers(replica)
         last_offset = records[-1].offset if records else None
         offset = None if last_offset is None else max(last_offset + 1, replica.log.log_start_offset)
         records += (
             TopicRecord(each.value, each.key, list(each.headers), each.timestamp, key.partition, each.offset)
-            for each in Log(node.host, replica, compression=NONE).read(offset, isolation=isolation)
+            for each in _log_of(node, replica).read(offset, isolation=isolation)
         )
+
+
+def _log_of(node: Node, replica: Partition) -> "Log":
+    from kstore.embedded.log import Log
+
+    return Log(node.host, replica, compression=NONE)
 
 
 def _batches(messages: list[Message], max_bytes: int) -> Iterator[list[Message]]:
     """Splits the messages so that only a batch of one message can exceed `max_bytes`."""
+    from kstore.testing.records import to_bytes
+
     batch: list[Message] = []
     filled = BATCH_OVERHEAD
     for message in messages:
