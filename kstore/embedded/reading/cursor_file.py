@@ -35,13 +35,10 @@ def place_after(record: Record | None, offset: int) -> Place:
 
 
 def checksum_of(record: Record) -> int:
-    checksum = crc32(b"%d" % record.timestamp)
-    parts = [record.key, record.value]
+    parts = [b"%d" % record.timestamp, record.key, record.value]
     for _, value in record.headers:
         parts.append(value)
-    for part in parts:
-        checksum = crc32(b"-" if part is None else part, crc32(b"|", checksum))
-    return checksum
+    return crc32(b"|".join([b"-" if part is None else part for part in parts]))
 
 
 class CursorFile:
