@@ -22,8 +22,31 @@ import kstore
 APPENDS = 5000
 VALUE = os.urandom(100)
 READ = 200_000
+ROUNDS = 15
 
 COMPRESSION = pytest.mark.parametrize("compression", ["none", "lz4", "zstd"])
+
+
+@pytest.fixture
+def measure(measure: Callable[..., Any], benchmark: Any) -> Callable[..., Any]:
+    """Reports the median of the CPU time instead of the best round, because these figures are in the manual."""
+
+    def run(function: Callable[[], Any], unit: str, units: float) -> Any:
+        seconds: list[float] = []
+
+        def timed() -> Any:
+            began = time.process_time()
+            result = function()
+            seconds.append(time.process_time() - began)
+            return result
+
+        result = measure(timed, unit, units, ROUNDS)
+        del benchmark.extra_info["per_second"]
+        rate = units / statistics.median(seconds[-ROUNDS:])
+        benchmark.extra_info["lines"] = [f"{benchmark.name.removeprefix('test_')}: {rate:,.0f} {unit} per second"]
+        return result
+
+    return run
 
 
 @pytest.fixture
@@ -58,7 +81,7 @@ def test_append_by_four_threads(measure: Callable[..., Any], log: kstore.Log) ->
         log.truncate_to(1)
         in_threads(work)
 
-    measure(run, "records", 4 * APPENDS, rounds=5)
+    measure(run, "records", 4 * APPENDS)
 
 
 @pytest.mark.benchmark(group="library: append, records of 100 B")
@@ -85,7 +108,7 @@ def test_batch(measure: Callable[..., Any], tmp_path: Path, compression: str) ->
                 for _ in range(4 * APPENDS):
                     batch.append(VALUE)
 
-        measure(run, "records", 4 * APPENDS, rounds=10)
+        measure(run, "records", 4 * APPENDS)
 
 
 @pytest.mark.benchmark(group="library: append, records of 100 B")
@@ -100,7 +123,7 @@ def test_batch_by_four_threads(measure: Callable[..., Any], log: kstore.Log) -> 
 
             in_threads(work)
 
-    measure(run, "records", 4 * APPENDS, rounds=5)
+    measure(run, "records", 4 * APPENDS)
 
 
 # Read
@@ -127,7 +150,7 @@ def test_read(measure: Callable[..., Any], written: dict[str, kstore.Log], compr
     def run() -> None:
         assert sum(1 for _ in written[compression].read()) == READ
 
-    measure(run, "records", READ, rounds=5)
+    measure(run, "records", READ)
 
 
 @pytest.mark.benchmark(group="library: read records of 100 B")
@@ -137,7 +160,7 @@ def test_read_of_a_readonly_log(measure: Callable[..., Any], written: dict[str, 
     def run() -> None:
         assert sum(1 for _ in reader.read()) == READ
 
-    measure(run, "records", READ, rounds=5)
+    measure(run, "records", READ)
 
 
 @pytest.mark.benchmark(group="library: read records of 100 B")
@@ -145,7 +168,7 @@ def test_read_batches(measure: Callable[..., Any], written: dict[str, kstore.Log
     def run() -> None:
         assert sum(batch.count for batch in written["none"].read_batches()) == READ
 
-    measure(run, "records", READ, rounds=5)
+    measure(run, "records", READ)
 
 
 @pytest.mark.benchmark(group="library: read records of 100 B")
@@ -157,7 +180,7 @@ def test_read_one_anywhere(measure: Callable[..., Any], written: dict[str, kstor
         for offset in offsets:
             assert next(log.read(offset)).offset == offset
 
-    measure(run, "look-ups", len(offsets), rounds=5)
+    measure(run, "look-ups", len(offsets))
 
 
 @pytest.fixture(scope="module", params=[1, 1000], ids="{} in a batch".format)
@@ -176,12 +199,12 @@ def readable(request: pytest.FixtureRequest, filled: kstore.Log) -> kstore.Log |
 @pytest.mark.benchmark(group="library: one record of 100 B by its offset")
 def test_get(measure: Callable[..., Any], readable: kstore.Log) -> None:
     offsets = random.Random(1).choices(range(READ), k=2000)
-    measure(lambda: [readable[offset] for offset in offsets], "look-ups", len(offsets), rounds=5)
+    measure(lambda: [readable[offset] for offset in offsets], "look-ups", len(offsets))
 
 
 @pytest.mark.benchmark(group="library: records of 100 B for a data frame")
 def test_scan(measure: Callable[..., Any], readable: kstore.Log) -> None:
-    assert measure(lambda: pa.table(readable.scan()).num_rows, "records", READ, rounds=7) == READ
+    assert measure(lambda: pa.table(readable.scan()).num_rows, "records", READ) == READ
 
 
 @pytest.mark.benchmark(group="library: records of 100 B for a data frame")
@@ -189,7 +212,7 @@ def test_tuples_of_read(measure: Callable[..., Any], readable: kstore.Log) -> No
     def run() -> int:
         return len([(each.offset, each.timestamp, each.key, each.value, each.headers) for each in readable.read()])
 
-    assert measure(run, "records", READ, rounds=7) == READ
+    assert measure(run, "records", READ) == READ
 
 
 # Follow
