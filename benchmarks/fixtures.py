@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 from kstore.testing import EphemeralBroker, EphemeralCluster
 
@@ -43,7 +44,7 @@ consumer = Consumer({"bootstrap.servers": servers, "group.id": "g", "enable.auto
 consumer.list_topics("t")
 consumer.assign([TopicPartition("t", 0, 0)])
 assert consumer.poll(30).value() == b"value"
-print(time.monotonic())
+print(time.monotonic(), time.process_time())
 consumer.close()
 """
 
@@ -57,11 +58,17 @@ def test_topic(kstore_broker, number):
 """
 
 
-def time_first_message(broker: str, client: dict[str, int]) -> float:
+class Seconds(NamedTuple):
+    elapsed: float
+    cpu: float
+
+
+def time_first_message(broker: str, client: dict[str, int]) -> Seconds:
     settings = {"log_level": 0, **client}
     program = f"{settings=}{broker}{FIRST_MESSAGE}"
     began = time.monotonic()
-    return float(subprocess.check_output([sys.executable, "-c", program])) - began
+    ended, cpu = map(float, subprocess.check_output([sys.executable, "-c", program]).split())
+    return Seconds(ended - began, cpu)
 
 
 def run_suite() -> None:
@@ -88,13 +95,15 @@ def report(what: str, durations: list[float]) -> None:
 
 def main() -> None:
     print("| | median, ms | range |\n|---|---|---|")
+    cpu_ratios = {}
     for label, client in CLIENTS.items():
         # Interleaved. The first round warms the caches.
         rounds = [{name: time_first_message(code, client) for name, code in BROKERS.items()} for _ in range(1 + RUNS)]
         for name in BROKERS:
-            report(
-                f"start of Python to the first consumed message: {name}, {label}", [each[name] for each in rounds[1:]]
-            )
+            durations = [each[name].elapsed for each in rounds[1:]]
+            report(f"start of Python to the first consumed message: {name}, {label}", durations)
+        ratios = [ours.cpu / theirs.cpu for ours, theirs in (each.values() for each in rounds[1:])]
+        cpu_ratios[label] = statistics.median(ratios)
     measure("pytest with 1,000 tests that fill and check a topic", run_suite, SUITE_RUNS)
     for name, kind in (("broker", EphemeralBroker), ("cluster", EphemeralCluster)):
         with kind() as brokers:
@@ -103,6 +112,8 @@ def main() -> None:
             brokers.fill("t", [bytes(100)] * 10_000)
             snapshot = brokers.snapshot()
             measure(f"restore 10,000 records in 10 partitions, {name}", partial(brokers.restore, snapshot))
+    for label, ratio in cpu_ratios.items():
+        print(f"CPU time to the first consumed message, kstore / mock, {label}: {ratio:.2f}")
 
 
 if __name__ == "__main__":
