@@ -127,12 +127,21 @@ def show(progress: str) -> None:
     sys.stdout.flush()
 
 
+def translations(modules: list[Extension]) -> list[Path]:
+    """The C files that Cython has made of these modules."""
+    files = (Path("build/cython", module.sources[0]).with_suffix(".c") for module in modules)
+    return [file for file in files if file.exists()]
+
+
 def to_c(modules: list[Extension]) -> list[Extension]:
     # Cython's trees live long, so frequent collections free little. Its worker processes inherit the threshold.
     gc.set_threshold(200_000)
+    # Cython does not notice that the settings below have changed.
+    changed = Path(__file__).stat().st_mtime
     return cythonize(
         modules,
         build_dir="build/cython",
+        force=any(file.stat().st_mtime < changed for file in translations(modules)),
         nthreads=CORES,
         quiet=True,
         shared_utility_qualified_name=SHARED_HELPERS,
