@@ -6,6 +6,8 @@ entry. Entries increase in last offset, which is the offset of the marker (Trans
     version i16 = 0 | producer id i64 | first offset i64 | last offset i64 | last stable offset i64
 """
 
+from bisect import bisect_left
+from operator import attrgetter
 from struct import Struct
 from typing import NamedTuple, Protocol
 
@@ -13,6 +15,7 @@ from kstore.errors import CorruptIndexError
 
 ENTRY = Struct(">hqqqq")
 VERSION = 0
+LAST_OFFSET = attrgetter("last_offset")
 
 
 class AbortedTxn(NamedTuple):
@@ -92,8 +95,10 @@ class TransactionIndex:
         """The aborted transactions that overlap [fetch_offset, upper_bound_offset), and True if later segments have no
         more of them."""
         found = []
-        for txn in self.entries():
-            if txn.last_offset >= fetch_offset and txn.first_offset < upper_bound_offset:
+        entries = self.entries()
+        for index in range(bisect_left(entries, fetch_offset, key=LAST_OFFSET), len(entries)):
+            txn = entries[index]
+            if txn.first_offset < upper_bound_offset:
                 found.append(txn)
             if txn.last_stable_offset >= upper_bound_offset:
                 return found, True

@@ -6,6 +6,7 @@ import pytest
 
 from kstore.errors import CorruptIndexError
 from kstore.log.segment.transaction_index import AbortedTxn, TransactionIndex
+from tests.executed_lines import executed_lines
 from tests.log.memory_directory import MemoryDirectory
 
 NAME = "00000000000000000000.txnindex"
@@ -64,6 +65,17 @@ def test_collect_returns_overlapping_transactions_and_whether_the_search_is_comp
     assert made.collect(10, 35) == (TXNS, True)
     assert made.collect(11, 35) == (TXNS[1:], True)
     assert made.collect(20, 41) == (TXNS[2:], False)
+
+
+def test_collect_does_not_visit_earlier_transactions() -> None:
+    def lines_behind(count: int) -> int:
+        txns = [AbortedTxn(7, 2 * number, 2 * number + 1, 2 * number + 2) for number in range(count)]
+        made = index(*txns)
+        with executed_lines() as lines:
+            assert made.collect(2 * count - 2, 2 * count) == (txns[-1:], True)
+        return lines.count
+
+    assert lines_behind(1000) == lines_behind(10)
 
 
 def test_truncate_drops_markers_at_or_above_the_offset() -> None:
