@@ -9,6 +9,8 @@ from kstore.cluster.alter_partition import IsrProposal
 from kstore.cluster.controller_decisions import UNCLEAN, ControllerDecisions, Refusals
 from kstore.cluster.image import TOPIC_RESOURCE, BrokerImage, PartitionImage, TopicImage
 from kstore.cluster.plan import Plan
+from kstore.cluster.reassignment import is_reassigning
+from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.znodes import TopicAssignment
 from kstore.errors import (
     CorruptMetadataError,
@@ -162,7 +164,7 @@ class ControllerApi:
                 state = decisions.state(key)
                 if state is None or state.isr != writes[key].isr:
                     results[key] = conflict(key)
-            reassigning = [key for key in writes if key in decisions.reassignments()] if writes else []
+            reassigning = [key for key, state in writes.items() if is_reassigning(state)]
             if reassigning:
                 # Complete the reassignments in a later event, because that raises the leader epoch, and the leader
                 # first needs this AlterPartition response.

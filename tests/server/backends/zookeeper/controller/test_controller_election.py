@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from kstore._native.system_clock import SystemClock
+from kstore.cluster.alter_partition import UNKNOWN_EPOCH, IsrProposal
 from kstore.cluster.broker_requests import BrokerRequest
 from kstore.cluster.controller_decisions import PREFERRED, UNCLEAN
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage, PartitionImage, TopicImage
@@ -30,6 +31,7 @@ from kstore.protocol.messages.stop_replica import StopReplicaRequest
 from kstore.server.backends.zookeeper.controller.controller_election import ControllerElection
 from kstore.server.config.properties_file import Property
 from kstore.server.config.server_config import ServerConfig
+from tests.executed_lines import executed_lines
 
 ID = bytes(15) + b"\x07"
 
@@ -77,6 +79,9 @@ class FakeStore:
 
     async def topics_to_delete(self, *, watcher: Any = None) -> list[str]:
         return list(self.deletion_requests)
+
+    async def request_deletion(self, name: str) -> None:
+        self.deletion_requests.append(name)
 
     async def refuse_deletion(self, name: str, controller_epoch: ControllerEpoch) -> None:
         self.deletion_requests.remove(name)
@@ -256,6 +261,27 @@ def test_topic_being_deleted_gets_no_partitions(tmp_path: Path) -> None:
         assert scene.store.assigned == []
 
     played(tmp_path, story)
+
+
+def test_isr_changes_of_all_partitions_cost_no_more_than_their_number(tmp_path: Path) -> None:
+    """A broker that has restarted joins all ISRs in a few requests."""
+    counts = []
+
+    async def story(scene: Scene, size: int) -> None:
+        state = PartitionImage((1, 2), isr=(1,), leader=1, leader_epoch=0, partition_epoch=0)
+        scene.store.there = {"orders": TopicImage("orders", ID, dict.fromkeys(range(size), state))}
+        scene.store.alive = {id: BrokerImage(id, (), epoch=id) for id in (1, 2)}
+        await scene.controller.check()
+        proposal = IsrProposal(1, leader_epoch=0, partition_epoch=0, isr=dict.fromkeys((1, 2), UNKNOWN_EPOCH))
+        proposals = {TopicPartition("orders", index): proposal for index in range(size)}
+        with executed_lines() as lines:
+            results = await scene.controller.api.alter_partitions(proposals, broker_epoch=1)
+        assert results == dict.fromkeys(proposals)
+        counts.append(lines.count)
+
+    played(tmp_path, lambda scene: story(scene, 20))
+    played(tmp_path, lambda scene: story(scene, 200))
+    assert counts[1] <= 10 * counts[0]
 
 
 def test_damaged_configuration_forbids_unclean_election_of_its_topic_only(tmp_path: Path) -> None:
