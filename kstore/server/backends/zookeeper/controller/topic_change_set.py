@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from kstore.cluster.image import ClusterImage, TopicImage
+from kstore.cluster.image import ClusterImage, PartitionImage, TopicImage
 from kstore.cluster.zk.configs import Resource
 from kstore.cluster.zk.store import new_partition
 from kstore.errors import PolicyViolationError
@@ -18,6 +18,8 @@ class TopicChangeSet:
         self.deleted: list[str] = []
         # The whole configuration of each changed resource.
         self.configs: dict[Resource, dict[str, str]] = {}
+        # The partitions of the created and expanded topics, which grow record by record.
+        self._partitions: dict[str, dict[int, PartitionImage]] = {}
         names = dict(image.topic_names)
         for record in records:
             match record:
@@ -34,10 +36,12 @@ class TopicChangeSet:
                     raise PolicyViolationError(f"a cluster with ZooKeeper does not support this change: {record!r}")
 
     def _add_partition(self, image: ClusterImage, name: str, record: PartitionRecord) -> None:
-        topics = self.created if name in self.created else self.expanded
-        topic = topics.get(name) or image.topics[name]
-        partitions = {**topic.partitions, record.partition_id: new_partition(tuple(record.replicas))}
-        topics[name] = topic._replace(partitions=partitions)
+        if name not in self._partitions:
+            topics = self.created if name in self.created else self.expanded
+            topic = topics.get(name) or image.topics[name]
+            self._partitions[name] = dict(topic.partitions)
+            topics[name] = topic._replace(partitions=self._partitions[name])
+        self._partitions[name][record.partition_id] = new_partition(tuple(record.replicas))
 
     def _configure(self, image: ClusterImage, record: ConfigRecord) -> None:
         resource = (record.resource_type, record.resource_name)
