@@ -6,7 +6,6 @@ notification, which all brokers watch.
 Kafka: AdminZkClient.changeEntityConfig, ZkConfigManager.scala, ZkNodeChangeNotificationListener.scala.
 """
 
-import asyncio
 import logging
 from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
@@ -14,6 +13,7 @@ from typing import NamedTuple
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kstore.cluster.topic_names import LEGAL
 from kstore.cluster.zk import znodes
+from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.session import Check, Create, Delete, Operation, OperationFailed, Session, SetData
 from kstore.errors import CorruptMetadataError, UnknownTopicOrPartitionError
 
@@ -111,7 +111,7 @@ class ConfigStore:
 
     async def delete_notifications(self, names: Iterable[str]) -> None:
         """Deletes change notifications that all brokers have seen. Several brokers may try; the first one succeeds."""
-        await asyncio.gather(*(self._session.multi([Delete(_change(name))]) for name in names))
+        await pipelined(lambda name: self._session.multi([Delete(_change(name))]), names)
 
 
 def _may_exist(resource: Resource) -> bool:

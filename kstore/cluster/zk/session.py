@@ -20,6 +20,7 @@ from kazoo.security import ACL, CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, READ_ACL_UNSAF
 
 from kstore.cluster.zk.client_options import client_options
 from kstore.cluster.zk.connection_diagnosis import explain_failure, normalize
+from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.security import NO_SECURITY, Security, is_open_to_all, is_sensitive
 from kstore.errors import ConfigError, CorruptMetadataError, SessionLostError
 
@@ -305,7 +306,7 @@ class Session:
         def watch(path: str) -> Callable[[], None] | None:
             return None if watcher is None else lambda: watcher(path)
 
-        return list(await asyncio.gather(*(self.get(path, watcher=watch(path)) for path in paths)))
+        return await pipelined(lambda path: self.get(path, watcher=watch(path)), paths)
 
     async def create(self, path: str, data: bytes = b"", *, sequential: bool = False) -> bool:
         """Creates the znode and its parents. Returns False if it exists."""

@@ -14,6 +14,7 @@ from kstore.cluster.image import BrokerEndpoint, BrokerImage, PartitionImage, To
 from kstore.cluster.producer_id_blocks import BLOCK_SIZE, next_block_start
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.fencing import fenced_multi
+from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.session import Check, Create, Delete, Operation, OperationFailed, Session, SetData, Znode
 from kstore.cluster.zk.znodes import ControllerEpoch, TopicAssignment
 from kstore.errors import ConfigError, CorruptMetadataError, SessionLostError, UnknownTopicOrPartitionError
@@ -25,6 +26,7 @@ REGISTER_TRIES = 5
 # Znodes per transaction, because a request may have 1 MB (jute.maxbuffer).
 STATES_AT_ONCE = 50
 DELETED_AT_ONCE = 100
+TRANSACTIONS_AT_ONCE = 20
 
 
 class ClusterStore:
@@ -291,9 +293,13 @@ class ClusterStore:
         await fenced_multi(self.session, controller_epoch, [Delete(znodes.deletion(name))])
 
     async def _tree(self, path: str) -> list[str]:
-        children = await self.session.children(path)
-        below = await asyncio.gather(*(self._tree(f"{path}/{child}") for child in children))
-        return [*(each for found in below for each in found), path]
+        """A znode and all below it. Each comes before its parent."""
+        found, level = [], [path]
+        while level:
+            found += level
+            children = zip(level, await pipelined(self.session.children, level), strict=True)
+            level = [f"{parent}/{name}" for parent, names in children for name in names]
+        return found[::-1]
 
     # --- partition states ---
 
@@ -310,8 +316,10 @@ class ClusterStore:
             await fenced_multi(self.session, controller_epoch, [Create(znodes.partitions(name), b"")])
         keys = list(states)
         chunks = [keys[first : first + STATES_AT_ONCE] for first in range(0, len(keys), STATES_AT_ONCE)]
-        written = await asyncio.gather(
-            *(self._write_chunk({key: states[key] for key in chunk}, controller_epoch) for chunk in chunks)
+        written = await pipelined(
+            lambda chunk: self._write_chunk({key: states[key] for key in chunk}, controller_epoch),
+            chunks,
+            at_once=TRANSACTIONS_AT_ONCE,
         )
         return {key: version for found in written for key, version in found.items()}
 

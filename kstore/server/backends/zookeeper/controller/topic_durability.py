@@ -4,13 +4,13 @@ Both are read from ZooKeeper at each election, because a configuration may have 
 (PartitionStateMachine.collectUncleanLeaderElectionState).
 """
 
-import asyncio
 import logging
 from collections.abc import Callable, Iterable, Mapping
 from typing import TypeVar
 
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.cluster.zk.configs import ConfigStore
+from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.znodes import INT32_MAX
 from kstore.config_def import KeyValue
 from kstore.errors import CorruptMetadataError, InvalidConfigError
@@ -38,13 +38,13 @@ class TopicDurability:
     async def topics_allowing_unclean(self, names: Iterable[str]) -> frozenset[str]:
         """The topics among `names` that allow unclean elections. Raises SessionLostError."""
         topics = list(names)
-        allowed = await asyncio.gather(*(self._read(name, self._allows_unclean, damaged=False) for name in topics))
+        allowed = await pipelined(lambda name: self._read(name, self._allows_unclean, damaged=False), topics)
         return frozenset(name for name, is_allowed in zip(topics, allowed, strict=True) if is_allowed)
 
     async def guaranteed_copies(self, names: Iterable[str]) -> dict[str, int]:
         """min.insync.replicas by topic, and 0 for topics that allow unclean elections. Raises SessionLostError."""
         topics = list(names)
-        copies = await asyncio.gather(*(self._read(name, self._guaranteed, damaged=INT32_MAX) for name in topics))
+        copies = await pipelined(lambda name: self._read(name, self._guaranteed, damaged=INT32_MAX), topics)
         return dict(zip(topics, copies, strict=True))
 
     async def _read(self, name: str, evaluate: Callable[[Mapping[str, str]], Value], *, damaged: Value) -> Value:

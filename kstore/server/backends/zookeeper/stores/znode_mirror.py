@@ -15,6 +15,7 @@ from typing import Generic, TypeVar
 
 from kstore.clock import Clock
 from kstore.cluster.zk.configs import CHANGES_KEPT_MS
+from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.session import Delete, Session
 from kstore.errors import CorruptMetadataError, SessionLostError
 
@@ -67,14 +68,14 @@ class ZnodeMirror(ABC, Generic[Key, Value]):
             seen_ms, keys = await self._read_notifications()
             if connects != self._read_at_connect:
                 keys.update(await self._all_keys())
-            values = await asyncio.gather(*map(self._read_if_valid, keys))
+            values = await pipelined(self._read_if_valid, keys)
             # All values are applied in one turn of the event loop, so no request sees half of a full read.
             for key, value in zip(keys, values, strict=True):
                 if value is not None:
                     self._apply(key, value)
             self._seen_ms, self._read_at_connect = seen_ms, connects
         oldest_ms = self._clock.now_ms() - CHANGES_KEPT_MS
-        await asyncio.gather(*(self._session.multi([Delete(path)]) for path, ms in seen_ms.items() if ms < oldest_ms))
+        await pipelined(self._session.multi, [[Delete(path)] for path, ms in seen_ms.items() if ms < oldest_ms])
 
     def update_soon(self) -> None:
         """Schedules an update. To be called after a notification and after a new connection."""
