@@ -485,35 +485,38 @@ class ControllerDecisions:
 
     # --- deletion ---
 
-    def delete_topic(self, name: str) -> list[BrokerRequest]:
-        """Requests that make all brokers forget the topic and delete its replicas, including those of a reassignment.
+    def delete_topics(self, names: Iterable[str]) -> list[BrokerRequest]:
+        """Requests that make all brokers forget the topics and delete their replicas, including those of a
+        reassignment.
 
         Brokers that are not alive get them after their next registration.
         """
-        topic = self.image.topics.get(name)
-        if topic is None:
-            return []
-        if name not in self.deleting:
-            log.info("topic %s: deletion started", name)
-            self.deleting[name] = set()
+        topics = {name: self.image.topics[name] for name in names if name in self.image.topics}
         requests = self._new_requests()
-        keys = [TopicPartition(name, index) for index in topic.partitions]
-        requests.update_metadata(self.image.brokers, keys)
-        for key in keys:
-            requests.stop_replica(topic.partitions[key.partition].replicas, key, delete=True)
-        return requests.build(deleted={name: topic})
+        for name, topic in topics.items():
+            if name not in self.deleting:
+                log.info("topic %s: deletion started", name)
+                self.deleting[name] = set()
+            keys = [TopicPartition(name, index) for index in topic.partitions]
+            requests.update_metadata(self.image.brokers, keys)
+            for key in keys:
+                requests.stop_replica(topic.partitions[key.partition].replicas, key, delete=True)
+        return requests.build(deleted=topics)
 
-    def on_replica_deleted(self, broker_id: int, key: TopicPartition) -> bool:
-        """A broker deleted its replica. True if no replica of the topic is left, so that its znodes can be removed."""
-        topic, deleted = self.image.topics.get(key.topic), self.deleting.get(key.topic)
-        if topic is None or deleted is None:
-            return False
-        deleted.add((broker_id, key.partition))
-        return all(
-            (replica, index) in deleted
-            for index, partition in topic.partitions.items()
-            for replica in partition.replicas
-        )
+    def on_replicas_deleted(self, broker_id: int, keys: Iterable[TopicPartition]) -> list[str]:
+        """A broker deleted replicas. Returns the topics without a replica left, whose znodes can be removed."""
+        topics: dict[str, TopicImage] = {}
+        for key in keys:
+            if key.topic in self.image.topics and key.topic in self.deleting:
+                self.deleting[key.topic].add((broker_id, key.partition))
+                topics[key.topic] = self.image.topics[key.topic]
+        return [
+            name
+            for name, topic in topics.items()
+            if self.deleting[name].issuperset(
+                (replica, index) for index, partition in topic.partitions.items() for replica in partition.replicas
+            )
+        ]
 
     # --- after a write ---
 
@@ -550,8 +553,7 @@ class ControllerDecisions:
                 requests.stop_replica([broker_id], key, delete=delete)
         built = requests.build(metadata_first=bool(plan.newly_registered))
         if plan.newly_registered:
-            for name in list(self.deleting):
-                built += self.delete_topic(name)
+            built += self.delete_topics(self.deleting)
         return built
 
     def _add_leader_and_isr(

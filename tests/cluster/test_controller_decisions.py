@@ -25,6 +25,7 @@ from kstore.model import TopicPartition
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest
 from kstore.protocol.messages.stop_replica import StopReplicaRequest
 from kstore.protocol.messages.update_metadata import UpdateMetadataRequest
+from tests.executed_lines import executed_lines
 
 KEY = TopicPartition("orders", 0)
 ID = bytes(15) + b"\x07"
@@ -176,18 +177,44 @@ def test_controlled_shutdown_stops_followers(controller: ControllerDecisions) ->
 
 
 def test_topic_is_removed_after_its_last_replica(controller: ControllerDecisions) -> None:
-    requests = controller.delete_topic("orders")
+    requests = controller.delete_topics(["orders"])
     metadata = [request.message for request in requests if isinstance(request.message, UpdateMetadataRequest)]
     assert [each.topic_states[0].partition_states[0].leader for each in metadata] == [DELETED] * 3
-    assert not controller.on_replica_deleted(1, KEY)
+    assert not controller.on_replicas_deleted(1, [KEY])
     # Broker 2 is offline. It gets StopReplica after its return.
     apply_writes(controller, controller.on_brokers_changed(brokers(1, 3)))
     again = apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, 3, b2=200)))
     assert (2, StopReplicaRequest) in kinds(again)
     assert (2, LeaderAndIsrRequest) not in kinds(again)
-    assert controller.on_replica_deleted(2, KEY)
+    assert controller.on_replicas_deleted(2, [KEY]) == ["orders"]
     controller.on_topics_removed(["orders"])
     assert controller.image.topics == {}
+
+
+def test_deletion_of_many_topics_sends_one_request_of_each_type(controller: ControllerDecisions) -> None:
+    apply_writes(controller, controller.on_topics_created(topic(1, 2, name="letters")))
+    requests = controller.delete_topics(["orders", "letters", "unknown"])
+    assert kinds(requests) == [
+        *((id, UpdateMetadataRequest) for id in (1, 2, 3)),
+        *((id, StopReplicaRequest) for id in (1, 2)),
+    ]
+    assert all([each.topic_name for each in sent.message.topic_states] == ["orders", "letters"] for sent in requests)
+    letters = TopicPartition("letters", 0)
+    assert controller.on_replicas_deleted(1, [KEY, letters]) == []
+    assert controller.on_replicas_deleted(2, [letters]) == ["letters"]
+
+
+def test_deleted_replicas_cost_no_more_than_their_number() -> None:
+    def lines_for(size: int) -> int:
+        controller = ControllerDecisions(broker_id=1, epoch=5)
+        partitions = dict.fromkeys(range(size), topic(1)["orders"].partitions[0])
+        controller.on_elected(brokers(1), {"orders": TopicImage("orders", ID, partitions)}, ["orders"])
+        keys = [TopicPartition("orders", index) for index in partitions]
+        with executed_lines() as lines:
+            assert controller.on_replicas_deleted(1, keys) == ["orders"]
+        return lines.count
+
+    assert lines_for(200) <= 10 * lines_for(20)
 
 
 def test_broker_failure_is_sent_to_all_brokers(controller: ControllerDecisions) -> None:
@@ -436,12 +463,12 @@ def test_new_controller_continues_reassignment() -> None:
 
 def test_deletion_includes_replicas_of_reassignment(controller: ControllerDecisions) -> None:
     apply_writes(controller, controller.alter_reassignments({KEY: (3, 2)})[0])
-    assert stopped(controller.delete_topic("orders")) == {1: True, 2: True, 3: True}
+    assert stopped(controller.delete_topics(["orders"])) == {1: True, 2: True, 3: True}
     _, refusals = controller.alter_reassignments({KEY: None})
     assert isinstance(refusals[KEY], UnknownTopicOrPartitionError)
     _, refusals = controller.elect_leaders(PREFERRED, [KEY])
     assert isinstance(refusals[KEY], InvalidTopicError)
-    assert [controller.on_replica_deleted(broker, KEY) for broker in (1, 2, 3)] == [False, False, True]
+    assert [controller.on_replicas_deleted(broker, [KEY]) for broker in (1, 2, 3)] == [[], [], ["orders"]]
 
 
 def test_state_of_another_writer_is_taken_over(controller: ControllerDecisions) -> None:

@@ -28,7 +28,7 @@ from kstore.model import TopicPartition
 from kstore.server.backends.zookeeper.controller.executor import PlanExecutor, Responses
 from kstore.server.backends.zookeeper.controller.term import ControllerTerm
 from kstore.server.backends.zookeeper.controller.topic_change_set import TopicChangeSet
-from kstore.server.backends.zookeeper.controller.watches import ControllerWatches, keys_of
+from kstore.server.backends.zookeeper.controller.watches import ControllerWatches
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
 from kstore.server.metadata.catalog import Decision
 
@@ -81,7 +81,7 @@ class ControllerApi:
             changes = TopicChangeSet(image, decide(image))
             responses = await self._create_topics(decisions, changes, refusals)
             responses += await self._expand_topics(decisions, changes, refusals)
-            responses += await self._delete_topics(decisions, changes)
+            responses += await self._delete_topics(changes)
         await wait_for_brokers(responses)
         if refusals:
             raise PartlyRefusedError(refusals)
@@ -132,15 +132,9 @@ class ControllerApi:
                 expanded[name] = topic
         return await self._executor.execute(decisions.on_topics_created(expanded)) if expanded else []
 
-    async def _delete_topics(self, decisions: ControllerDecisions, changes: TopicChangeSet) -> Responses:
-        responses: Responses = []
-        for name in changes.deleted:
-            await self._broker.store.request_deletion(name)
-            responses += self._executor.send(decisions.delete_topic(name))
-            await self._broker.admin_znodes.remove_reassignment(
-                keys_of(decisions.image.topics[name]), self._term.controller_epoch
-            )
-        return responses
+    async def _delete_topics(self, changes: TopicChangeSet) -> Responses:
+        await pipelined(self._broker.store.request_deletion, changes.deleted)
+        return await self._executor.delete_topics(changes.deleted)
 
     # --- ISR and shutdown ---
 

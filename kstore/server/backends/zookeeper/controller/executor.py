@@ -66,7 +66,7 @@ class PlanExecutor:
             raise ControllerMovedError("the controller's term ended during a write")
         responses = self.send(decisions.apply_written(plan, versions))
         # Removed replicas get their StopReplica first: after this write no controller knows them any more.
-        await self._write_assignments(plan, [key for key in plan.ending if key not in conflicts])
+        await self._write_assignments(plan, [key for key in plan.ending if versions[key] is not None])
         if conflicts:
             responses += await self._refresh(conflicts)
         if plan.reassigned:
@@ -96,6 +96,17 @@ class PlanExecutor:
             return []
         allowed = await self._durability.topics_allowing_unclean(topics)
         return await self.execute(decisions.elect_unclean_leaders(allowed)) if allowed else []
+
+    async def delete_topics(self, names: Sequence[str]) -> Responses:
+        """Starts the deletion of topics whose request is in ZooKeeper. A broker gets one request for all of them,
+        because each request makes it copy its metadata."""
+        if not names:
+            return []
+        decisions = self._term.decisions()
+        keys = [TopicPartition(name, index) for name in names for index in decisions.image.topics[name].partitions]
+        responses = self.send(decisions.delete_topics(names))
+        await self._broker.admin_znodes.remove_reassignment(keys, self._term.controller_epoch)
+        return responses
 
     async def _write_assignments(self, plan: Plan, keys: Iterable[TopicPartition]) -> None:
         by_topic: dict[str, dict[int, PartitionImage]] = {}

@@ -50,20 +50,25 @@ class BrokerResponses:
     def _on_replicas_stopped(self, broker_id: int, request: StopReplicaRequest, response: StopReplicaResponse) -> None:
         decisions = self._term.decisions()
         failed = {(each.topic_name, each.partition_index) for each in response.partition_errors if each.error_code}
-        for topic in request.topic_states:
-            for state in topic.partition_states:
-                key = TopicPartition(topic.topic_name, state.partition_index)
-                if state.delete_partition and key not in failed and decisions.on_replica_deleted(broker_id, key):
-                    self._remove_topic(key.topic)
+        deleted = (
+            TopicPartition(topic.topic_name, state.partition_index)
+            for topic in request.topic_states
+            for state in topic.partition_states
+            if state.delete_partition
+        )
+        names = decisions.on_replicas_deleted(broker_id, (key for key in deleted if key not in failed))
+        if names:
+            self._remove_topics(names)
 
-    def _remove_topic(self, name: str) -> None:
-        """Deletes the znodes of a topic after all its replicas are deleted."""
+    def _remove_topics(self, names: Sequence[str]) -> None:
+        """Deletes the znodes of topics after all their replicas are deleted."""
 
         async def remove(decisions: ControllerDecisions) -> None:
-            if name in decisions.deleting:
+            removed = [name for name in names if name in decisions.deleting]
+            for name in removed:
                 await self._broker.store.delete_topic(name, self._term.controller_epoch)
-                decisions.on_topics_removed([name])
                 log.info("topic %s: deleted", name)
+            decisions.on_topics_removed(removed)
 
         self._context.start_task(self._term.run(remove))
 

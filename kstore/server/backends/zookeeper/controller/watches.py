@@ -6,14 +6,14 @@ TopicDeletion, LogDirEventNotification, IsrChangeNotification, ZkPartitionReassi
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Container, Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from kstore.cluster.controller_decisions import PREFERRED, ControllerDecisions
 from kstore.cluster.image import TopicImage
 from kstore.cluster.reassignment import target_replicas
 from kstore.cluster.zk.znodes import ControllerEpoch, TopicAssignment
-from kstore.model import ZERO_UUID, TopicPartition, random_uuid
+from kstore.model import ZERO_UUID, random_uuid
 from kstore.server.backends.zookeeper.controller.executor import PlanExecutor
 from kstore.server.backends.zookeeper.controller.term import ControllerTerm
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
@@ -56,7 +56,9 @@ class ControllerWatches:
         brokers = await store.brokers(watcher=self._watcher(decisions, self.on_brokers))
         names = await store.topic_names(watcher=self._watcher(decisions, self.on_topics))
         topics = await self._with_ids(await self._read_topics(decisions, names), controller_epoch)
-        plan = decisions.on_elected(brokers, topics, await self._read_deletions(decisions, names, controller_epoch))
+        plan = decisions.on_elected(
+            brokers, topics, await self._read_deletions(decisions, set(names), controller_epoch)
+        )
         self._term.start(decisions, controller_epoch)
         self._executor.sync_channels(brokers)
         await self._executor.execute_and_follow_up(plan)
@@ -64,7 +66,7 @@ class ControllerWatches:
         await self.on_preferred_election(decisions)
 
     async def _read_deletions(
-        self, decisions: ControllerDecisions, names: Sequence[str], controller_epoch: ControllerEpoch
+        self, decisions: ControllerDecisions, names: Container[str], controller_epoch: ControllerEpoch
     ) -> list[str]:
         """Topics to delete. `names` are the existing topics."""
         store = self._broker.store
@@ -142,6 +144,7 @@ class ControllerWatches:
 
     async def on_deletions(self, decisions: ControllerDecisions) -> None:
         store, controller_epoch = self._broker.store, self._term.controller_epoch
+        accepted = []
         for name in await store.topics_to_delete(watcher=self._watcher(decisions, self.on_deletions)):
             if name not in decisions.image.topics:
                 await self.on_topics(decisions)  # look for new topics, because it may have just been created
@@ -153,10 +156,8 @@ class ControllerWatches:
             elif not self._context.config.delete_topic_enable:
                 await self._refuse_deletion(name, controller_epoch)
             elif name not in decisions.deleting:
-                self._executor.send(decisions.delete_topic(name))
-                await self._broker.admin_znodes.remove_reassignment(
-                    keys_of(decisions.image.topics[name]), controller_epoch
-                )
+                accepted.append(name)
+        await self._executor.delete_topics([name for name in accepted if name in decisions.image.topics])
 
     async def on_log_dir_events(self, decisions: ControllerDecisions) -> None:
         """Sends LeaderAndIsr to brokers that report a failed log directory.
@@ -277,7 +278,3 @@ class ControllerWatches:
             assignment = await self._broker.store.change_assignment(name, with_id, controller_epoch)
             topics[name] = topics[name]._replace(id=assignment.topic_id or ZERO_UUID)
         return topics
-
-
-def keys_of(topic: TopicImage) -> list[TopicPartition]:
-    return [TopicPartition(topic.name, index) for index in topic.partitions]
