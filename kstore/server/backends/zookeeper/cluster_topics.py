@@ -6,11 +6,13 @@ controller. Configurations are stored in ZooKeeper only, and every broker reads 
 """
 
 from collections.abc import Mapping, Sequence
+from itertools import compress
 from typing import TYPE_CHECKING
 
 from kstore._native.network.connection import Connection
 from kstore.cluster.image import TOPIC_RESOURCE, BrokerImage, ClusterImage, TopicImage
 from kstore.cluster.zk.configs import Resource
+from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.request_errors import zookeeper_call
 from kstore.errors import (
     InvalidUpdateVersionError,
@@ -57,16 +59,17 @@ class ClusterTopics(MemberTopics):
         """Tries once to change the configurations. Returns False if one of them was changed since it was read."""
         stored = await self._broker.configs.read(resources)
         image = self._with({resource: found.configs for resource, found in stored.items()})
-        for kind, name in resources:
-            # Look up an unknown topic in ZooKeeper, because it may be so new that this broker has no metadata of it
-            # yet.
-            if kind == TOPIC_RESOURCE and name not in image.topics and await self._broker.configs.topic_exists(name):
-                image = image._replace(topics={**image.topics, name: TopicImage(name, ZERO_UUID, {})})
-        changes = TopicChangeSet(image, decide(image))
-        for resource, configs in changes.configs.items():
-            if not await self._broker.configs.write(resource, configs, stored[resource].version):
-                return False
-        return True
+        # Look up an unknown topic in ZooKeeper, because it may be so new that this broker has no metadata of it yet.
+        unknown = [name for kind, name in resources if kind == TOPIC_RESOURCE and name not in image.topics]
+        new = compress(unknown, await pipelined(self._broker.configs.topic_exists, unknown))
+        image = image._replace(topics={**image.topics, **{name: TopicImage(name, ZERO_UUID, {}) for name in new}})
+        configs = TopicChangeSet(image, decide(image)).configs
+
+        async def write(resource: Resource) -> bool:
+            return await self._broker.configs.write(resource, configs[resource], stored[resource].version)
+
+        # Many resources change at once, because each broker lists all notifications whenever there are new ones.
+        return all(await pipelined(write, configs))
 
     async def image_with_configs(self, resources: Sequence[Resource]) -> ClusterImage:
         async with zookeeper_call():

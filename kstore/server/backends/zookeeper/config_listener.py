@@ -8,7 +8,7 @@ ZkConfigManager.scala, ConfigHandler.scala, DynamicBrokerConfig.scala.
 import asyncio
 import logging
 from asyncio.tasks import sleep
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
@@ -96,8 +96,8 @@ class ConfigListener:
         if not wanted:
             return
         try:
-            for resource, found in (await self._broker.configs.read(wanted)).items():
-                self._set(resource, found.configs)
+            stored = await self._broker.configs.read(wanted)
+            self._set({resource: found.configs for resource, found in stored.items()})
             self._missing.difference_update(wanted)
         except SessionLostError as error:
             if not self._missing.issuperset(wanted):
@@ -117,7 +117,7 @@ class ConfigListener:
     def _keep_records(self, damaged: Resource) -> None:
         """A topic without known values deletes nothing, because its znode may have a longer retention."""
         if damaged[0] == TOPIC_RESOURCE and damaged not in self._broker.image.configs:
-            self._set(damaged, KEEP_EVERYTHING)
+            self._set({damaged: KEEP_EVERYTHING})
 
     async def _read_missing(self) -> None:
         try:
@@ -127,26 +127,27 @@ class ConfigListener:
         finally:
             self._reading = None
 
-    def _set(self, resource: Resource, config: Mapping[str, str]) -> None:
+    def _set(self, configs: Mapping[Resource, Mapping[str, str]]) -> None:
+        """Applies all changes together, because one visits all configurations and all logs."""
         image = self._broker.image
-        if image.configs.get(resource, {}) == config:
+        changed = {resource: each for resource, each in configs.items() if image.configs.get(resource, {}) != each}
+        if not changed:
             return
-        configs = {other: found for other, found in image.configs.items() if other != resource}
-        if config:
-            configs[resource] = config
-        image = self._broker.image = image._replace(configs=configs)
-        kind, name = resource
-        if kind == BROKER_RESOURCE:
+        merged = {resource: each for resource, each in {**image.configs, **changed}.items() if each}
+        image = self._broker.image = image._replace(configs=merged)
+        has_broker_change = any(kind == BROKER_RESOURCE for kind, _ in changed)
+        if has_broker_change:
             self.reconfigure_broker(image)
-        self._configure_logs(None if kind == BROKER_RESOURCE else name)
-        shown = without_secrets(config) if kind == BROKER_RESOURCE else dict(config)
-        log.info("configuration changed, resource=%s config=%s", name or "all brokers", shown)
+        self._configure_logs(None if has_broker_change else {name for _, name in changed})
+        for (kind, name), config in changed.items():
+            shown = without_secrets(config) if kind == BROKER_RESOURCE else dict(config)
+            log.info("configuration changed, resource=%s config=%s", name or "all brokers", shown)
         self._on_change()
 
-    def _configure_logs(self, only_topic: str | None) -> None:
+    def _configure_logs(self, only_topics: Container[str] | None) -> None:
         context, topics = self._context, dict[str, list[TopicPartition]]()
         for key in context.replicas.logs.logs:
-            if only_topic in (None, key.topic):
+            if only_topics is None or key.topic in only_topics:
                 topics.setdefault(key.topic, []).append(key)
         offline = len(context.replicas.offline)
         for topic, keys in topics.items():

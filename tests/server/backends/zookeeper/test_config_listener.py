@@ -143,3 +143,16 @@ def test_topic_with_a_damaged_znode_keeps_its_records_until_the_repair() -> None
         assert scene.known == {}
 
     asyncio.run(story())
+
+
+def test_changes_that_are_read_together_are_applied_together() -> None:
+    """Each application visits all logs, and makes the controller visit all partitions."""
+
+    async def story() -> None:
+        scene = Scene()
+        scene.member.image = ClusterImage(configs={LETTERS: {"retention.ms": "1"}})
+        scene.store.stored = {(TOPIC_RESOURCE, f"topic-{number}"): {"retention.ms": "2"} for number in range(5)}
+        await scene.configs.read_topics(["letters", *(name for _, name in scene.store.stored)])
+        assert (scene.known, scene.changes) == (scene.store.stored, 1)
+
+    asyncio.run(story())
