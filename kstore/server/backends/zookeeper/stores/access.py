@@ -9,6 +9,7 @@ from kstore.cluster.access.acl import Acl, Pattern, Permission
 from kstore.cluster.access.rules import AccessRules, group_by_pattern
 from kstore.cluster.access.users import CredentialChanges, Credentials
 from kstore.cluster.zk import acl_znodes, user_znodes, znodes
+from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.request_errors import zookeeper_call
 from kstore.cluster.zk.session import Session
 from kstore.errors import CorruptMetadataError, KafkaError, RequestTimedOutError
@@ -52,13 +53,18 @@ class ZooKeeperAcls(ZnodeMirror[Pattern, frozenset[Acl]]):
 
     async def _change(self, acls: Collection[Acl], combine: Combine) -> Failures:
         failures = {}
-        for pattern, changed in group_by_pattern(acls).items():
+        changed = group_by_pattern(acls)
+
+        async def change(pattern: Pattern) -> None:
             try:
-                await self._change_pattern(pattern, changed, combine)
+                await self._change_pattern(pattern, changed[pattern], combine)
             except RequestTimedOutError:
                 raise  # give up, because each further pattern would wait as long
             except KafkaError as error:
                 failures[pattern] = error
+
+        # Many patterns change at once, because each broker lists all notifications whenever there are new ones.
+        await pipelined(change, changed)
         await self.refresh()
         return failures
 
