@@ -150,13 +150,13 @@ class ReplicaManager:
         return NO_EFFECTS if partition is None else partition.resign()
 
     def take_offline(self, topic_partitions: Iterable[TopicPartition], reason: str) -> tuple[Effect, ...]:
-        effects: tuple[Effect, ...] = NO_EFFECTS
+        effects: list[Effect] = []
         for topic_partition in topic_partitions:
             self.offline[topic_partition] = reason
             partition = self.partitions.pop(topic_partition, None)
             if partition is not None:
                 effects += partition.resign()
-        return effects
+        return tuple(effects)
 
     def refuse(self, topic_partition: TopicPartition, reason: str) -> tuple[Effect, ...]:
         """Takes a replica offline, and leaves its log alone from now on."""

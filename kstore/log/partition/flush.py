@@ -25,7 +25,8 @@ def add_segments(log: LogState, job: FlushJob, *, closing: bool, is_awaited: boo
             segments.append(active)
         # Also flush a segment that was sealed exactly at the recovery point: it has no new records, but new index
         # entries.
-        segments[:0] = [s for s in durability.sealed if log.segments.get(s.base_offset) is s and s not in segments]
+        included = set(segments)
+        segments[:0] = [s for s in durability.sealed if log.segments.get(s.base_offset) is s and s not in included]
     for segment in segments:
         if segment is active and is_awaited:
             segment.txn_index.flush()  # Recovery completes the other indexes from their last entries.

@@ -91,7 +91,7 @@ class ProducerSnapshots:
         name, content = _snapshot_name(offset), encode_snapshot(entries)
         if offset not in self._distrusted or self._store.read_file(name) != content:
             self._store.write_file(name, content)
-        if offset not in self.offsets:
+        if not self._has(offset):
             insort(self.offsets, offset)
         self.unsynced.append(offset)
 
@@ -111,24 +111,27 @@ class ProducerSnapshots:
         """Deletes the files of forgotten snapshots that were not written again."""
         distrusted, self._distrusted = self._distrusted, ()
         for offset in distrusted:
-            if offset not in self.offsets:
+            if not self._has(offset):
                 self.delete(offset)
 
     def delete(self, offset: int) -> None:
-        index = bisect_left(self.offsets, offset)
-        if index < len(self.offsets) and self.offsets[index] == offset:
-            del self.offsets[index]
+        self._forget(offset)
         self._store.delete(_snapshot_name(offset))
 
     def mark_deleted(self, offset: int) -> str | None:
         """Renames a snapshot so that it is deleted later. Returns the new name, or None if there is no snapshot."""
-        index = bisect_left(self.offsets, offset)
-        if index == len(self.offsets) or self.offsets[index] != offset:
+        if not self._has(offset):
             return None
-        del self.offsets[index]
+        self._forget(offset)
         name = _snapshot_name(offset)
         deleted = name + ".deleted"
         return deleted if self._store.rename(name, deleted) else None
+
+    def _has(self, offset: int) -> bool:
+        return bisect_left(self.offsets, offset) < bisect_right(self.offsets, offset)
+
+    def _forget(self, offset: int) -> None:
+        del self.offsets[bisect_left(self.offsets, offset) : bisect_right(self.offsets, offset)]
 
 
 def _snapshot_name(offset: int) -> str:

@@ -90,7 +90,7 @@ class ProducerState(ProducerStateCore):
     def on_log_start_offset(self, log_start_offset: int) -> None:
         self.on_high_watermark(log_start_offset)
         self.map_end_offset = max(self.map_end_offset, log_start_offset)
-        self.snapshot_offset = max(self.snapshots.offsets, default=log_start_offset)
+        self.snapshot_offset = self.snapshots.offsets[-1] if self.snapshots.offsets else log_start_offset
 
     # --- expiry and truncation ---
 

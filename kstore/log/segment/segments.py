@@ -53,7 +53,7 @@ class Segments:
         self._segments.insert(index, segment)
 
     def remove(self, segment: Segment) -> None:
-        index = self._segments.index(segment)
+        index = self._segments.index(segment, bisect_left(self._bases, segment.base_offset))
         del self._bases[index]
         del self._segments[index]
 
