@@ -2,7 +2,11 @@
 
 import time
 from asyncio.tasks import sleep
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from typing import TypeVar
+
+Item = TypeVar("Item")
+Value = TypeVar("Value")
 
 SLICE_S = 0.01
 
@@ -24,3 +28,12 @@ class TimeSlices:
         await sleep(0)
         self._end = time.monotonic() + SLICE_S
         return True
+
+    async def map(self, function: Callable[[Item], Value], items: Iterable[Item]) -> list[Value]:
+        """The result for each item. Other requests are handled in between, and must not change `items`."""
+        results = []
+        for item in items:
+            results.append(function(item))
+            if time.monotonic() > self._end:
+                await self.give_way()
+        return results

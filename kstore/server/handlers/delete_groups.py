@@ -12,11 +12,15 @@ from kstore.protocol.messages.delete_groups import DeleteGroupsRequest, DeleteGr
 from kstore.server.access.actions import DELETE_GROUP
 from kstore.server.context import Context
 from kstore.server.responses.pending_response import PendingResponse
-from kstore.server.responses.respond import respond
+from kstore.server.responses.respond import respond, run_for
+from kstore.server.time_slices import TimeSlices
+
+# A shard decides on so many groups in one step, because it writes a batch for each.
+GROUPS_AT_ONCE = 200
 
 
 class Part:
-    """The requested groups of one shard. The last part to complete sends the response."""
+    """Requested groups of one shard. The last part to complete sends the response."""
 
     __slots__ = ("_codes", "_group_ids", "_waiting", "_whole")
 
@@ -46,10 +50,22 @@ def handle(context: Context, request: Request) -> object:
         return respond(request, answer(codes))
     whole = PendingResponse(request, answer)
     waiting: set[Part] = set()
-    parts = [(Part(group_ids, codes, whole, waiting), group_ids) for group_ids in shards.values()]
+    chunks = [
+        group_ids[first : first + GROUPS_AT_ONCE]
+        for group_ids in shards.values()
+        for first in range(0, len(group_ids), GROUPS_AT_ONCE)
+    ]
+    parts = [(Part(group_ids, codes, whole, waiting), group_ids) for group_ids in chunks]
+    run_for(context, request, delete_all(context, parts))
+    return whole.response_or_pending()
+
+
+async def delete_all(context: Context, parts: list[tuple[Part, list[str]]]) -> None:
+    slices = TimeSlices(context.effects.end_turn)
     for part, group_ids in parts:
         delete(context, part, group_ids)
-    return whole.response_or_pending()
+        await slices.give_way()
+    context.effects.end_turn()
 
 
 def delete(context: Context, part: Part, group_ids: list[str]) -> None:

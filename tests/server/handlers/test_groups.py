@@ -333,6 +333,16 @@ def test_groups_are_deleted_when_they_are_empty(client, version):
     assert delete_groups(client, version=version) == {}
 
 
+def test_many_groups_are_deleted_in_several_steps(client, monkeypatch):
+    monkeypatch.setattr("kstore.server.handlers.delete_groups.GROUPS_AT_ONCE", 1)
+    monkeypatch.setattr("kstore.server.time_slices.SLICE_S", -1)
+    names = [f"many-{number}" for number in range(60)]
+    for name in names:
+        Member(client, name).commit({("orders", 0): 1})
+    assert delete_groups(client, *names, names[0]) == dict.fromkeys(names, NONE)
+    assert not listed(client).keys() & names
+
+
 def offset_delete(client, group_id, *partitions):
     kind = OffsetDeleteRequest.OffsetDeleteRequestTopic
     wanted = {key: OffsetDeleteRequest.OffsetDeleteRequestPartition(partition_index=key[1]) for key in partitions}
