@@ -47,6 +47,8 @@ class Table(Protocol):
     @property
     def live_dirs(self) -> list[LogDir]: ...
 
+    def replace(self, log: PartitionLog) -> None: ...
+
     def remove_checkpoint_entries(self, log_dir: LogDir, topic_partition: TopicPartition) -> None: ...
 
     def write_checkpoint(self, log_dir: LogDir, name: str) -> None: ...
@@ -177,14 +179,14 @@ class LogMoves:
             moved.inherit_pending_flush(future, unflushed)
             moved.copy_state_from(source)
             moved.update_high_watermark(source.high_watermark)
-            table.logs[topic_partition] = moved
+            table.replace(moved)
             for name in (RECOVERY_POINT_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT):
                 table.write_checkpoint(log_dir, name)
             # Check that the directory is still online, because some I/O errors are not raised, such as a snapshot's.
             log_dir.check()
             self._give_up_name(source)
         except Exception as error:
-            table.logs[topic_partition] = source
+            table.replace(source)
             self._take_back(future, moved, unflushed, now_ms)
             if isinstance(error, OSError):
                 raise log_dir.io_error(f"moving {topic_partition} to this directory", error) from error

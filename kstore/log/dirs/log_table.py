@@ -52,6 +52,8 @@ class LogTable:
         self.directory_ids = self._log_dirs.directory_ids
         self.default_config = default_config
         self.logs: dict[TopicPartition, PartitionLog] = {}
+        # The number of logs in each directory that is online. None after a change other than a creation.
+        self._counts: dict[str, int] | None = None
         self.offline: dict[TopicPartition, str] = {}
         # The places of the offline partitions that are not offline because of their log directory.
         self.not_loaded: dict[TopicPartition, tuple[LogDir, Directory]] = {}
@@ -176,6 +178,7 @@ class LogTable:
                 load.run(self.dirs, self.recovery_threads)
             finally:
                 self.logs.update(load.logs)
+                self._counts = None
                 self.offline.update(load.offline)
                 self.without_space.update(load.without_space)
                 self.not_loaded.update((key, (each.log_dir, each.directory)) for key, each in load.not_loaded.items())
@@ -247,8 +250,15 @@ class LogTable:
                 log_dir.io_error(f"creating the log of {topic_partition}", error)
                 continue
             self.logs[topic_partition] = log
+            if self._counts is not None:
+                self._counts[log_dir.path] += 1
             return log
         raise KafkaStorageError(f"no log directory can take {topic_partition}")
+
+    def replace(self, log: PartitionLog) -> None:
+        """Serves a partition from this log instead of the one in another directory."""
+        self.logs[log.topic_partition] = log
+        self._counts = None
 
     def prepare_creation(self, keys: Iterable[TopicPartition]) -> list[CheckpointWork]:
         """Work that removes the checkpoint entries of deleted partitions with these names, to run in this order.
@@ -270,7 +280,7 @@ class LogTable:
             wanted = wanted or [each for each in dirs if self.directory_ids.get(each.path) == directory_id]
             if wanted:
                 return wanted + [each for each in dirs if each is not wanted[0]]
-        counts = self._partitions_by_dir()
+        counts = self._counts = self._counts or self._partitions_by_dir()
         return sorted(dirs, key=lambda log_dir: (log_dir.space.is_full, counts[log_dir.path]))
 
     def _partitions_by_dir(self) -> dict[str, int]:
@@ -331,6 +341,7 @@ class LogTable:
         log = self.logs.pop(topic_partition, None)
         if log is None:
             return
+        self._counts = None
         self.offline[topic_partition] = reason
         self.not_loaded[topic_partition] = log.log_dir, log.directory
         self._checkpoints.not_loaded.setdefault(log.log_dir.path, set()).add(topic_partition)
@@ -357,6 +368,7 @@ class LogTable:
         if log is None:
             return False
         del self.logs[topic_partition]
+        self._counts = None
         try:
             has_files = rename_for_delete(log.log_dir, log.directory, topic_partition)
         finally:

@@ -10,6 +10,7 @@ from kstore.errors import InconsistentTopicIdError, KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.storage.directory import DiskDirectory
 from kstore.model import TopicPartition
+from tests.executed_lines import executed_lines
 from tests.log.build import NOW, append, batch, create, fill
 from tests.log.conftest import MakeManager
 
@@ -41,6 +42,26 @@ def test_new_partitions_are_created_in_the_directory_with_the_fewest(tmp_path: P
         create(manager, number)
         counts = [len(manager.logs_in(log_dir)) for log_dir in manager.dirs]
         assert max(counts) - min(counts) <= 1
+
+
+def test_choice_of_a_directory_does_not_visit_all_logs(tmp_path: Path, managers: MakeManager) -> None:
+    manager = managers(tmp_path / "a", tmp_path / "b")
+    counts = []
+    for number in range(40):
+        with executed_lines() as lines:
+            create(manager, number)
+        counts.append(lines.count)
+    assert counts[-1] <= counts[3]
+
+
+def test_directory_of_deleted_partitions_is_filled_first(tmp_path: Path, managers: MakeManager) -> None:
+    manager = managers(tmp_path / "a", tmp_path / "b")
+    for number in range(4):
+        create(manager, number)
+    emptied = manager.dirs[1]
+    for log in manager.logs_in(emptied):
+        manager.delete(log.topic_partition, now_ms=0)
+    assert [create(manager, number).log_dir for number in (4, 5)] == [emptied, emptied]
 
 
 def test_partition_is_made_elsewhere_when_a_directory_fails(tmp_path: Path, managers: MakeManager) -> None:
