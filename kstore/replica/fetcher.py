@@ -33,6 +33,7 @@ from kstore.errors import (
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
+from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.effects import NO_EFFECTS, Effect
 from kstore.replica.partition import Partition
 from kstore.replica.throttle import ReplicationQuotas, is_listed
@@ -46,6 +47,11 @@ SESSION_ERRORS = error_codes(
     "UNKNOWN_TOPIC_ID",
     "INCONSISTENT_TOPIC_ID",
     "FETCH_SESSION_TOPIC_ID_ERROR",
+)
+
+# The leader has not applied the controller's decision yet. Thousands of partitions may get these in each retry.
+NOT_READY_ERRORS = error_codes(
+    "UNKNOWN_LEADER_EPOCH", "UNKNOWN_TOPIC_ID", "UNKNOWN_TOPIC_OR_PARTITION", "NOT_LEADER_OR_FOLLOWER"
 )
 
 LIST_OFFSETS_VERSION = 9
@@ -113,6 +119,7 @@ class Fetcher(FetcherCore):
         # True from the time a partition needs the leader's log bounds until `bounds_request` finds none that does.
         self._wants_bounds = False
         self._session_errors = 0
+        self._rarely = RateLimitedLogger(logger)
 
     def add(self, partition: Partition) -> None:
         """Adds a partition.
@@ -196,7 +203,11 @@ class Fetcher(FetcherCore):
             logger.info("%s: fetch fenced, leader=%d leader_epoch=%d", key, self.leader_id, state.leader_epoch)
             self.mark_failed(key)
         else:
-            logger.info("%s: fetch failed, leader=%d error=%s", key, self.leader_id, error_name(error_code))
+            line = "%s: fetch failed, leader=%d error=%s", key, self.leader_id, error_name(error_code)
+            if error_code in NOT_READY_ERRORS:
+                self._rarely.log(error_code, logging.INFO, *line)
+            else:
+                logger.info(*line)
             state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
 
     def on_append_error(

@@ -1,12 +1,13 @@
 """Fetch sessions of a follower: a request names only changed partitions, and a failed request starts a new session."""
 
+import logging
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from kstore._native.replica.fetcher import DISK_WAIT_MS, FetchSession
-from kstore.errors import CorruptRecordError, KafkaStorageError
+from kstore.errors import CorruptRecordError, KafkaStorageError, UnknownLeaderEpochError
 from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
@@ -301,3 +302,13 @@ def test_partition_that_needs_an_fsync_waits_alone_and_is_asked_for_again(
     assert again.max_wait_ms == fetcher.limits.wait_max_ms
     answer(fetcher, part(0, records=bytes(batch())))
     assert waiting.log.log_end_offset == 1
+
+
+def test_leader_that_is_not_ready_is_logged_once_for_all_partitions(
+    fetcher: Fetcher, caplog: pytest.LogCaptureFixture
+) -> None:
+    ask(fetcher)
+    with caplog.at_level(logging.INFO):
+        answer(fetcher, *(part(key.partition, error_code=UnknownLeaderEpochError.code) for key in KEYS))
+    assert caplog.messages == ["orders-0: fetch failed, leader=1 error=UNKNOWN_LEADER_EPOCH"]
+    assert all(state.delayed_until_ms > START for state in fetcher.fetch_states.values())
