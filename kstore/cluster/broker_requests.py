@@ -49,6 +49,9 @@ class BrokerRequestBatch:
         self._leader_and_isr: dict[int, dict[TopicPartition, bool]] = {}
         self._metadata: dict[int, dict[TopicPartition, None]] = {}
         self._stop: dict[int, dict[TopicPartition, bool]] = {}
+        # The requests of all brokers share the state of a partition.
+        self._leader_states: dict[tuple[TopicPartition, bool], LeaderAndIsrRequest.LeaderAndIsrPartitionState] = {}
+        self._metadata_states: dict[TopicPartition, UpdateMetadataRequest.UpdateMetadataPartitionState] = {}
 
     def leader_and_isr(self, broker_ids: Iterable[int], key: TopicPartition, *, is_new: bool = False) -> None:
         for broker_id in broker_ids:
@@ -97,22 +100,10 @@ class BrokerRequestBatch:
     def _leader_and_isr_request(self, broker: BrokerImage, keys: Mapping[TopicPartition, bool]) -> LeaderAndIsrRequest:
         topics: dict[str, list[LeaderAndIsrRequest.LeaderAndIsrPartitionState]] = {}
         for key, is_new in keys.items():
-            partition = self._image.topics[key.topic].partitions[key.partition]
-            topics.setdefault(key.topic, []).append(
-                LeaderAndIsrRequest.LeaderAndIsrPartitionState(
-                    partition_index=key.partition,
-                    controller_epoch=partition.controller_epoch,
-                    leader=partition.leader,
-                    leader_epoch=partition.leader_epoch,
-                    isr=list(partition.isr),
-                    partition_epoch=partition.partition_epoch,
-                    replicas=list(partition.replicas),
-                    adding_replicas=list(partition.adding_replicas),
-                    removing_replicas=list(partition.removing_replicas),
-                    is_new=is_new,
-                    leader_recovery_state=partition.leader_recovery_state,
-                )
-            )
+            state = self._leader_states.get((key, is_new))
+            if state is None:
+                state = self._leader_states[key, is_new] = self._leader_state(key, is_new=is_new)
+            topics.setdefault(key.topic, []).append(state)
         return LeaderAndIsrRequest(
             broker_epoch=broker.epoch,
             topic_states=[
@@ -125,16 +116,33 @@ class BrokerRequestBatch:
             controller_epoch=self._controller_epoch,
         )
 
+    def _leader_state(self, key: TopicPartition, *, is_new: bool) -> LeaderAndIsrRequest.LeaderAndIsrPartitionState:
+        partition = self._image.topics[key.topic].partitions[key.partition]
+        return LeaderAndIsrRequest.LeaderAndIsrPartitionState(
+            partition_index=key.partition,
+            controller_epoch=partition.controller_epoch,
+            leader=partition.leader,
+            leader_epoch=partition.leader_epoch,
+            isr=list(partition.isr),
+            partition_epoch=partition.partition_epoch,
+            replicas=list(partition.replicas),
+            adding_replicas=list(partition.adding_replicas),
+            removing_replicas=list(partition.removing_replicas),
+            is_new=is_new,
+            leader_recovery_state=partition.leader_recovery_state,
+        )
+
     def _update_metadata_request(
         self, broker: BrokerImage, keys: Iterable[TopicPartition], deleted: Mapping[str, TopicImage]
     ) -> UpdateMetadataRequest:
         topics: dict[str, list[UpdateMetadataRequest.UpdateMetadataPartitionState]] = {}
         for key in keys:
-            topic = deleted.get(key.topic) or self._image.topics[key.topic]
-            partition = topic.partitions[key.partition]
-            topics.setdefault(key.topic, []).append(
-                self._partition_metadata(key, partition, is_deleted=key.topic in deleted)
-            )
+            state = self._metadata_states.get(key)
+            if state is None:
+                topic = deleted.get(key.topic) or self._image.topics[key.topic]
+                state = self._partition_metadata(key, topic.partitions[key.partition], is_deleted=key.topic in deleted)
+                self._metadata_states[key] = state
+            topics.setdefault(key.topic, []).append(state)
         return UpdateMetadataRequest(
             broker_epoch=broker.epoch,
             topic_states=[

@@ -533,9 +533,8 @@ class ControllerDecisions:
         }
         self._set_partitions(written)
         brokers, requests = self.image.brokers, self._new_requests()
-        for key, state in written.items():
-            _log_change(key, before[key], state, plan.reason)
-            if plan.sends_leader_and_isr:
+        if plan.sends_leader_and_isr:
+            for key, state in written.items():
                 self._add_leader_and_isr(requests, key, before[key], state, is_created=key in plan.created)
         if written or plan.newly_registered or plan.sends_live_brokers:
             requests.update_metadata(brokers, [*written, *sorted(plan.returned)])
@@ -721,7 +720,7 @@ def _may_create_log(partition: PartitionImage, replica: int) -> bool:
     return replica in partition.adding_replicas and replica not in partition.isr
 
 
-def _log_change(key: TopicPartition, before: PartitionImage | None, after: PartitionImage, reason: str) -> None:
+def log_change(key: TopicPartition, before: PartitionImage | None, after: PartitionImage, reason: str) -> None:
     """Logs each change of the leader, the ISR and the replicas."""
     if before is None:
         log.info("%s: partition created, %s", key, _leadership(after))

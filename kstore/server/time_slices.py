@@ -12,11 +12,11 @@ SLICE_S = 0.01
 
 
 class TimeSlices:
-    """`end_turn` is called at the end of each slice."""
+    """`end_turn` is called at the end of each slice. Work that delivers no effects needs none."""
 
     __slots__ = ("_end", "_end_turn")
 
-    def __init__(self, end_turn: Callable[[], object]) -> None:
+    def __init__(self, end_turn: Callable[[], object] = lambda: None) -> None:
         self._end_turn = end_turn
         self._end = time.monotonic() + SLICE_S
 

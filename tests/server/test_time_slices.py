@@ -17,7 +17,7 @@ def test_map_lets_the_loop_run_between_slices(monkeypatch: pytest.MonkeyPatch) -
 
     async def story() -> list[int]:
         asyncio.get_running_loop().call_soon(events.append, "other request")
-        return await TimeSlices(lambda: None).map(double, [1, 2])
+        return await TimeSlices().map(double, [1, 2])
 
     assert asyncio.run(story()) == [2, 4]
     assert events == [1, "other request", 2]

@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from kstore.cluster.broker_requests import BrokerRequest, ControllerResponse
-from kstore.cluster.controller_decisions import ControllerDecisions
+from kstore.cluster.controller_decisions import ControllerDecisions, log_change
 from kstore.cluster.image import BrokerImage, PartitionImage
 from kstore.cluster.last_replica_standing import LogEndQuery
 from kstore.cluster.plan import Plan
@@ -24,6 +24,7 @@ from kstore.server.backends.zookeeper.controller.term import ControllerTerm
 from kstore.server.backends.zookeeper.controller.topic_durability import TopicDurability
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
 from kstore.server.config.control_plane import control_plane_endpoint
+from kstore.server.time_slices import TimeSlices
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -64,7 +65,10 @@ class PlanExecutor:
         conflicts = [key for key, version in versions.items() if version is None]
         if not self._term.is_current(decisions):
             raise ControllerMovedError("the controller's term ended during a write")
+        before = {key: decisions.state(key) for key, version in versions.items() if version is not None}
         responses = self.send(decisions.apply_written(plan, versions))
+        # Log after the requests are queued, because thousands of lines take longer than the requests.
+        await TimeSlices().map(lambda key: log_change(key, before[key], plan.writes[key], plan.reason), before)
         # Removed replicas get their StopReplica first: after this write no controller knows them any more.
         await self._write_assignments(plan, [key for key in plan.ending if versions[key] is not None])
         if conflicts:
