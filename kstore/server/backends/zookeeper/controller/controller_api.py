@@ -31,6 +31,7 @@ from kstore.server.backends.zookeeper.controller.topic_change_set import TopicCh
 from kstore.server.backends.zookeeper.controller.watches import ControllerWatches
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
 from kstore.server.metadata.catalog import Decision
+from kstore.server.time_slices import TimeSlices
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -39,6 +40,8 @@ log = logging.getLogger(__name__)
 
 # How long a request waits until the brokers have confirmed its changes.
 BROKERS_TIMEOUT_S = 5
+# Partitions of a reassignment that are decided in one step of the event loop.
+DECISIONS_AT_ONCE = 200
 
 # Partition -> the error of its change, or None if it succeeded.
 Results = dict[TopicPartition, KafkaError | None]
@@ -219,7 +222,7 @@ class ControllerApi:
     async def reassign(self, targets: Mapping[TopicPartition, tuple[int, ...] | None]) -> Results:
         """Starts or cancels reassignments. They replace entries of /admin/reassign_partitions."""
         async with self._term.event() as decisions:
-            plan, refusals = decisions.alter_reassignments(targets)
+            plan, refusals = await decide_reassignments(decisions, targets)
             accepted = [key for key in targets if key not in refusals]
             await self._broker.admin_znodes.remove_reassignment(accepted, self._term.controller_epoch)
             await self._executor.execute(plan)
@@ -228,6 +231,20 @@ class ControllerApi:
 
     async def reassignments(self) -> dict[TopicPartition, PartitionImage]:
         return self._term.decisions().reassignments()
+
+
+async def decide_reassignments(
+    decisions: ControllerDecisions, targets: Mapping[TopicPartition, tuple[int, ...] | None]
+) -> tuple[Plan, Refusals]:
+    """`alter_reassignments` in slices. That gives the same plan, because a decision concerns one partition only."""
+    items = list(targets.items())
+    chunks = (dict(items[first : first + DECISIONS_AT_ONCE]) for first in range(0, len(items), DECISIONS_AT_ONCE))
+    parts = await TimeSlices().map(decisions.alter_reassignments, chunks)
+    writes = {key: state for plan, _ in parts for key, state in plan.writes.items()}
+    stop = tuple(each for plan, _ in parts for each in plan.stop)
+    reason = next((plan.reason for plan, _ in parts), "")
+    refusals = {key: error for _, refused in parts for key, error in refused.items()}
+    return Plan(writes, stop=stop, reassigned=frozenset(writes), reason=reason), refusals
 
 
 def results_of(decisions: ControllerDecisions, plan: Plan, refusals: Refusals) -> Results:

@@ -17,6 +17,7 @@ from kstore.model import ZERO_UUID, random_uuid
 from kstore.server.backends.zookeeper.controller.executor import PlanExecutor
 from kstore.server.backends.zookeeper.controller.term import ControllerTerm
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
+from kstore.server.time_slices import TimeSlices
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -103,8 +104,10 @@ class ControllerWatches:
 
     async def on_brokers(self, decisions: ControllerDecisions) -> None:
         brokers = await self._broker.store.brokers(watcher=self._watcher(decisions, self.on_brokers))
+        slices = TimeSlices()
         plan = decisions.on_brokers_changed(brokers)
         self._executor.sync_channels(brokers)
+        await slices.give_way()  # the decision and its execution each visit all partitions
         await self._executor.execute_and_follow_up(plan)
 
     async def on_topics(self, decisions: ControllerDecisions) -> None:

@@ -28,6 +28,7 @@ from kstore.errors import (
 from kstore.model import TopicPartition
 from kstore.protocol.messages.metadata_records import PartitionRecord
 from kstore.protocol.messages.stop_replica import StopReplicaRequest
+from kstore.server.backends.zookeeper.controller.controller_api import DECISIONS_AT_ONCE, decide_reassignments
 from kstore.server.backends.zookeeper.controller.controller_election import ControllerElection
 from kstore.server.config.properties_file import Property
 from kstore.server.config.server_config import ServerConfig
@@ -282,6 +283,24 @@ def test_isr_changes_of_all_partitions_cost_no_more_than_their_number(tmp_path: 
     played(tmp_path, lambda scene: story(scene, 20))
     played(tmp_path, lambda scene: story(scene, 200))
     assert counts[1] <= 10 * counts[0]
+
+
+def test_reassignment_in_slices_has_the_same_plan(tmp_path: Path) -> None:
+    async def story(scene: Scene) -> None:
+        size = 2 * DECISIONS_AT_ONCE + 1
+        state = PartitionImage((1, 2), isr=(1, 2), leader=1, leader_epoch=0, partition_epoch=0)
+        scene.store.there = {"orders": TopicImage("orders", ID, dict.fromkeys(range(size), state))}
+        scene.store.alive = {id: BrokerImage(id, (), epoch=id) for id in (1, 2, 3)}
+        await scene.controller.check()
+        choices = [(1,), (1, 3), (1, 2), None]
+        targets = {TopicPartition("orders", index): choices[index % len(choices)] for index in range(size)}
+        decisions = scene.controller.term.decisions()
+        plan, refusals = await decide_reassignments(decisions, targets)
+        whole_plan, whole_refusals = decisions.alter_reassignments(targets)
+        assert plan.stop
+        assert (plan, refusals.keys()) == (whole_plan, whole_refusals.keys())
+
+    played(tmp_path, story)
 
 
 def test_damaged_configuration_forbids_unclean_election_of_its_topic_only(tmp_path: Path) -> None:
