@@ -49,24 +49,26 @@ class ClusterTopics(MemberTopics):
     async def change_configs(self, resources: Sequence[Resource], decide: Decision) -> None:
         """Decides on the configuration in ZooKeeper, and writes the result unless another broker changed it since. Then
         it decides again."""
-        async with zookeeper_call():
-            for _ in range(CONFIG_TRIES):
-                if await self._change_configs(resources, decide):
-                    return
+        for _ in range(CONFIG_TRIES):
+            if await self._change_configs(resources, decide):
+                return
         raise InvalidUpdateVersionError(f"the configuration of {resources} was changed by others {CONFIG_TRIES} times")
 
     async def _change_configs(self, resources: Sequence[Resource], decide: Decision) -> bool:
         """Tries once to change the configurations. Returns False if one of them was changed since it was read."""
-        stored = await self._broker.configs.read(resources)
-        image = self._with({resource: found.configs for resource, found in stored.items()})
-        # Look up an unknown topic in ZooKeeper, because it may be so new that this broker has no metadata of it yet.
-        unknown = [name for kind, name in resources if kind == TOPIC_RESOURCE and name not in image.topics]
-        new = compress(unknown, await pipelined(self._broker.configs.topic_exists, unknown))
+        async with zookeeper_call():
+            stored = await self._broker.configs.read(resources)
+            image = self._with({resource: found.configs for resource, found in stored.items()})
+            # Look up an unknown topic in ZooKeeper, because it may be so new that this broker has no metadata of it
+            # yet.
+            unknown = [name for kind, name in resources if kind == TOPIC_RESOURCE and name not in image.topics]
+            new = compress(unknown, await pipelined(self._broker.configs.topic_exists, unknown))
         image = image._replace(topics={**image.topics, **{name: TopicImage(name, ZERO_UUID, {}) for name in new}})
         configs = TopicChangeSet(image, decide(image)).configs
 
         async def write(resource: Resource) -> bool:
-            return await self._broker.configs.write(resource, configs[resource], stored[resource].version)
+            async with zookeeper_call():
+                return await self._broker.configs.write(resource, configs[resource], stored[resource].version)
 
         # Many resources change at once, because each broker lists all notifications whenever there are new ones.
         return all(await pipelined(write, configs))
