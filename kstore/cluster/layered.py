@@ -76,3 +76,17 @@ def copy_of(mapping: Mapping[Key, Value]) -> MutableMapping[Key, Value]:
             return Layered(mapping.base, dict(mapping.layer), len(mapping))
         mapping = mapping.merged()
     return dict(mapping) if len(mapping) < MIN_SHARED else Layered(mapping, {}, len(mapping))
+
+
+def changed_keys(before: Mapping[Key, Value], after: Mapping[Key, Value]) -> list[Key]:
+    """The keys that were added or removed, or whose value is another object. Shared entries are not visited."""
+    if before is after:
+        return []
+    if isinstance(after, Layered) and after.base is (before.base if isinstance(before, Layered) else before):
+        keys = _different_keys(before.layer if isinstance(before, Layered) else {}, after.layer)
+        return [key for key in keys if before.get(key) is not after.get(key)]
+    return _different_keys(dict(before.items()), dict(after.items()))
+
+
+def _different_keys(old: Mapping[Key, object], new: Mapping[Key, object]) -> list[Key]:
+    return [key for key in {**old, **new} if old.get(key) is not new.get(key)]

@@ -272,8 +272,11 @@ class MetadataLog:
 
     def _adds_partitions(self, messages: Sequence[Message]) -> bool:
         records = [message for message in messages if isinstance(message, PartitionRecord)]
-        known = {topic.id: topic.partitions for topic in self.image.topics.values()} if records else {}
-        return any(record.partition_id not in known.get(record.topic_id, ()) for record in records)
+        names, topics = self.image.topic_names, self.image.topics
+        return any(
+            record.topic_id not in names or record.partition_id not in topics[names[record.topic_id]].partitions
+            for record in records
+        )
 
     def _append(self, messages: Sequence[Message], now_ms: int) -> MetadataWrite:
         self._lead()

@@ -7,6 +7,7 @@ directory, or to the one with the fewest partitions (LogManager.getOrCreateLog, 
 import logging
 import os
 import time
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 
@@ -53,7 +54,7 @@ class LogTable:
         self.default_config = default_config
         self.logs: dict[TopicPartition, PartitionLog] = {}
         # The number of logs in each directory that is online. None after a change other than a creation.
-        self._counts: dict[str, int] | None = None
+        self._counts: Counter[str] | None = None
         self.offline: dict[TopicPartition, str] = {}
         # The places of the offline partitions that are not offline because of their log directory.
         self.not_loaded: dict[TopicPartition, tuple[LogDir, Directory]] = {}
@@ -280,15 +281,13 @@ class LogTable:
             wanted = wanted or [each for each in dirs if self.directory_ids.get(each.path) == directory_id]
             if wanted:
                 return wanted + [each for each in dirs if each is not wanted[0]]
-        counts = self._counts = self._counts or self._partitions_by_dir()
+        counts = self._partitions_by_dir()
         return sorted(dirs, key=lambda log_dir: (log_dir.space.is_full, counts[log_dir.path]))
 
     def _partitions_by_dir(self) -> dict[str, int]:
-        counts = {log_dir.path: 0 for log_dir in self.live_dirs}
-        for log in self.logs.values():
-            if log.log_dir.path in counts:
-                counts[log.log_dir.path] += 1
-        return counts
+        if self._counts is None:
+            self._counts = Counter(log.log_dir.path for log in self.logs.values())
+        return {log_dir.path: self._counts[log_dir.path] for log_dir in self.live_dirs}
 
     def directory_chooser(self) -> Callable[[], bytes]:
         """Returns a function that chooses the directory id of one new partition, so that directories fill evenly.

@@ -7,7 +7,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
 
 from kstore._native.network.connection import Connection
-from kstore.cluster.image import BROKER_RESOURCE, ClusterImage
+from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
+from kstore.cluster.layered import changed_keys
 from kstore.cluster.topic_changes import (
     Placement,
     TooManyRecordsError,
@@ -80,8 +81,10 @@ def apply_configs(
     )
     if brokers_changed:
         reconfigure_broker(after)
-    for name, topic in after.topics.items():
-        if brokers_changed or after.topic_config(name) != before.topic_config(name):
+    changed = (name for kind, name in changed_keys(before.configs, after.configs) if kind == TOPIC_RESOURCE)
+    for name in after.topics if brokers_changed else changed:
+        topic = after.topics.get(name)
+        if topic is not None and (brokers_changed or after.topic_config(name) != before.topic_config(name)):
             keys = [TopicPartition(name, index) for index in topic.partitions]
             configure_logs(name, keys, after, config(), replicas, effects)
 

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from kstore.clock import Clock
 from kstore.cluster.image import ClusterImage, PartitionImage, TopicImage
+from kstore.cluster.layered import changed_keys
 from kstore.cluster.metadata_log import MetadataLog
 from kstore.cluster.standalone_election import LoadedLog, claim_leadership
 from kstore.cluster.topic_changes import (
@@ -37,9 +38,9 @@ log = logging.getLogger(__name__)
 
 
 def _new_partitions(before: ClusterImage, after: ClusterImage) -> Iterator[TopicPartition]:
-    for name, topic in after.topics.items():
-        if before.topics.get(name) is not topic:
-            yield from (TopicPartition(name, index) for index in topic.partitions)
+    for name in changed_keys(before.topics, after.topics):
+        if name in after.topics:
+            yield from (TopicPartition(name, index) for index in after.topics[name].partitions)
 
 
 class Topics(Catalog):
@@ -228,7 +229,7 @@ class Topics(Catalog):
             await slices.give_way()
         if after.configs is not before.configs:
             apply_configs(before, after, self._replicas, self._effects, self._config, self._reconfigure_broker)
-        if deleted := [name for name in before.topics if name not in after.topics]:
+        if deleted := [name for name in changed_keys(before.topics, after.topics) if name not in after.topics]:
             self._topics_deleted(deleted)
         self._effects.end_turn()
 
@@ -237,13 +238,13 @@ class Topics(Catalog):
 
         At the start no partition counts as new, because a missing log may be in a directory that is offline.
         """
-        for name, topic in before.topics.items():
-            current = after.topics.get(name)
-            if current is None or current.id != topic.id:
-                yield from self._delete(topic)
-        for name, topic in after.topics.items():
-            earlier = before.topics.get(name)
-            if earlier is not topic:
+        names = changed_keys(before.topics, after.topics)
+        changes = [(before.topics.get(name), after.topics.get(name)) for name in names]
+        for earlier, topic in changes:
+            if earlier is not None and (topic is None or topic.id != earlier.id):
+                yield from self._delete(earlier)
+        for earlier, topic in changes:
+            if topic is not None:
                 known = earlier.partitions if earlier is not None and earlier.id == topic.id else {}
                 yield from self._lead(topic, known, after, starting=starting)
 
