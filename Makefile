@@ -14,7 +14,7 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/*/*.p[xy][dx]) setup.py pyproject.toml
 
 .DEFAULT_GOAL := build
-.PHONY: help build run test judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-kraft bench-console bench-fixtures bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
+.PHONY: help build run test judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-kraft bench-console bench-fixtures bench-growth bench-churn bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "make %-18s %s\n", $$1, $$2}' Makefile
@@ -220,6 +220,16 @@ bench-kraft: $(VENV)/.test ## brokers under a KRaft controller
 bench-console: $(VENV)/.test ## the console with 10,000 partitions
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/python -m benchmarks.console
+
+# About an hour, on a machine that does nothing else. ONLY="partitions acls" and ON="zookeeper library" select scenarios
+# and back ends. KSTORE=../other runs the brokers of another clone.
+bench-growth: $(VENV)/.test ## fails if a cost grows faster than the work
+	@$(PYTHON) tests/setup/prepare.py packages jars
+	$(BIN)/python -m benchmarks.growth $(if $(ONLY),--only $(ONLY)) $(if $(ON),--on $(ON)) $(if $(KSTORE),--checkout $(KSTORE))
+
+# About 15 minutes. ONLY=consumers selects one kind of client.
+bench-churn: $(VENV)/.test ## memory while 100,000 clients come and go
+	$(BIN)/python -m benchmarks.growth.churn $(if $(ONLY),--only $(ONLY))
 
 # The table of docs/fixtures.md.
 bench-fixtures: $(VENV)/.test ## measures the test fixtures
