@@ -224,14 +224,15 @@ def connections(site: Site, size: int) -> None:
             client.close()
 
 
-LONG_SESSIONS = {
+CONSUMER_SETTINGS = {
+    "group.coordinator.rebalance.protocols": "classic,consumer",
     "group.consumer.session.timeout.ms": str(SESSION_MS),
     "group.consumer.max.session.timeout.ms": str(SESSION_MS),
 }
 SCENARIOS = {
     "groups": Scenario(groups, 1000),
     "members": Scenario(members, 200),
-    "consumers": Scenario(consumers, 100, LONG_SESSIONS),
+    "consumers": Scenario(consumers, 100, CONSUMER_SETTINGS),
     "acls": Scenario(acls, 900, has_authorizer=True),  # a KRaft controller takes 10,000 records at once
     "connections": Scenario(connections, 400),
 }
