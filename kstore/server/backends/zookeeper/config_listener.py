@@ -45,6 +45,9 @@ class ConfigListener:
         self._missing: set[Resource] = set()
         self._reading: asyncio.Task[None] | None = None
         self._lock = asyncio.Lock()
+        # Held from a read until its values are applied. A short read could overtake a long one, whose older values
+        # would then stay.
+        self._read_lock = asyncio.Lock()
 
     async def read_all(self, broker_id: int) -> None:
         """Reads all configurations into the image.
@@ -96,8 +99,9 @@ class ConfigListener:
         if not wanted:
             return
         try:
-            stored = await self._broker.configs.read(wanted)
-            self._set({resource: found.configs for resource, found in stored.items()})
+            async with self._read_lock:
+                stored = await self._broker.configs.read(wanted)
+                self._set({resource: found.configs for resource, found in stored.items()})
             self._missing.difference_update(wanted)
         except SessionLostError as error:
             if not self._missing.issuperset(wanted):

@@ -156,3 +156,28 @@ def test_changes_that_are_read_together_are_applied_together() -> None:
         assert (scene.known, scene.changes) == (scene.store.stored, 1)
 
     asyncio.run(story())
+
+
+def test_slow_read_does_not_bring_back_an_old_configuration() -> None:
+    async def run() -> None:
+        scene, has_read, may_end = Scene(), asyncio.Event(), asyncio.Event()
+        read = scene.store.read
+
+        async def slow_read(resources: Iterable[Resource]) -> dict[Resource, StoredConfig]:
+            scene.store.read = read  # type: ignore[method-assign]
+            found = await read(resources)
+            has_read.set()
+            await may_end.wait()
+            return found
+
+        scene.store.read = slow_read  # type: ignore[method-assign]
+        scene.store.stored[ORDERS] = {"retention.ms": "1000"}
+        first = asyncio.ensure_future(scene.configs.read_topics(["orders"]))
+        await has_read.wait()
+        scene.store.stored[ORDERS], scene.store.told["change"] = {"retention.ms": "-1"}, ORDERS
+        asyncio.get_running_loop().call_soon(may_end.set)
+        await scene.configs.update()
+        await first
+        assert scene.known == {ORDERS: {"retention.ms": "-1"}}
+
+    asyncio.run(run())
