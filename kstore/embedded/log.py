@@ -209,7 +209,7 @@ class Log(LogCallsCore, ReadableLog, Closable):
         )
         self._batches.add(batch)
         if self._siblings is not None:
-            self._siblings.batches.add(batch)
+            self._siblings.add_batch(batch)
         self._host.check()  # A `close` since the first check has not seen this batch.
         return batch
 
@@ -376,17 +376,24 @@ class OpenLogs:
 
     def __init__(self) -> None:
         self._logs: set[ref[Log]] = set()
-        self.batches = Parts(_has_ended)
+        self._batches = Parts(_has_ended)
+        self._is_closing = False
 
     def add(self, log: Log) -> None:
         self._logs.add(ref(log, self._logs.discard))
 
+    def add_batch(self, batch: Batch) -> None:
+        """Raises ClosedError once the close has begun, because it may not see this batch."""
+        self._batches.add(batch)
+        if self._is_closing:
+            raise ClosedError("the store or broker is being closed")
+
     def closes(self) -> Iterator[Callable[[], object]]:
-        """The batches come last, because a log may begin another one until it is closed."""
+        self._is_closing = True
         for reference in self._logs.copy():
             if (log := reference()) is not None:
                 yield log.close
-        for batch in self.batches:
+        for batch in self._batches:
             yield batch.close
 
 

@@ -284,3 +284,14 @@ def test_close_writes_the_open_batch_of_a_dropped_log(
             owner.log("orders").batch().close()
     with kstore.LogStore.open(tmp_path) as store:
         assert store.log("orders").end_offset == 5
+
+
+@pytest.mark.parametrize("open_owner", [kstore.LogStore.open, kstore.Broker])
+def test_no_batch_begins_that_the_close_would_miss(
+    open_owner: Callable[[Path], kstore.LogStore | kstore.Broker], tmp_path: Path
+) -> None:
+    with open_owner(tmp_path) as owner:
+        owner.create("orders")
+        assert list(owner._logs.closes()) == []  # the first step of a close in another thread
+        with pytest.raises(kstore.ClosedError):
+            owner.log("orders").batch(linger_ms=600_000)
