@@ -237,3 +237,10 @@ def partitions_in(path: str) -> list[TopicPartition]:
         names = [entry.name for entry in entries if not entry.name.endswith(DIR_SUFFIXES) and entry.is_dir()]
     found = (parse_partition_dir_name(name) for name in names)
     return sorted(each for each in found if each is not None and each != METADATA_PARTITION)
+
+
+def has_partition(path: str, topic_partition: TopicPartition) -> bool:
+    """True if the log directory has the partition. It does not list the others."""
+    name = str(topic_partition)
+    is_valid = os.sep not in name and parse_partition_dir_name(name) == topic_partition
+    return is_valid and os.path.isdir(os.path.join(path, name))

@@ -9,7 +9,7 @@ from kstore.embedded.closing import Closable
 from kstore.embedded.directories import refuse_partition
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.scan import Offsets, Scan, topic_ranges
-from kstore.embedded.readonly.log import ReadonlyLog, partitions_in
+from kstore.embedded.readonly.log import ReadonlyLog, has_partition, partitions_in
 from kstore.errors import ClosedError, UnknownTopicOrPartitionError
 from kstore.model import TopicPartition
 from kstore.times import Time
@@ -47,10 +47,9 @@ class ReadonlyStore(Closable):
 
     def log(self, topic: str, partition: int = 0) -> ReadonlyLog:
         """The log of one partition; `__cluster_metadata` is one, too. Raises UnknownTopicOrPartitionError."""
-        return self._log(TopicPartition(topic, partition), self._partitions())
-
-    def _log(self, topic_partition: TopicPartition, known: list[TopicPartition]) -> ReadonlyLog:
-        if topic_partition != METADATA_PARTITION and topic_partition not in known:
+        self._check()
+        topic_partition = TopicPartition(topic, partition)
+        if topic_partition != METADATA_PARTITION and not has_partition(self._root, topic_partition):
             raise UnknownTopicOrPartitionError(f"{self.path} holds no partition {topic_partition}")
         log = ReadonlyLog(self._root, topic_partition)
         self._logs.add(log)
@@ -72,7 +71,7 @@ class ReadonlyStore(Closable):
         if not known:
             raise UnknownTopicOrPartitionError(f"{self.path} holds no topic {topic!r}")
         numbers = [each.partition for each in known]
-        ranges = topic_ranges(lambda n: self._log(TopicPartition(topic, n), known), numbers, partitions, offset, until)
+        ranges = topic_ranges(lambda n: self.log(topic, n), numbers, partitions, offset, until)
         return Scan(ranges, since, before, isolation)
 
     def close(self) -> None:
