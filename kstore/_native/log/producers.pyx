@@ -293,7 +293,7 @@ cdef class ProducerStateCore:
     cpdef OpenTxn first_unstable_txn(self):
         """The earliest transaction that is open, or whose marker is not below the high watermark."""
         cdef OpenTxn ended, first = None
-        for first in self.ongoing.values():
+        for first in self.ongoing.values():  # no-cython-lint
             break
         for ended in self.unreplicated.values():
             if first is None or ended.first_offset < first.first_offset:
