@@ -43,7 +43,7 @@ PAGES = {
     ),
     "busy": Page(
         "Busy clusters",
-        "This page shows three brokers under high rates, TLS, many consumers, transactions, commits and new producers.",
+        "This page shows the CPU time and latency of three brokers that are kept busy.",
     ),
 }
 HOW_TO_COMPARE = (
