@@ -1,6 +1,7 @@
 """Many small appends become few large batches; each gets its offset, or hears why not."""
 
 import asyncio
+import copy
 import os
 import sys
 import threading
@@ -258,3 +259,9 @@ def test_threads_with_headers_get_the_offsets_of_their_records(log: kstore.Log) 
     for appended in results:
         assert [values[pending.result()] for pending, _ in appended] == [value for _, value in appended]
         assert appended == sorted(appended, key=lambda each: each[0].result())
+
+
+def test_log_and_pending_can_be_copied(tmp_path):
+    with kstore.Log.open(tmp_path) as log, log.batch() as batch:
+        assert copy.copy(batch.append(b"first")).result() == 0
+        assert copy.copy(log).end_offset == 1

@@ -4,6 +4,7 @@ No lock is taken. From the look at `_filling` to the added record no Python code
 the thread keeps the GIL.
 """
 
+cimport cython
 from cpython.object cimport PyObject, PyTypeObject
 from libc.stdint cimport int64_t
 
@@ -22,6 +23,7 @@ cdef class FillingCore:
     cdef public BatchBuilder builder
 
 
+@cython.auto_pickle(True)  # for `copy.copy`
 cdef class PendingCore:
     cdef readonly object _batch
     cdef readonly FillingCore _filling

@@ -1,5 +1,6 @@
 """The two methods of `Log` that a program calls for each record. `embedded/log.py` has all others."""
 
+cimport cython
 from libc.stdint cimport INT64_MAX, int64_t
 
 from kstore._native.library.encoder cimport Encoder
@@ -9,6 +10,7 @@ from kstore._native.replica.partition cimport PartitionCore
 cdef object MAX_OFFSET = INT64_MAX
 
 
+@cython.auto_pickle(True)  # for `copy.copy`
 cdef class LogCallsCore:
     cdef public object _host
     cdef public PartitionCore _partition
