@@ -301,7 +301,7 @@ cdef class LogCore:
             if (
                 previous_leader_may_hold_batches
                 and first_sequence > 0
-                and producer_id not in self.producer_state.producers
+                and self.producer_state.find(producer_id) is None
             ):
                 raise NotLeaderOrFollowerError(
                     f"{self.topic_partition}: producer {producer_id} starts with sequence {first_sequence} at a new"

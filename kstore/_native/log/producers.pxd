@@ -54,10 +54,14 @@ cdef class CompletedTxn:
 cdef class ProducerStateCore:
     cdef public object topic_partition
     cdef public int64_t map_end_offset
-    cdef public dict producers
+    cdef dict entries
+    # One of `entries`, or None.
+    cdef ProducerEntry last_found
     cdef public dict ongoing
     cdef public dict unreplicated
 
+    cdef ProducerEntry find(self, int64_t producer_id)
+    cpdef int put(self, ProducerEntry entry) except -1
     cpdef bint has_open_transaction(self, int64_t producer_id, int epoch) except -1
     cpdef BatchMetadata find_duplicate(
         self, int64_t producer_id, int epoch, int64_t first_sequence, int64_t last_sequence

@@ -8,6 +8,8 @@ cimport cython
 from libc.stdint cimport INT32_MAX, int64_t
 from libc.string cimport memmove
 
+from types import MappingProxyType
+
 from kstore.errors import (
     InvalidProducerEpochError,
     InvalidTxnStateError,
@@ -159,8 +161,34 @@ cdef class CompletedTxn:
 
 
 cdef class ProducerStateCore:
+    def __cinit__(self):
+        self.entries = {}
+
+    @property
+    def producers(self):
+        """The entries by producer id. Only `put`, `remove` and `remove_all` change them."""
+        return MappingProxyType(self.entries)
+
+    cdef ProducerEntry find(self, int64_t producer_id):
+        """None for an unknown producer. Most batches come from the producer of the batch before."""
+        if self.last_found is None or self.last_found.producer_id != producer_id:
+            self.last_found = self.entries.get(producer_id)
+        return self.last_found
+
+    cpdef int put(self, ProducerEntry entry) except -1:
+        self.entries[entry.producer_id] = self.last_found = entry
+        return 0
+
+    def remove(self, producer_id):
+        self.last_found = None
+        del self.entries[producer_id]
+
+    def remove_all(self):
+        self.last_found = None
+        self.entries.clear()
+
     cpdef bint has_open_transaction(self, int64_t producer_id, int epoch) except -1:
-        cdef ProducerEntry entry = self.producers.get(producer_id)
+        cdef ProducerEntry entry = self.find(producer_id)
         return entry is not None and entry.epoch == epoch and entry.current_txn_first_offset >= 0
 
     cpdef BatchMetadata find_duplicate(
@@ -169,7 +197,7 @@ cdef class ProducerStateCore:
         """The stored batch with the same epoch, first and last sequence."""
         cdef int age
         cdef StoredBatch *batch
-        cdef ProducerEntry entry = self.producers.get(producer_id)
+        cdef ProducerEntry entry = self.find(producer_id)
         if entry is None or entry.epoch != epoch:
             return None
         for age in reversed(range(entry.batch_count)):
@@ -184,7 +212,7 @@ cdef class ProducerStateCore:
         bint transactional,
     ) except -1:
         """Raises if a leader may not append this batch. `offset` would be its base offset."""
-        cdef ProducerEntry entry = self.producers.get(producer_id)
+        cdef ProducerEntry entry = self.find(producer_id)
         if entry is None:
             # An unknown producer may start with any sequence, because its state may have expired (KIP-360).
             return 0
@@ -225,7 +253,7 @@ cdef class ProducerStateCore:
 
     cpdef int check_marker(self, int64_t producer_id, int epoch, int coordinator_epoch, int64_t offset) except -1:
         """Raises for a marker of a fenced producer, or of a coordinator that was replaced."""
-        cdef ProducerEntry entry = self.producers.get(producer_id)
+        cdef ProducerEntry entry = self.find(producer_id)
         if entry is None:
             return 0
         self.check_epoch(entry, epoch, offset)
@@ -241,9 +269,10 @@ cdef class ProducerStateCore:
         int64_t timestamp, int64_t now_ms, bint transactional, int64_t segment_base_offset=-1, int64_t position=-1,
     ) except -1:
         """Records a batch that is already in the log, without checking it. True if it begins a transaction."""
-        cdef ProducerEntry entry = self.producers.get(producer_id)
+        cdef ProducerEntry entry = self.find(producer_id)
         if entry is None:
-            entry = self.producers[producer_id] = ProducerEntry(producer_id, epoch)
+            entry = ProducerEntry(producer_id, epoch)
+            self.put(entry)
         entry.set_epoch(epoch)
         entry.add_batch(StoredBatch(last_sequence, last_offset, last_offset - first_offset, timestamp))
         entry.last_timestamp = now_ms
@@ -269,9 +298,10 @@ cdef class ProducerStateCore:
         The caller writes the index entry of an aborted transaction (`aborted_txn`) and then calls `complete`.
         """
         cdef CompletedTxn completed = None
-        cdef ProducerEntry entry = self.producers.get(producer_id)
+        cdef ProducerEntry entry = self.find(producer_id)
         if entry is None:
-            entry = self.producers[producer_id] = ProducerEntry(producer_id, epoch)
+            entry = ProducerEntry(producer_id, epoch)
+            self.put(entry)
         if entry.current_txn_first_offset >= 0:
             completed = CompletedTxn(producer_id, entry.current_txn_first_offset, offset, aborted)
         entry.set_epoch(epoch)

@@ -50,7 +50,6 @@ class ProducerState(ProducerStateCore):
         self.snapshots = ProducerSnapshots(store, names)
         self.topic_partition = topic_partition
         self.expiration_ms = expiration_ms
-        self.producers: dict[int, ProducerEntry] = {}
         # Keys are first offsets. They increase, because a transaction starts at the log end.
         self.ongoing: dict[int, OpenTxn] = {}
         self.unreplicated: dict[int, OpenTxn] = {}
@@ -104,7 +103,7 @@ class ProducerState(ProducerStateCore):
         """Removes producers that were idle for `expiration_ms` and have no open transaction. Returns how many."""
         expired = [entry.producer_id for entry in self.producers.values() if self._is_expired(entry, now_ms)]
         for producer_id in expired:
-            del self.producers[producer_id]
+            self.remove(producer_id)
         return len(expired)
 
     def truncate_and_reload(self, log_start_offset: int, log_end_offset: int, now_ms: int) -> None:
@@ -126,7 +125,7 @@ class ProducerState(ProducerStateCore):
         self.map_end_offset = offset
 
     def _clear(self) -> None:
-        self.producers.clear()
+        self.remove_all()
         self.ongoing.clear()
         self.unreplicated.clear()
 
@@ -140,7 +139,9 @@ class ProducerState(ProducerStateCore):
         """
         entries = list(other.producers.values())
         is_same = encode_snapshot(list(self.producers.values())) == encode_snapshot(entries)
-        self.producers = dict(other.producers)
+        self.remove_all()
+        for entry in entries:
+            self.put(entry)
         self.ongoing = {first: txn.without_position() for first, txn in other.ongoing.items()}
         self.unreplicated = {first: txn.without_position() for first, txn in other.unreplicated.items()}
         if not is_same:
@@ -166,7 +167,7 @@ class ProducerState(ProducerStateCore):
                 continue
             for entry in entries:
                 if not self._is_expired(entry, now_ms):
-                    self.producers[entry.producer_id] = entry
+                    self.put(entry)
             opened = [e for e in self.producers.values() if e.current_txn_first_offset >= 0]
             for entry in sorted(opened, key=lambda e: e.current_txn_first_offset):
                 first_offset = entry.current_txn_first_offset
