@@ -24,6 +24,15 @@ cdef class ProducePayload:
     cdef readonly list topics
 
 
+cdef class FetchFields:
+    cdef readonly int32_t partition
+    cdef readonly int32_t current_leader_epoch
+    cdef readonly int64_t fetch_offset
+    cdef readonly int32_t last_fetched_epoch
+    cdef readonly int64_t log_start_offset
+    cdef readonly int32_t max_bytes
+
+
 cdef class FetchPayload:
     cdef readonly object cluster_id
     cdef readonly int32_t replica_id
@@ -34,8 +43,7 @@ cdef class FetchPayload:
     cdef readonly int isolation_level
     cdef readonly int32_t session_id
     cdef readonly int32_t session_epoch
-    # (topic or None, topic_id or None, [(partition, current_leader_epoch, fetch_offset, last_fetched_epoch,
-    # log_start_offset, partition_max_bytes)]); ids from version 13 on, names before.
+    # (topic or None, topic_id or None, [FetchFields]); ids from version 13 on, names before.
     cdef readonly list topics
     cdef readonly list forgotten
     cdef readonly object rack_id

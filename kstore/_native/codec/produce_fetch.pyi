@@ -31,6 +31,23 @@ class ProducePayload:
     @property
     def topics(self) -> list[tuple[str, list[tuple[int, int, int]]]]: ...
 
+class FetchFields:
+    partition: int
+    current_leader_epoch: int
+    fetch_offset: int
+    last_fetched_epoch: int
+    log_start_offset: int
+    max_bytes: int
+    def __init__(
+        self,
+        partition: int,
+        current_leader_epoch: int,
+        fetch_offset: int,
+        last_fetched_epoch: int,
+        log_start_offset: int,
+        max_bytes: int,
+    ) -> None: ...
+
 class FetchPayload:
     @property
     def cluster_id(self) -> str | None: ...
@@ -51,7 +68,7 @@ class FetchPayload:
     @property
     def session_epoch(self) -> int: ...
     @property
-    def topics(self) -> list[tuple[str | None, bytes | None, list[tuple[int, int, int, int, int, int]]]]: ...
+    def topics(self) -> list[tuple[str | None, bytes | None, list[FetchFields]]]: ...
     @property
     def forgotten(self) -> list[tuple[str | None, bytes | None, list[int]]]: ...
     @property

@@ -341,26 +341,37 @@ cdef int skip_fetch_partition_tags(Cursor* c) except -1:
     return 0
 
 
-cdef tuple read_fetch_partition(Cursor* c):
-    cdef int32_t partition, max_bytes
-    cdef int32_t current_leader_epoch = -1
-    cdef int32_t last_fetched_epoch = -1
-    cdef int64_t fetch_offset
-    cdef int64_t log_start_offset = -1
+@cython.final
+@cython.no_gc
+@cython.freelist(128)
+cdef class FetchFields:
+    """The fields of one partition in a Fetch request. A field that the version does not have is -1."""
+
+    def __init__(
+        self, int32_t partition, int32_t current_leader_epoch, int64_t fetch_offset, int32_t last_fetched_epoch,
+        int64_t log_start_offset, int32_t max_bytes,
+    ):
+        self.partition = partition
+        self.current_leader_epoch = current_leader_epoch
+        self.fetch_offset = fetch_offset
+        self.last_fetched_epoch = last_fetched_epoch
+        self.log_start_offset = log_start_offset
+        self.max_bytes = max_bytes
+
+
+cdef FetchFields read_fetch_partition(Cursor* c):
+    cdef FetchFields fields = FetchFields.__new__(FetchFields)
     charge(c, FETCH_PARTITION_COST)
     c.field = b"topics.partitions"
-    partition = read_int32(c)
-    if c.version >= 9:
-        current_leader_epoch = read_int32(c)
-    fetch_offset = read_int64(c)
-    if c.version >= 12:
-        last_fetched_epoch = read_int32(c)
-    if c.version >= 5:
-        log_start_offset = read_int64(c)
-    max_bytes = read_int32(c)
+    fields.partition = read_int32(c)
+    fields.current_leader_epoch = read_int32(c) if c.version >= 9 else -1
+    fields.fetch_offset = read_int64(c)
+    fields.last_fetched_epoch = read_int32(c) if c.version >= 12 else -1
+    fields.log_start_offset = read_int64(c) if c.version >= 5 else -1
+    fields.max_bytes = read_int32(c)
     if c.version >= FETCH_FLEXIBLE:
         skip_fetch_partition_tags(c)
-    return (partition, current_leader_epoch, fetch_offset, last_fetched_epoch, log_start_offset, max_bytes)
+    return fields
 
 
 cdef list read_fetch_partitions(Cursor* c, bint compact):

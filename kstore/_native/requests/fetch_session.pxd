@@ -1,6 +1,6 @@
 from libc.stdint cimport int32_t, int64_t
 
-from kstore._native.codec.produce_fetch cimport FetchPayload, FetchResult
+from kstore._native.codec.produce_fetch cimport FetchFields, FetchPayload, FetchResult
 from kstore._native.replica.partition cimport PartitionCore
 
 
@@ -39,7 +39,7 @@ cdef class FetchPartition:
     # The bytes that a waiting fetch found at its last look.
     cdef int64_t available
 
-    cpdef int update(self, tuple fields) except -1
+    cdef int update(self, FetchFields fields) except -1
     cdef int set_topic(self, object topic) except -1
     cpdef bint remember_sent(self, FetchResult result)
 
@@ -64,7 +64,7 @@ cdef class Session:
 
     cdef int on_request(self, tuple replica, int64_t monotonic_ms) except -1
     cdef int check_all_if_due(self, int64_t monotonic_ms) except -1
-    cdef int update(self, topic, topic_id, tuple key, tuple fields) except -1
+    cdef int update(self, topic, topic_id, tuple key, FetchFields fields) except -1
     cdef int activate(self, FetchPartition partition) except -1
     cdef int activate_all(self) except -1
     cpdef list active(self)

@@ -19,7 +19,7 @@ from cpython.sequence cimport PySequence_Fast_ITEMS
 from libc.stdint cimport int32_t, int64_t
 from libc.stdlib cimport qsort
 
-from kstore._native.codec.produce_fetch cimport FetchPayload, FetchResult, encode_fetch_response
+from kstore._native.codec.produce_fetch cimport FetchFields, FetchPayload, FetchResult, encode_fetch_response
 
 from kstore.errors import (
     FetchSessionIdNotFoundError,
@@ -55,12 +55,13 @@ cdef class FetchPartition:
             self.topic_partition = self.key if self.topic_id is None else (topic, self.key[1])
         return 0
 
-    cpdef int update(self, tuple fields) except -1:
-        """Takes the fields of a request, as `read_fetch` decodes them."""
-        (
-            self.partition, self.current_leader_epoch, self.fetch_offset, self.last_fetched_epoch,
-            self.log_start_offset, self.max_bytes,
-        ) = fields
+    cdef int update(self, FetchFields fields) except -1:
+        self.partition = fields.partition
+        self.current_leader_epoch = fields.current_leader_epoch
+        self.fetch_offset = fields.fetch_offset
+        self.last_fetched_epoch = fields.last_fetched_epoch
+        self.log_start_offset = fields.log_start_offset
+        self.max_bytes = fields.max_bytes
         self.compared_epoch = NOT_COMPARED
         return 0
 
@@ -81,7 +82,7 @@ cdef class FetchPartition:
         return has_changed
 
 
-cdef FetchPartition new_partition(topic, topic_id, tuple key, tuple fields):
+cdef FetchPartition new_partition(topic, topic_id, tuple key, FetchFields fields):
     cdef FetchPartition partition = FetchPartition.__new__(FetchPartition)
     partition.key = key
     partition.topic_id = topic_id
@@ -137,7 +138,7 @@ cdef class Session:
             self.activate_all()
         return 0
 
-    cdef int update(self, topic, topic_id, tuple key, tuple fields) except -1:
+    cdef int update(self, topic, topic_id, tuple key, FetchFields fields) except -1:
         cdef FetchPartition partition = self.partitions.get(key)
         if partition is None:
             partition = self.partitions[key] = new_partition(topic, topic_id, key, fields)
@@ -251,11 +252,12 @@ cdef FetchContext new_context(dict partitions, Session session, bint may_create_
 
 
 cdef dict requested_partitions(list topics):
+    cdef FetchFields fields
     cdef dict partitions = {}
     for topic, topic_id, requested in topics:
         name = topic if topic_id is None else topic_id
         for fields in requested:
-            key = (name, (<tuple>fields)[0])
+            key = (name, fields.partition)
             partitions[key] = new_partition(topic, topic_id, key, fields)
     return partitions
 
@@ -281,6 +283,7 @@ cdef class FetchSessionCacheCore:
         self, int32_t session_id, int32_t epoch, list topics, list forgotten, bint uses_topic_ids,
         int64_t monotonic_ms, tuple replica=NO_REPLICA
     ):
+        cdef FetchFields fields
         cdef Session session
         if epoch == INITIAL_EPOCH or epoch == FINAL_EPOCH:
             self.close(session_id)
@@ -289,7 +292,7 @@ cdef class FetchSessionCacheCore:
         for topic, topic_id, requested in topics:
             name = topic_id if uses_topic_ids else topic
             for fields in requested:
-                session.update(topic, topic_id, (name, (<tuple>fields)[0]), fields)
+                session.update(topic, topic_id, (name, fields.partition), fields)
         for topic, topic_id, indexes in forgotten:
             for index in indexes:
                 session.forget((topic_id if uses_topic_ids else topic, index))

@@ -34,8 +34,8 @@ def refuse_fetch(context: Context, request: Request, payload: FetchPayload, *, i
     for name, topic_id, partitions in payload.topics:
         topic = name or context.topics.name_of(topic_id)
         results = [
-            error_result(index, denial or _refusal(context, topic, index, current_leader_epoch))
-            for index, current_leader_epoch, *_ in partitions
+            error_result(each.partition, denial or _refusal(context, topic, each.partition, each.current_leader_epoch))
+            for each in partitions
         ]
         topics.append((name, topic_id, results))
     return encode_fetch_response(request.correlation_id, request.api_version, 0, NONE, NO_SESSION, topics)

@@ -4,6 +4,7 @@ import random
 import struct
 import tracemalloc
 from contextlib import suppress
+from operator import attrgetter
 from typing import Any
 
 import pytest
@@ -31,12 +32,18 @@ every_request = pytest.mark.parametrize(
 MIB = 1 << 20
 
 
+FETCH_FIELDS = attrgetter(
+    "partition", "current_leader_epoch", "fetch_offset", "last_fetched_epoch", "log_start_offset", "max_bytes"
+)
+
+
 def by_hand(request_class: type[Message], data: bytes, version: int, position: int = 0) -> dict[str, Any]:
     """Returns the fields from the hand-written decoder, with records as bytes."""
     if request_class is FetchRequest:
         fetch = produce_fetch.decode_fetch(data, position, len(data), version)
         names = [name for name in dir(fetch) if not name.startswith("_")]
-        return {name: getattr(fetch, name) for name in names}
+        topics = [(name, topic_id, list(map(FETCH_FIELDS, fields))) for name, topic_id, fields in fetch.topics]
+        return {name: getattr(fetch, name) for name in names} | {"topics": topics}
     produce = produce_fetch.decode_produce(data, position, len(data), version)
     topics = [
         (

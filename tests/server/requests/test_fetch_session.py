@@ -1,6 +1,6 @@
 import pytest
 
-from kstore._native.codec.produce_fetch import FetchResult
+from kstore._native.codec.produce_fetch import FetchFields, FetchResult
 from kstore._native.requests.fetch_session import (
     FINAL_EPOCH,
     INITIAL_EPOCH,
@@ -19,7 +19,7 @@ from kstore.server.requests.purgatory import FetchPurgatory
 
 
 def asked(*partitions, topic="t", offset=0, max_bytes=1000):
-    return (topic, None, [(partition, -1, offset, -1, -1, max_bytes) for partition in partitions])
+    return (topic, None, [FetchFields(partition, -1, offset, -1, -1, max_bytes) for partition in partitions])
 
 
 def open_fetch(cache, *, session_id=0, epoch=INITIAL_EPOCH, topics=(), forgotten=(), ids=False, monotonic_ms=0):
