@@ -112,8 +112,6 @@ class Fetcher(FetcherCore):
         self._partitions = partitions
         self._quotas = quotas
         self._session = FetchSession()
-        # Partitions whose state may have changed since the last request. The session covers all others.
-        self._changed: dict[TopicPartition, None] = {}
         # Partitions added since the last request.
         self._added: set[TopicPartition] = set()
         # True from the time a partition needs the leader's log bounds until `bounds_request` finds none that does.
@@ -128,19 +126,19 @@ class Fetcher(FetcherCore):
         be truncated (rule truncate-on-fetch).
         """
         key = partition.topic_partition
-        self.fetch_states[key] = PartitionFetchState(partition.leader_epoch, partition.log.log_end_offset)
+        self.drop_state(key)
+        state = self.fetch_states[key] = PartitionFetchState(key, partition.leader_epoch, partition.log.log_end_offset)
         self.failed_partitions.discard(key)
-        self._changed[key] = None
+        self.mark_changed(state)
         self._added.add(key)
         if partition.log.must_flush:
             self._unflushed[key] = partition
 
     def remove(self, topic_partition: TopicPartition) -> None:
-        self.fetch_states.pop(topic_partition, None)
+        self.drop_state(topic_partition)
         self.failed_partitions.discard(topic_partition)
         self._unflushed.pop(topic_partition, None)
         self._blocked.pop(topic_partition, None)
-        self._changed[topic_partition] = None
         self._added.discard(topic_partition)
 
     def mark_failed(self, topic_partition: TopicPartition) -> None:
@@ -176,10 +174,10 @@ class Fetcher(FetcherCore):
     def end_start_reports(self) -> None:
         """Ends the reports of partitions that the response has left out, because the leader has nothing new."""
         while self._start_reports:
-            key, state = self._start_reports.popitem()
-            if key not in self._changed:
+            _, state = self._start_reports.popitem()
+            if not state.is_changed:
                 state.reports_start = False
-                self._changed[key] = None
+                self.mark_changed(state)
 
     # --- errors ---
 
@@ -239,7 +237,7 @@ class Fetcher(FetcherCore):
         if data.records and end_offset != state.offset:
             # The empty log has started again at the first batch (rule log-start-inside-batch). Keep the records,
             # because that offset is out of the leader's range.
-            data.records = bytes(data.records)
+            data.copy_records()
             state.kept = data
         state.offset = end_offset
         self._blocked[key] = partition
@@ -299,7 +297,7 @@ class Fetcher(FetcherCore):
         state = self.fetch_states.get(key)
         if state is None or self._partitions(key) is not partition:
             return None
-        self._changed[key] = None
+        self.mark_changed(state)
         if error is None:
             return state
         if partition.log.log_dir.failure is None:  # a full disk may have room again later
@@ -327,10 +325,10 @@ class Fetcher(FetcherCore):
         self._session.on_error()
 
     def _delay_requested(self, monotonic_ms: int) -> None:
-        for key, state in self.fetch_states.items():
+        for state in self.fetch_states.values():
             if state.requested is not None:
                 state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
-                self._changed[key] = None
+                self.mark_changed(state)
 
     # --- offsets out of range ---
 
@@ -367,7 +365,7 @@ class Fetcher(FetcherCore):
             if not state.needs_bounds or partition is None or state.leader_epoch != partition.leader_epoch:
                 continue
             start, end = first.get(topic_partition, -1), last.get(topic_partition, -1)
-            self._changed[topic_partition] = None
+            self.mark_changed(state)
             if start < 0 or end < 0:
                 state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
                 state.needs_bounds = False

@@ -95,7 +95,6 @@ class Broker:
 
     def follow(self, leader: "Broker", epoch: int) -> tuple:
         effects = self.partition.become_follower(leader_id=leader.number, epoch=epoch)
-        self.fetcher.fetch_states.clear()
         self.fetcher.add(self.partition)
         return effects
 

@@ -39,7 +39,10 @@ cdef class FetchedPartition:
     # Both are -1 if the logs do not diverge.
     cdef readonly int32_t diverging_epoch
     cdef readonly int64_t diverging_end_offset
-    cdef public object records
+    # The place of the records.
+    cdef object buffer
+    cdef Py_ssize_t position
+    cdef Py_ssize_t size
 
 
 cdef class FollowerFetchResponse:

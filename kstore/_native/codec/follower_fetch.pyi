@@ -14,7 +14,9 @@ class FetchedPartition:
     log_start_offset: int
     diverging_epoch: int
     diverging_end_offset: int
-    records: memoryview | bytes
+    @property
+    def records(self) -> memoryview | bytes: ...
+    def copy_records(self) -> None: ...
 
 class FollowerFetchResponse:
     error_code: int

@@ -113,10 +113,18 @@ cdef int write_topics(Writer *w, dict topics, FollowerFetchRequest request, bint
 @cython.no_gc
 @cython.freelist(64)
 cdef class FetchedPartition:
-    """The fields of one partition in a response that a follower needs. `records` is a view of the receive buffer."""
+    """The fields of one partition in a response that a follower needs. Its records lie in the receive buffer."""
+
+    @property
+    def records(self):
+        return self.buffer[self.position : self.position + self.size]
+
+    def copy_records(self):
+        """Keeps the records when the receive buffer is used again."""
+        self.buffer, self.position = bytes(self.records), 0
 
     def __repr__(self):
-        return f"FetchedPartition({self.partition_index}, error_code={self.error_code}, {len(self.records)} bytes)"
+        return f"FetchedPartition({self.partition_index}, error_code={self.error_code}, {self.size} bytes)"
 
 
 @cython.final
@@ -162,7 +170,7 @@ cdef FollowerFetchResponse read_response(Cursor *c, object view):
 
 cdef FetchedPartition read_partition(Cursor *c, bytes topic_id, object view):
     cdef FetchedPartition partition = FetchedPartition.__new__(FetchedPartition)
-    cdef Py_ssize_t aborted, size
+    cdef Py_ssize_t aborted
     charge(c, PARTITION_COST)
     partition.topic_id = topic_id
     partition.partition_index = read_int32(c)
@@ -173,9 +181,9 @@ cdef FetchedPartition read_partition(Cursor *c, bytes topic_id, object view):
     aborted = read_count(c, True, ABORTED_SIZE)
     c.p += ABORTED_SIZE * max(aborted, 0)
     read_int32(c)  # preferred read replica
-    size = max(read_size(c, True, False), 0)
-    partition.records = view[c.p - c.start : c.p - c.start + size] if size else b""
-    c.p += size
+    partition.size = max(read_size(c, True, False), 0)
+    partition.buffer, partition.position = view, c.p - c.start
+    c.p += partition.size
     read_partition_tags(c, partition)
     return partition
 

@@ -9,17 +9,27 @@ from kstore._native.codec.follower_fetch cimport (
 from kstore._native.replica.partition cimport PartitionCore
 
 
+cdef class PartitionFetchState
+
+
 cdef class FetchSession:
     cdef public int32_t id
     cdef public int32_t epoch
     cdef readonly dict partitions
+    cdef dict states
 
-    cdef RequestedPartition request(self, FollowerFetchRequest request, object key, RequestedPartition wanted)
+    cdef int clear(self) except -1
+    cdef int enter(self, FollowerFetchRequest request, PartitionFetchState state, bytes topic_id) except -1
     cdef int forget(self, FollowerFetchRequest request, object key) except -1
     cpdef void on_response(self, int32_t session_id)
 
 
 cdef class PartitionFetchState:
+    cdef readonly object topic_partition
+    # True while it is in `FetcherCore.changed`.
+    cdef readonly bint is_changed
+    # True when it is no longer in `fetch_states`.
+    cdef bint is_dropped
     cdef public int32_t leader_epoch
     cdef public int64_t offset
     cdef public int64_t delayed_until_ms
@@ -42,7 +52,6 @@ cdef class FetcherCore:
     cdef readonly bint has_long_wait
     cdef public object _partitions
     cdef public FetchSession _session
-    cdef public dict _changed
     cdef public set _added
     cdef public dict _start_reports
     cdef public dict _unflushed
@@ -50,12 +59,16 @@ cdef class FetcherCore:
     cdef public dict _on_disk
     cdef public bint _wants_bounds
     cdef public int _session_errors
-    cdef dict topic_names
+    # The states that may have changed since the last request.
+    cdef list changed
     cdef int64_t log_starts_checked_ms
 
+    cpdef int mark_changed(self, PartitionFetchState state) except -1
+    cdef int add_to_request(
+        self, FollowerFetchRequest request, PartitionFetchState state, int64_t monotonic_ms
+    ) except -1
     cdef FollowerFetchRequest new_request(self, int64_t broker_epoch, int64_t monotonic_ms)
     cdef bint may_fetch(self, PartitionCore partition, PartitionFetchState state, int64_t monotonic_ms) except -1
-    cdef RequestedPartition wanted(self, PartitionCore partition, PartitionFetchState state)
     cdef int check_log_starts(self, int64_t monotonic_ms) except -1
     cpdef tuple apply(
         self, PartitionCore partition, PartitionFetchState state, FetchedPartition data, int64_t now_ms,

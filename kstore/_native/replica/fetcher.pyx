@@ -39,32 +39,36 @@ cdef class FetchSession:
 
     The first request is full and creates the session, if the leader has room for one. After an error the next request
     is full again and closes the old session. `partitions` is what the leader has in its session once the request in
-    flight has arrived.
+    flight has arrived. `states` finds their states by topic id and number, as a response names them.
     """
 
     def __cinit__(self):
-        self.partitions = {}
+        self.clear()
 
-    cdef RequestedPartition request(self, FollowerFetchRequest request, object key, RequestedPartition wanted):
-        """Names a partition in the request, unless the leader has these fields already. Returns the session's entry."""
-        cdef RequestedPartition known = self.partitions.get(key)
-        if known is not None and known.topic_id != wanted.topic_id:
-            request.forget(known)  # The topic was deleted and created again with another id.
-        elif (
-            known is not None
-            and known.offset == wanted.offset
-            and known.leader_epoch == wanted.leader_epoch
-            and known.last_fetched_epoch == wanted.last_fetched_epoch
-            and known.log_start_offset == wanted.log_start_offset
-        ):
-            return known
-        self.partitions[key] = wanted
-        request.name(wanted)
-        return wanted
+    cdef int clear(self) except -1:
+        self.partitions, self.states = {}, {}
+        return 0
+
+    cdef int enter(self, FollowerFetchRequest request, PartitionFetchState state, bytes topic_id) except -1:
+        """Gives the state its entry in the session. A new entry differs from each offset, so a request names it."""
+        cdef RequestedPartition known = self.partitions.get(state.topic_partition)
+        if known is None or known.topic_id != topic_id:
+            self.forget(request, state.topic_partition)  # The topic may have been created again with another id.
+            known = self.partitions[state.topic_partition] = RequestedPartition.__new__(RequestedPartition)
+            known.topic_id, known.partition, known.offset = topic_id, state.topic_partition[1], -1
+        self.states.setdefault(topic_id, {})[known.partition] = state
+        state.requested = known
+        return 0
 
     cdef int forget(self, FollowerFetchRequest request, object key) except -1:
         cdef RequestedPartition known = self.partitions.pop(key, None)
-        return 0 if known is None else request.forget(known)
+        if known is None:
+            return 0
+        cdef dict of_topic = self.states[known.topic_id]
+        del of_topic[known.partition]
+        if not of_topic:
+            del self.states[known.topic_id]
+        return request.forget(known)
 
     def ask_again(self, key):
         """Makes the next request name a partition even if it has not changed, because its response was not used."""
@@ -100,16 +104,47 @@ cdef class PartitionFetchState:
     request in flight fetches the partition with this state, otherwise None.
     """
 
-    def __cinit__(self, int32_t leader_epoch, int64_t offset):
+    def __cinit__(self, topic_partition, int32_t leader_epoch, int64_t offset):
+        self.topic_partition = topic_partition
         self.leader_epoch = leader_epoch
         self.offset = offset
         self.lag = self.leader_start = -1
         self.bounds_asked_ms = NEVER_MS
 
 
+cdef bint update_request(PartitionFetchState state, LogCore log) except -1:
+    """Sets the fields of the session's entry. False if the leader has these already."""
+    cdef RequestedPartition known = state.requested
+    cdef int32_t last_fetched_epoch = log.leader_epoch_cache.latest_epoch
+    if (
+        known.offset == state.offset
+        and known.leader_epoch == state.leader_epoch
+        and known.last_fetched_epoch == last_fetched_epoch
+        and known.log_start_offset == log.log_start_offset
+    ):
+        return False
+    known.offset, known.leader_epoch = state.offset, state.leader_epoch
+    known.last_fetched_epoch, known.log_start_offset = last_fetched_epoch, log.log_start_offset
+    return True
+
+
 cdef class FetcherCore:
     def __cinit__(self):
-        self.topic_names = {}
+        self.changed = []
+
+    cpdef int mark_changed(self, PartitionFetchState state) except -1:
+        """Makes the next request look at the partition. The session covers all others."""
+        if not state.is_changed:
+            state.is_changed = True
+            self.changed.append(state)
+        return 0
+
+    def drop_state(self, topic_partition):
+        """Ends the state of a partition, if it has one. The response to the request in flight does not count for it."""
+        cdef PartitionFetchState state = self.fetch_states.pop(topic_partition, None)
+        if state is not None:
+            state.requested, state.is_dropped = None, True
+            self.mark_changed(state)
 
     @property
     def has_other_work(self):
@@ -121,35 +156,45 @@ cdef class FetcherCore:
     def fetch_request(self, *, int64_t broker_epoch, int64_t monotonic_ms):
         """The next request, or None if no partition may be fetched now."""
         cdef PartitionFetchState state
-        cdef PartitionCore partition
         cdef FetchSession session = self._session
         cdef FollowerFetchRequest request = self.new_request(broker_epoch, monotonic_ms)
         if session.epoch == FULL:
-            session.partitions = {}
-            self.topic_names = {}
-            self._changed = dict.fromkeys(self.fetch_states)
+            session.clear()
+            self.changed = list(self.fetch_states.values())
+            for state in self.changed:
+                state.requested = None
         elif monotonic_ms - self.log_starts_checked_ms >= LOG_START_CHECK_MS:
             self.check_log_starts(monotonic_ms)
-        cdef dict changed = self._changed
-        self._changed = {}
+        cdef list changed = self.changed
+        self.changed = []
         self._added.clear()
-        for key in changed:
-            state = self.fetch_states.get(key)
-            partition = None if state is None else self._partitions(key)
-            if partition is None or not self.may_fetch(partition, state, monotonic_ms):
-                if state is not None:
-                    self._changed[key] = None  # check it again for the next request
-                    state.requested = None
-                session.forget(request, key)
-                continue
-            if state.reports_start:
-                self._start_reports[key] = state
-            state.requested = session.request(request, key, self.wanted(partition, state))
+        for state in changed:
+            state.is_changed = False
+        for state in changed:
+            self.add_to_request(request, state, monotonic_ms)
         if not session.partitions:
             # Reset the empty session. The leader may still have it, and the next full request closes it.
             session.on_error()
             return None
         return request
+
+    cdef int add_to_request(
+        self, FollowerFetchRequest request, PartitionFetchState state, int64_t monotonic_ms
+    ) except -1:
+        key = state.topic_partition
+        if state.is_dropped:
+            return 0 if key in self.fetch_states else self._session.forget(request, key)
+        cdef PartitionCore partition = self._partitions(key)
+        if partition is None or not self.may_fetch(partition, state, monotonic_ms):
+            self.mark_changed(state)  # check it again for the next request
+            state.requested = None
+            return self._session.forget(request, key)
+        if state.reports_start:
+            self._start_reports[key] = state
+        topic_id = partition.log.topic_id or ZERO_UUID
+        if state.requested is None or state.requested.topic_id != topic_id:
+            self._session.enter(request, state, topic_id)
+        return request.name(state.requested) if update_request(state, partition.log) else 0
 
     cdef FollowerFetchRequest new_request(self, int64_t broker_epoch, int64_t monotonic_ms):
         cdef FollowerFetchRequest request = FollowerFetchRequest.__new__(FollowerFetchRequest)
@@ -180,25 +225,14 @@ cdef class FetcherCore:
             return not self.is_throttled(partition, monotonic_ms)
         return True
 
-    cdef RequestedPartition wanted(self, PartitionCore partition, PartitionFetchState state):
-        cdef RequestedPartition wanted = RequestedPartition.__new__(RequestedPartition)
-        topic, wanted.partition = <tuple>partition.topic_partition
-        wanted.topic_id = partition.log.topic_id or ZERO_UUID
-        wanted.leader_epoch = state.leader_epoch
-        wanted.offset = state.offset
-        wanted.last_fetched_epoch = partition.log.leader_epoch_cache.latest_epoch
-        wanted.log_start_offset = partition.log.log_start_offset
-        self.topic_names[wanted.topic_id] = topic
-        return wanted
-
     cdef int check_log_starts(self, int64_t monotonic_ms) except -1:
-        cdef RequestedPartition requested
+        cdef PartitionFetchState state
         cdef PartitionCore partition
         self.log_starts_checked_ms = monotonic_ms
-        for key, requested in self._session.partitions.items():
-            partition = self._partitions(key)
-            if partition is not None and partition.log.log_start_offset != requested.log_start_offset:
-                self._changed[key] = None
+        for key, state in self.fetch_states.items():
+            partition = None if state.requested is None else self._partitions(key)
+            if partition is not None and partition.log.log_start_offset != state.requested.log_start_offset:
+                self.mark_changed(state)
         return 0
 
     # --- the response ---
@@ -210,6 +244,8 @@ cdef class FetcherCore:
         cdef RequestedPartition requested
         cdef PartitionCore partition
         cdef list effects = []
+        cdef bytes topic_id = None
+        cdef dict of_topic = None
         self.last_response_ms = monotonic_ms
         if response.error_code:
             self.on_fetch_error(response.error_code, monotonic_ms)
@@ -217,21 +253,21 @@ cdef class FetcherCore:
         self._session_errors = 0
         self._session.on_response(response.session_id)
         for data in response.partitions:
-            partition = self._partitions((self.topic_names.get(data.topic_id), data.partition_index))
-            if partition is None:
-                continue
-            key = partition.topic_partition
-            state = self.fetch_states.get(key)
+            if data.topic_id is not topic_id:
+                topic_id, of_topic = data.topic_id, self._session.states.get(data.topic_id)
+            state = None if of_topic is None else of_topic.get(data.partition_index)
             requested = None if state is None else state.requested
             if requested is None:
                 continue
-            if requested.topic_id != data.topic_id:
-                continue  # The response is for an earlier topic of this name.
+            key = state.topic_partition
+            partition = self._partitions(key)
+            if partition is None:
+                continue
             if state.offset != requested.offset or partition.leader_epoch != state.leader_epoch:
                 continue
             for effect in self.apply(partition, state, data, now_ms, monotonic_ms):
                 effects.append(effect)
-            if self._session.epoch == FULL and data.records and key in self.fetch_states:
+            if self._session.epoch == FULL and data.size and key in self.fetch_states:
                 # Fetch it last next time, so that the size limit of a response starves no partition. Within a session
                 # the leader does this.
                 self.fetch_states[key] = self.fetch_states.pop(key)
@@ -245,7 +281,7 @@ cdef class FetcherCore:
     ):
         """Applies the response for one partition. Never raises, because one partition must not stop the others."""
         if data.error_code:
-            self._changed[partition.topic_partition] = None
+            self.mark_changed(state)
             self.on_partition_error(partition, state, data.error_code, monotonic_ms)
             return ()
         try:
@@ -255,7 +291,7 @@ cdef class FetcherCore:
             self.truncate(partition, state, data, now_ms)
         except Exception as error:
             self.on_append_error(partition, state, data, error, monotonic_ms)
-        self._changed[partition.topic_partition] = None
+        self.mark_changed(state)
         return ()
 
     cdef tuple append(
@@ -266,20 +302,21 @@ cdef class FetcherCore:
         cdef int64_t start_offset = log.log_start_offset
         if state.offset != log.log_end_offset:
             raise AssertionError(f"{log} was fetched from {state.offset}, not from its end")
-        records = b"" if not data.records or log.log_dir.space.is_full else data.records
+        cdef Py_ssize_t size = 0 if log.log_dir.space.is_full else data.size
         effects = partition.append_as_follower(
-            records, state.leader_epoch, data.high_watermark, data.log_start_offset, now_ms, False
+            data.buffer, state.leader_epoch, data.high_watermark, data.log_start_offset, now_ms, wait=False,
+            position=data.position, size=size,
         )
         # Many responses have only a new high watermark, which changes nothing for the next request.
-        if data.records or state.reports_start or log.has_follower_throttle or log.log_start_offset != start_offset:
-            self._changed[partition.topic_partition] = None
+        if data.size or state.reports_start or log.has_follower_throttle or log.log_start_offset != start_offset:
+            self.mark_changed(state)
         state.offset = log.log_end_offset
         state.reports_start &= log.log_start_offset != start_offset
         state.lag = max(0, data.high_watermark - state.offset)
         if log.needs_flush():
             self._unflushed[partition.topic_partition] = partition
-            self._changed[partition.topic_partition] = None
-        self.bytes_in += len(records)
+            self.mark_changed(state)
+        self.bytes_in += size
         if log.has_follower_throttle:
-            self.count_for_throttle(partition, len(records), monotonic_ms)
+            self.count_for_throttle(partition, size, monotonic_ms)
         return effects

@@ -18,7 +18,7 @@ cdef class PartitionCore:
     cdef LeaderCore leader_for_append(self, str origin)
     cpdef tuple append_as_follower(
         self, object records, int32_t leader_epoch, int64_t high_watermark, int64_t log_start_offset, int64_t now_ms,
-        bint wait=*,
+        bint wait=*, Py_ssize_t position=*, Py_ssize_t size=*,
     )
     cpdef int check_epoch(self, int32_t current_leader_epoch) except -1
     cpdef LeaderCore require_leader(self, int32_t current_leader_epoch)

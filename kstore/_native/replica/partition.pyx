@@ -46,22 +46,25 @@ cdef class PartitionCore:
 
     cpdef tuple append_as_follower(
         self, object records, int32_t leader_epoch, int64_t high_watermark, int64_t log_start_offset, int64_t now_ms,
-        bint wait=True,
+        bint wait=True, Py_ssize_t position=0, Py_ssize_t size=-1,
     ):
         """Appends records that were fetched in `leader_epoch`, then takes over the leader's high watermark and log
         start, in this order (rules no-later-epoch, watermark-moves-forward and offset-order). Returns the effects.
 
+        The records are `size` bytes from `position` on, by default all.
         Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError, and without `wait` DiskWaitError.
         """
         cdef LogCore log = self.log
         cdef int64_t old_high_watermark = log.high_watermark
-        if len(records):
+        if size < 0:
+            size = len(records) - position
+        if size:
             try:
-                log.append_as_follower(records, 0, -1, leader_epoch, now_ms, wait)
+                log.append_as_follower(records, position, size, leader_epoch, now_ms, wait)
             except KafkaError as error:
                 if not self.restart_log_for(error, log_start_offset, now_ms, wait):
                     raise
-                log.append_as_follower(records, 0, -1, leader_epoch, now_ms, wait)
+                log.append_as_follower(records, position, size, leader_epoch, now_ms, wait)
         log.update_high_watermark(high_watermark)
         if log.log_start_offset < log_start_offset <= log.high_watermark:
             log.maybe_increment_log_start_offset(log_start_offset)

@@ -6,9 +6,9 @@ MUTANTS = (
     Mutant(
         "truncate-on-fetch/1",
         "a follower does not reconcile its log before it fetches on",
-        "_native.replica.fetcher:FetcherCore.wanted",
-        "wanted.last_fetched_epoch = partition.log.leader_epoch_cache.latest_epoch",
-        "wanted.last_fetched_epoch = -1",
+        "_native.replica.fetcher:update_request",
+        "last_fetched_epoch = log.leader_epoch_cache.latest_epoch",
+        "last_fetched_epoch = -1",
     ),
     Mutant(
         "truncate-on-fetch/2",
