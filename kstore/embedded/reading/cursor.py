@@ -6,8 +6,9 @@ from collections.abc import Callable, Iterator
 from weakref import ref
 
 from kstore._native.batches.record import Record
+from kstore._native.library.cursor_commit import checksum_of
 from kstore.embedded.reading.arguments import limit_of
-from kstore.embedded.reading.cursor_file import CursorFile, Place, checksum_of, place_after
+from kstore.embedded.reading.cursor_file import CursorFile, Place, place_after
 from kstore.embedded.reading.isolation import READ_UNCOMMITTED, Isolation
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.reader import batch_from

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from zlib import crc32
 
 from kstore._native.batches.record import Record
-from kstore._native.library.overwriting import overwrite
+from kstore._native.library.cursor_commit import checksum_of, cursor_line, overwrite
 from kstore.errors import CursorError, NotCachedError
 from kstore.log.storage.checkpoint_file import replace_file
 from kstore.model import TopicPartition
@@ -34,19 +34,12 @@ def place_after(record: Record | None, offset: int) -> Place:
     return Place(offset) if record is None else Place(offset, record.offset, checksum_of(record))
 
 
-def checksum_of(record: Record) -> int:
-    parts = [b"%d" % record.timestamp, record.key, record.value]
-    for _, value in record.headers:
-        parts.append(value)
-    return crc32(b"|".join([b"-" if part is None else part for part in parts]))
-
-
 class CursorFile:
     """The file is open only during a call, so any number of cursors stay within the limit of open files."""
 
     def __init__(self, path: str, topic_partition: TopicPartition) -> None:
         self._path = path
-        self._name = str(topic_partition).encode()
+        self._name = str(topic_partition)
         # The last valid content that was seen. A file that still has it needs no other check.
         self._known: bytes | None = None
 
@@ -63,17 +56,14 @@ class CursorFile:
         line = LINE.fullmatch(content)
         if line is None or crc32(line[1]) != int(line[6], 16):
             raise CursorError(f"{path} is damaged or is no cursor file: delete it to read the log from its start")
-        if line[2] != self._name:
-            raise CursorError(
-                f"{path} is a cursor of {line[2].decode()}, not of {self._name.decode()}: choose another file"
-            )
+        if line[2] != self._name.encode():
+            raise CursorError(f"{path} is a cursor of {line[2].decode()}, not of {self._name}: choose another file")
         self._known = content
         return Place(int(line[3]), int(line[4]), int(line[5], 16))
 
     def write(self, place: Place, flush: bool, wait: bool) -> None:
         """Raises CursorError instead of overwriting another file, OSError, and without `wait` NotCachedError."""
-        text = b"kstore-cursor 1 %s %020d %020d %08x" % (self._name, *place)
-        line = b"%s %08x\n" % (text, crc32(text))
+        line = cursor_line(self._name, *place)
         if self._known is None or not overwrite(self._path, self._known, line, flush, wait):
             if not wait:
                 raise NotCachedError(f"{self._path} has to be checked or created")

@@ -1,0 +1,46 @@
+"""The commit of a cursor, which a program may do for each record. `embedded/reading/cursor_file.py` draws the file.
+
+The file is open only during the call, and is closed however the call ends.
+"""
+
+from libc.stdint cimport int64_t, uint32_t
+
+from kstore._native.batches.record cimport Record
+from kstore._native.storage.file cimport FileHandle, open_handle, read_bytes
+
+import os
+from zlib import crc32
+
+cdef int FLAGS = os.O_RDWR | os.O_CLOEXEC
+
+
+def checksum_of(Record record not None):
+    """The CRC-32 of timestamp, key, value and the values of the headers."""
+    cdef list parts = [f"{record.timestamp}".encode(), record.key, record.value]
+    for _, value in record.headers:
+        parts.append(value)
+    return crc32(b"|".join([b"-" if part is None else part for part in parts]))
+
+
+def cursor_line(str name not None, int64_t offset, int64_t record_offset, uint32_t record_checksum):
+    cdef bytes text = f"kstore-cursor 1 {name} {offset:020d} {record_offset:020d} {record_checksum:08x}".encode()
+    cdef uint32_t checksum = crc32(text)
+    return text + f" {checksum:08x}\n".encode()
+
+
+def overwrite(str path not None, bytes expected, bytes content not None, bint flush, bint wait):
+    """Writes `content` with one system call, unless the file is missing or does not begin with `expected`.
+
+    True if it has written. None expects any content. Raises OSError, and without `wait` NotCachedError.
+    """
+    cdef FileHandle handle
+    try:
+        handle = open_handle(path, FLAGS, wait)
+    except FileNotFoundError:
+        return False
+    if expected is not None and read_bytes(handle, path, 0, len(expected), wait) != expected:
+        return False
+    os.pwrite(handle.fd, content, 0)
+    if flush:
+        os.fdatasync(handle.fd)
+    return True
