@@ -1,3 +1,6 @@
+from kstore._native.mutex cimport Mutex
+
+
 cdef class Monitor:
     cdef public str name
     # The reason why the object cannot be used, or None.
@@ -6,7 +9,7 @@ cdef class Monitor:
     cdef readonly bint is_interrupted
     # Another monitor that each wait releases too, because the awaited thread needs it.
     cdef public Monitor outer
-    cdef object mutex, acquire, release
+    cdef Mutex mutex
     # The thread with the lock is in the middle of a step.
     cdef bint is_busy
     # The threads in `run_step` or `run_change`, also while they have released the lock.

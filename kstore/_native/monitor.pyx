@@ -20,6 +20,7 @@ Always true:
 - A thread never waits for itself. A call that would have to raises ReentrantCallError.
 """
 
+from kstore._native.mutex cimport Mutex
 from kstore._native.signals cimport Deferral, defer_signals
 
 import threading
@@ -47,16 +48,15 @@ cdef class Monitor:
 
     def reset_lock(self):
         """Replaces the lock in a forked child, because a thread of the parent may have held it."""
-        self.mutex = threading.RLock()
-        # A `with` statement would look up two methods for each record.
-        self.acquire, self.release = self.mutex.acquire, self.mutex.release
+        self.mutex = Mutex()
         self.is_busy = False
         self.working, self.postponed, self.waiters = set(), {}, []
 
     cdef int enter(self) except -1:
-        self.acquire()
+        cdef Mutex mutex = self.mutex  # A signal handler may fork, and so replace it during the wait.
+        mutex.acquire()
         if self.is_busy:
-            self.release()
+            self.mutex.release()
             raise self.reentrant_error()
         return 0
 
@@ -64,7 +64,7 @@ cdef class Monitor:
         return ReentrantCallError(f"{self.name} was called from within another call that is not complete")
 
     cdef bint is_in_step(self) except -1:
-        return (self.is_busy and self.mutex._is_owned()) or (self.working and threading.get_ident() in self.working)
+        return (self.is_busy and self.mutex.is_owned()) or (self.working and threading.get_ident() in self.working)
 
     @property
     def is_idle(self):
@@ -80,10 +80,10 @@ cdef class Monitor:
 
     def hold(self):
         """Takes the lock until `let_go`, for the hooks of a fork. All other callers use the methods below."""
-        self.acquire()
+        self.mutex.acquire()
 
     def let_go(self):
-        self.release()
+        self.mutex.release()
 
     def run_locked(self, function, *arguments):
         """Calls a function that keeps the object consistent at each of its instructions."""
@@ -91,15 +91,15 @@ cdef class Monitor:
         try:
             return function(*arguments)
         finally:
-            self.release()
+            self.mutex.release()
 
     def run_if_free(self, function):
         """As `run_locked`, but does nothing if another thread holds the lock."""
-        if self.acquire(False):
+        if self.mutex.try_acquire():
             try:
                 self.run_locked(function)
             finally:
-                self.release()
+                self.mutex.release()
 
     def run_step(self, function, *arguments):
         """Calls a function that may be left at any point, but that no other call may come between."""
@@ -130,7 +130,7 @@ cdef class Monitor:
             self.working.discard(thread)
             if self.refusal is not None:
                 self.notify_all()  # for threads that wait until `is_idle`
-            self.release()
+            self.mutex.release()
             try:
                 if self.postponed:
                     self.run_postponed()
@@ -160,16 +160,15 @@ cdef class Monitor:
         if self.outer is not None:
             self.outer.check_not_in_step()
             function, arguments = self.outer.run_unlocked, (function, *arguments)
-        if not self.mutex._is_owned():
+        if not self.mutex.is_owned():
             return function(*arguments)
         cdef bint was_busy = self.is_busy
         self.is_busy = False
-        # These are the calls of threading.Condition. No signal interrupts the second one.
-        state = self.mutex._release_save()
+        cdef Py_ssize_t depth = self.mutex.release_all()
         try:
             return function(*arguments)
         finally:
-            self.mutex._acquire_restore(state)
+            self.mutex.restore(depth)
             self.is_busy = was_busy
 
     def wait_until(self, predicate, timeout_s=None):
@@ -196,7 +195,7 @@ cdef class Monitor:
                     if waiter in self.waiters:
                         self.waiters.remove(waiter)
         finally:
-            self.release()
+            self.mutex.release()
 
     cpdef int notify_all(self) except -1:
         cdef list waiters = self.waiters

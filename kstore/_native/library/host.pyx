@@ -129,7 +129,7 @@ cdef class HostCore(Monitor):
                 if self._watchers:
                     self.wake_watchers(partition)
         finally:
-            self.release()
+            self.mutex.release()
             if self.postponed:
                 self.run_postponed()
         if info is None:
@@ -176,7 +176,7 @@ cdef class HostCore(Monitor):
             if is_read_natively(partition.log, offset, max_bytes):
                 return self._read(partition, offset, max_bytes, wait)
         finally:
-            self.release()
+            self.mutex.release()
         return self.run_step(self._read, partition, offset, max_bytes, wait)
 
     def _read(self, PartitionCore partition not None, int64_t offset, int64_t max_bytes, bint wait):
@@ -213,5 +213,5 @@ cdef class HostCore(Monitor):
             except (KstoreError, OSError, ValueError):
                 return None
         finally:
-            self.release()
+            self.mutex.release()
         return record_in(handle, records.path, position, end, offset, expected_bytes) if position >= 0 else None
