@@ -47,9 +47,11 @@ uint32_t ks_crc32c_by_table(uint32_t before, const uint8_t *p, size_t size) {
 #if defined(__x86_64__)
 
 #include <nmmintrin.h>
+#include <wmmintrin.h>
 
 #define WITH_INSTRUCTIONS __attribute__((target("sse4.2")))
 #define ADD_WORD _mm_crc32_u64
+#define ADD_HALF _mm_crc32_u32
 #define ADD_BYTE _mm_crc32_u8
 typedef uint64_t crc_register; /* a narrower type would add an instruction to each step */
 
@@ -65,11 +67,13 @@ bool ks_crc32c_has_instructions(void) {
 #if defined(__clang__)
 #define WITH_INSTRUCTIONS __attribute__((target("crc")))
 #define ADD_WORD __builtin_arm_crc32cd
+#define ADD_HALF __builtin_arm_crc32cw
 #define ADD_BYTE __builtin_arm_crc32cb
 #else
 #include <arm_acle.h>
 #define WITH_INSTRUCTIONS __attribute__((target("+crc")))
 #define ADD_WORD __crc32cd
+#define ADD_HALF __crc32cw
 #define ADD_BYTE __crc32cb
 #endif
 typedef uint32_t crc_register;
@@ -87,12 +91,23 @@ bool ks_crc32c_has_instructions(void) {
 #endif
 
 #ifdef WITH_INSTRUCTIONS
+static inline uint64_t word_at(const uint8_t *p) {
+    uint64_t word;
+    memcpy(&word, p, sizeof word);
+    return word;
+}
+
 WITH_INSTRUCTIONS static uint32_t by_instructions(uint32_t before, const uint8_t *p, size_t size) {
     crc_register crc = ~before;
-    for (; size >= sizeof(uint64_t); p += sizeof(uint64_t), size -= sizeof(uint64_t)) {
-        uint64_t word;
-        memcpy(&word, p, sizeof word);
-        crc = ADD_WORD(crc, word);
+#pragma GCC unroll 4
+    for (; size >= sizeof(uint64_t); p += sizeof(uint64_t), size -= sizeof(uint64_t))
+        crc = ADD_WORD(crc, word_at(p));
+    if (size >= sizeof(uint32_t)) {
+        uint32_t half;
+        memcpy(&half, p, sizeof half);
+        crc = ADD_HALF((uint32_t)crc, half);
+        p += sizeof half;
+        size -= sizeof half;
     }
     for (size_t i = 0; i < size; i++)
         crc = ADD_BYTE((uint32_t)crc, p[i]);
@@ -100,7 +115,41 @@ WITH_INSTRUCTIONS static uint32_t by_instructions(uint32_t before, const uint8_t
 }
 #endif
 
+#if defined(__x86_64__)
+#define WITH_MULTIPLICATION __attribute__((target("sse4.2,pclmul")))
+
+enum { STRIPE = 168 };
+/* x^(8 * n - 33) modulo the polynomial. The product of a CRC with it stands for that CRC after n zero bytes.
+ */
+static const uint32_t PAST_ONE_STRIPE = 0x1b3d8f29, PAST_TWO_STRIPES = 0xa60ce07b;
+
+WITH_MULTIPLICATION static inline uint64_t product(uint64_t crc, uint32_t factor) {
+    __m128i both = _mm_set_epi64x((long long)crc, factor);
+    return (uint64_t)_mm_cvtsi128_si64(_mm_clmulepi64_si128(both, both, 1));
+}
+
+/* Computes three stripes side by side, because the instruction takes three cycles and can begin in each. */
+WITH_MULTIPLICATION static uint32_t by_stripes(uint32_t before, const uint8_t *p, size_t size) {
+    crc_register crc = ~before;
+    for (; size >= 3 * STRIPE; p += 3 * STRIPE, size -= 3 * STRIPE) {
+        crc_register second = 0, third = 0;
+#pragma GCC unroll 7
+        for (size_t i = 0; i < STRIPE; i += sizeof(uint64_t)) {
+            crc = ADD_WORD(crc, word_at(p + i));
+            second = ADD_WORD(second, word_at(p + STRIPE + i));
+            third = ADD_WORD(third, word_at(p + 2 * STRIPE + i));
+        }
+        crc = ADD_WORD(0, product(crc, PAST_TWO_STRIPES) ^ product(second, PAST_ONE_STRIPE)) ^ third;
+    }
+    return by_instructions(~(uint32_t)crc, p, size);
+}
+#endif
+
 uint32_t ks_crc32c(uint32_t before, const uint8_t *p, size_t size) {
+#ifdef WITH_MULTIPLICATION
+    if (size >= 3 * STRIPE && ks_crc32c_has_instructions() && __builtin_cpu_supports("pclmul"))
+        return by_stripes(before, p, size);
+#endif
 #ifdef WITH_INSTRUCTIONS
     if (ks_crc32c_has_instructions())
         return by_instructions(before, p, size);

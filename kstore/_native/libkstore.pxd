@@ -33,6 +33,7 @@ cdef extern from "ks_varint.h" nogil:
     uint8_t *ks_write_varint64(uint8_t *p, int64_t value)
 
 cdef extern from "ks_crc32c.h" nogil:
+    enum: KS_CRC_PACKAGE_SIZE
     uint32_t ks_crc32c(uint32_t before, const uint8_t *p, size_t size)
 
 cdef extern from "ks_frame.h" nogil:

@@ -39,13 +39,14 @@ def function(request: pytest.FixtureRequest, library: Any) -> Any:
 def test_every_size_and_alignment_has_the_value_of_the_package(function: Any) -> None:
     p = ffi.from_buffer("uint8_t[]", DATA)
     for start in range(9):
-        for size in (*range(130), 1023, 1024, 1025, 65_537):
+        for size in (*range(1600), 65_537):
             assert function(0, p + start, size) == crc32c(DATA[start : start + size]), (start, size)
 
 
 def test_crc_continues_from_that_of_the_preceding_bytes(function: Any) -> None:
     for cut in range(41):
         assert function(crc32c(DATA[:cut]), DATA[cut:40], 40 - cut) == crc32c(DATA[:40])
+        assert function(crc32c(DATA[:cut]), DATA[cut:2000], 2000 - cut) == crc32c(DATA[:2000])
 
 
 def test_each_byte_value_has_the_value_of_the_package(function: Any) -> None:

@@ -31,6 +31,7 @@ from kstore._native.libkstore cimport (
     KS_BATCH_PRODUCER_ID,
     KS_CODEC_MASK,
     KS_CONTROL,
+    KS_CRC_PACKAGE_SIZE,
     KS_DELETE_HORIZON,
     KS_EMAGIC,
     KS_ETRUNCATED,
@@ -70,10 +71,6 @@ CREATE_TIME, LOG_APPEND_TIME = range(2)
 cdef enum:
     GIL_RELEASE_SIZE = 8 * 1024
 
-# From this size on the package crc32c is faster than ks_crc32c, although it needs a Python call.
-cdef enum:
-    CRC_PACKAGE_SIZE = 1024
-
 # Header of a RecordBatch that has no buffer, because only `__new__` was called.
 cdef uint8_t NOTHING[61]
 
@@ -93,7 +90,7 @@ cdef class _Window:
 
 cdef uint32_t crc32c_of(const uint8_t *data, Py_ssize_t size, uint32_t before=0) except? 0:
     """The CRC32C of `data`. `before` is the CRC of the preceding bytes, if there are any."""
-    if size < CRC_PACKAGE_SIZE:
+    if size < KS_CRC_PACKAGE_SIZE:
         return ks_crc32c(before, data, size)
     cdef _Window window = _Window.__new__(_Window)
     window.data = data
