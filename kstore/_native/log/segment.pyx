@@ -7,8 +7,29 @@ from libc.stdint cimport int64_t, uint8_t
 
 from kstore._native.libkstore cimport KS_BATCH_MAX_TIMESTAMP, ks_batch_last_offset, ks_batch_size, ks_load64
 from kstore._native.storage.file_records cimport FileRecords
+from kstore._native.storage.index cimport OffsetIndex, TimeIndex
+from kstore._native.storage.index_file cimport Index
 
 from kstore.errors import KstoreError
+
+
+# These three call a real index directly, and the index of a test through Python.
+
+cdef inline bint is_full(object index) except -1:
+    return (<Index>index).is_filled() if isinstance(index, Index) else index.is_full
+
+
+cdef inline int append_position(object index, int64_t offset, int64_t position) except -1:
+    if type(index) is OffsetIndex:
+        return (<OffsetIndex>index).append(offset, position)
+    index.append(offset, position)
+    return 0
+
+
+cdef inline bint append_timestamp(object index, int64_t timestamp, int64_t offset) except -1:
+    if type(index) is TimeIndex:
+        return (<TimeIndex>index).maybe_append(timestamp, offset)
+    return index.maybe_append(timestamp, offset)
 
 
 cdef class SegmentCore:
@@ -78,11 +99,11 @@ cdef class SegmentCore:
             if offset_index is None or time_index is None:
                 offset_index, time_index = self.offset_index, self.time_index
             # The log rolls when an index is full. Only an append of many batches, or recovery, can fill one here.
-            if not offset_index.is_full:
-                offset_index.append(last_offset, position)
-            if not time_index.is_full:
-                time_index.maybe_append(timestamp, timestamp_offset)
-            self._index_full = offset_index.is_full or time_index.is_full
+            if not is_full(offset_index):
+                append_position(offset_index, last_offset, position)
+            if not is_full(time_index):
+                append_timestamp(time_index, timestamp, timestamp_offset)
+            self._index_full = is_full(offset_index) or is_full(time_index)
         except (OSError, MemoryError, ValueError, KstoreError) as error:
             self._on_index_error(last_offset, error)
         return 0

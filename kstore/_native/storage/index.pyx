@@ -54,11 +54,6 @@ cdef class OffsetIndex(Index):
         self.load()
         return self._last_offset
 
-    @property
-    def is_full(self):
-        self.load()
-        return not self.has_room(1)
-
     cpdef int append(self, int64_t offset, int64_t position) except -1:
         """Appends an entry.
 
@@ -173,8 +168,7 @@ cdef class TimeIndex(Index):
         self.load()
         return self._last_offset
 
-    @property
-    def is_full(self):
+    cdef bint is_filled(self) except -1:
         # One slot stays free for the entry that is written when the segment is rolled (TimeIndex.java).
         self.load()
         return not self.has_room(2)

@@ -29,6 +29,7 @@ cdef class Index:
     cdef int after_change(self) except -1
     cdef void forget(self)
     cdef bint has_room(self, size_t more)
+    cdef bint is_filled(self) except -1
     cdef int check_size(self) except -1
     cdef FileHandle opened(self, bint wait=*)
     cdef int load(self, bint wait=*) except -1

@@ -405,6 +405,14 @@ cdef class Index:
         """True if `more` entries fit."""
         return <int64_t> ((self._tail_first + self._tail_count + more) * self._entry_size) <= self.max_bytes
 
+    cdef bint is_filled(self) except -1:
+        self.load()
+        return not self.has_room(1)
+
+    @property
+    def is_full(self):
+        return self.is_filled()
+
     cdef int check_size(self) except -1:
         if self._file_size % <int64_t> self._entry_size != 0:
             raise CorruptIndexError(
