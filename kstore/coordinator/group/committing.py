@@ -98,7 +98,7 @@ def _validate_commit(group: Group, request: CommitRequest, context: DecisionCont
         if is_transactional:
             return
         raise UnknownMemberIdError(f"{group.group_id!r} has members: only they may commit")
-    if isinstance(group, ConsumerGroup):
+    if type(group) is ConsumerGroup:  # A failing `isinstance` of an abstract class would call Python code.
         check_commit(group, request, context.state.metadata.topics())
         return
     assert isinstance(group, ClassicGroup)

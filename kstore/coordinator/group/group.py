@@ -59,7 +59,7 @@ class Group(ABC):
     def is_unused(self) -> bool:
         """True if the group can be removed from memory without a loss: it has no members, no offsets and no record in
         the log."""
-        return self.is_empty and not self.member_ids and not self.is_stored and not self.offsets
+        return not self.is_stored and self.is_empty and not self.member_ids and not self.offsets
 
     @property
     @abstractmethod

@@ -188,20 +188,22 @@ class GroupShard:
         """Completes `write` after the high watermark has passed its records. `base_offset` is that of their batch."""
         if isinstance(write, GroupWrite) and write.ends_newer_group:
             self.state.newer_groups.pop(write.group.group_id, None)
-        return self._finish_write(write, monotonic_ms, lambda ended, context: ended.on_committed(context, base_offset))
+        return self._finish_write(write, monotonic_ms, base_offset)
 
     def on_append_failed(self, write: Write, error: KafkaError, monotonic_ms: int) -> Decision:
         """Fails `write` with `error`, an error of the log. Clients get the matching error of a coordinator."""
-        return self._finish_write(write, monotonic_ms, lambda ended, context: ended.on_failed(context, error))
+        return self._finish_write(write, monotonic_ms, error)
 
-    def _finish_write(
-        self, write: Write, monotonic_ms: int, outcome: Callable[[ShardWrite, DecisionContext], None]
-    ) -> Decision:
+    def _finish_write(self, write: Write, monotonic_ms: int, outcome: int | KafkaError) -> Decision:
+        """`outcome` is the base offset, or the error."""
         if not isinstance(write, ShardWrite) or write not in self.state.in_flight:
             return NO_DECISION  # written before the shard was unloaded
         del self.state.in_flight[write]
         context = DecisionContext(self.state, monotonic_ms)
-        outcome(write, context)
+        if isinstance(outcome, int):
+            write.on_committed(context, outcome)
+        else:
+            write.on_failed(context, outcome)
         return self._decision(context)
 
     # --- time ---

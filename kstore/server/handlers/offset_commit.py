@@ -7,7 +7,6 @@ Kafka: KafkaApis.handleOffsetCommitRequest, OffsetCommitRequest.json
 Version 0, which kept offsets in ZooKeeper, is a commit without a member here, as version 1 is without one.
 """
 
-from collections.abc import Callable
 
 from kstore._native.network.connection import Request
 from kstore.coordinator.group.requests import CommitRequest, OffsetToCommit
@@ -22,6 +21,9 @@ from kstore.server.responses.respond import respond
 MEMBER_EPOCH_FROM = 9
 IDS_FROM = 10
 
+TopicResult = OffsetCommitResponse.OffsetCommitResponseTopic
+PartitionResult = OffsetCommitResponse.OffsetCommitResponsePartition
+
 
 def handle(context: Context, request: Request) -> object:
     asked = OffsetCommitRequest.decode(request.buffer, request.position, request.limit, request.api_version)
@@ -30,84 +32,59 @@ def handle(context: Context, request: Request) -> object:
             topic.name = context.topics.name_of(topic.topic_id)  # type: ignore[assignment]  # None for an unknown id
     names = [topic.name for topic in asked.topics]
     if denial := context.authorizer.denial(request, READ_GROUP, asked.group_id):
-        return respond(request, answer([], asked, [], dict.fromkeys(names, denial)))
-    denials = context.authorizer.denials(request, READ_TOPIC, (name for name in names if name is not None))
-    topics = context.topics.image.topics
-    offsets: list[OffsetToCommit] = []
-    for topic in asked.topics:
-        known = topics.get(topic.name)
-        if known is not None and topic.name not in denials:
-            offsets += [
-                OffsetToCommit(
-                    topic.name,
-                    partition.partition_index,
-                    partition.committed_offset,
-                    partition.committed_leader_epoch,
-                    partition.committed_metadata,
-                    known.id,
-                )
-                for partition in topic.partitions
-                if partition.partition_index in known.partitions
-            ]
-    if not offsets:
-        # No valid offset is left, so the coordinator is not asked.
-        return respond(request, answer([], asked, offsets, denials))
-    pending = PendingResponse(request, lambda result: answer(result, asked, offsets, denials))
+        denials = dict.fromkeys(names, denial)
+    else:
+        denials = context.authorizer.denials(request, READ_TOPIC, (name for name in names if name is not None))
+    checked = CheckedOffsets(context, asked, denials)
+    if not checked.offsets:
+        return respond(request, checked.response([]))
+    pending = PendingResponse(request, checked.response)
     commit = CommitRequest(
-        group_id=asked.group_id,
-        member_id=asked.member_id,
-        group_instance_id=asked.group_instance_id,
-        generation_id=asked.generation_id_or_member_epoch,
-        offsets=offsets,
-        retention_time_ms=asked.retention_time_ms,
+        asked.group_id,
+        asked.member_id,
+        asked.group_instance_id,
+        asked.generation_id_or_member_epoch,
+        checked.offsets,
+        asked.retention_time_ms,
         supports_member_epoch=request.api_version >= MEMBER_EPOCH_FROM,
     )
     context.groups.decide(
-        commit.group_id, pending, lambda shard, monotonic_ms: shard.commit_offsets(pending, commit, monotonic_ms)
+        asked.group_id, pending, lambda shard, monotonic_ms: shard.commit_offsets(pending, commit, monotonic_ms)
     )
     return pending.response_or_pending()
 
 
-def answer(
-    result: ErrorCodes | KafkaError,
-    asked: OffsetCommitRequest,
-    offsets: list[OffsetToCommit],
-    denials: dict[str, KafkaError],
-) -> OffsetCommitResponse:
-    code_of = partition_codes(result, offsets, denials)
-    return OffsetCommitResponse(
-        topics=[
-            OffsetCommitResponse.OffsetCommitResponseTopic(
-                name=topic.name or "",
-                topic_id=topic.topic_id,
-                partitions=[
-                    OffsetCommitResponse.OffsetCommitResponsePartition(
-                        partition_index=partition.partition_index,
-                        error_code=code_of(topic.name, partition.partition_index),
-                    )
-                    for partition in topic.partitions
-                ],
-            )
-            for topic in asked.topics
-        ]
-    )
+class CheckedOffsets:
+    """The `offsets` of a request that the coordinator gets. The other partitions are denied or unknown."""
 
+    __slots__ = ("_open", "_topics", "offsets")
 
-def partition_codes(
-    result: ErrorCodes | KafkaError, offsets: list[OffsetToCommit], denials: dict[str, KafkaError]
-) -> Callable[[str | None, int], int]:
-    """Returns a function from topic and partition to the error code.
+    def __init__(self, context: Context, asked: OffsetCommitRequest, denials: dict[str, KafkaError]) -> None:
+        self.offsets: list[OffsetToCommit] = []
+        self._open: list[PartitionResult] = []  # one for each of the offsets
+        self._topics: list[TopicResult] = []
+        existing = context.topics.image.topics
+        for topic in asked.topics:
+            name, results = topic.name, []
+            known = None if name in denials else existing.get(name)
+            for each in topic.partitions:
+                index = each.partition_index
+                results.append(result := PartitionResult(partition_index=index))
+                if known is None or index not in known.partitions:
+                    result.error_code = skipped_code(name, denials)
+                    continue
+                offset, leader_epoch = each.committed_offset, each.committed_leader_epoch
+                self.offsets.append(
+                    OffsetToCommit(name, index, offset, leader_epoch, each.committed_metadata, known.id)
+                )
+                self._open.append(result)
+            self._topics.append(TopicResult(name=name or "", topic_id=topic.topic_id, partitions=results))
 
-    `result` has the error codes of `offsets`, or is the error of all. The other partitions are denied or unknown.
-    """
-    result_codes = [result.code] * len(offsets) if isinstance(result, KafkaError) else result
-    codes = {(each.topic, each.partition): code for each, code in zip(offsets, result_codes, strict=True)}
-
-    def code_of(topic: str | None, partition: int) -> int:
-        code = codes.get((topic or "", partition))
-        return skipped_code(topic, denials) if code is None else code
-
-    return code_of
+    def response(self, outcome: ErrorCodes | KafkaError) -> OffsetCommitResponse:
+        """`outcome` has the error codes of the offsets, or is the error of all."""
+        for number, result in enumerate(self._open):
+            result.error_code = outcome[number] if isinstance(outcome, list) else outcome.code
+        return OffsetCommitResponse(topics=self._topics)
 
 
 def skipped_code(topic: str | None, denials: dict[str, KafkaError]) -> int:

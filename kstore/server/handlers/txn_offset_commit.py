@@ -23,7 +23,7 @@ from kstore.replica.partition import Partition
 from kstore.server.access.actions import READ_GROUP, READ_TOPIC, WRITE_TRANSACTIONAL_ID
 from kstore.server.access.authorizer import Authorizer
 from kstore.server.context import Context
-from kstore.server.handlers.offset_commit import partition_codes
+from kstore.server.handlers.offset_commit import skipped_code
 from kstore.server.responses.pending_response import PendingResponse
 from kstore.server.responses.respond import respond, run_for
 from kstore.server.transactions.verification import client_error
@@ -177,7 +177,8 @@ def answer(
 ) -> TxnOffsetCommitResponse:
     if isinstance(result, CoordinatorLoadInProgressError) and version < LOADING_FROM:
         result = CoordinatorNotAvailableError(str(result))
-    code_of = partition_codes(result, offsets, denials)
+    outcomes = [result.code] * len(offsets) if isinstance(result, KafkaError) else result
+    codes = {(each.topic, each.partition): code for each, code in zip(offsets, outcomes, strict=True)}
     return TxnOffsetCommitResponse(
         topics=[
             TxnOffsetCommitResponse.TxnOffsetCommitResponseTopic(
@@ -185,7 +186,9 @@ def answer(
                 partitions=[
                     TxnOffsetCommitResponse.TxnOffsetCommitResponsePartition(
                         partition_index=partition.partition_index,
-                        error_code=code_of(topic.name, partition.partition_index),
+                        error_code=codes.get(
+                            (topic.name, partition.partition_index), skipped_code(topic.name, denials)
+                        ),
                     )
                     for partition in topic.partitions
                 ],
