@@ -151,7 +151,7 @@ cdef inline int64_t read_uvarint(Cursor* c) except -1:
         shift += 7
         if shift > 28:
             refuse(c, "a varint of more than 5 bytes")
-    if value > 0xFFFFFFFF:
+    if value >> 32:
         refuse(c, "a varint of more than 32 bits")
     return <int64_t>value
 

@@ -33,4 +33,4 @@ def partition_for(str key not None, int32_t partition_count):
     cdef int32_t code = hash_code(key)
     if partition_count < 1:
         raise ValueError(f"a key has no place among {partition_count} partitions")
-    return 0 if code == LOWEST_INT else abs(code) % partition_count
+    return 0 if code == LOWEST_INT else max(code, -code) % partition_count

@@ -7,21 +7,21 @@ The header of a flexible response has tagged fields. ApiVersions is the exceptio
 its response before it knows any version (KIP-482, KIP-511; ApiKeys.java).
 """
 
-from kstore._native.codec.produce_fetch import RequestHeader, decode_request_header
-from kstore.protocol.api_keys import Api, is_flexible
+from kstore._native.codec.produce_fetch import (
+    RequestHeader,
+    decode_request_header,
+    encode_response_header,
+    has_tagged_response_header,
+)
+from kstore.protocol.api_keys import is_flexible
 
-__all__ = ["RequestHeader", "decode_request_header", "encode_request_header", "encode_response_header"]
-
-_API_VERSIONS = Api.API_VERSIONS  # Each response needs it, and the members of an enum are slow to look up.
-
-
-def encode_response_header(api_key: int, api_version: int, correlation_id: int) -> bytes:
-    header = correlation_id.to_bytes(4, "big", signed=True)
-    return header + b"\0" if has_tagged_response_header(api_key, api_version) else header
-
-
-def has_tagged_response_header(api_key: int, api_version: int) -> bool:
-    return api_key != _API_VERSIONS and is_flexible(api_key, api_version)
+__all__ = [
+    "RequestHeader",
+    "decode_request_header",
+    "encode_request_header",
+    "encode_response_header",
+    "has_tagged_response_header",
+]
 
 
 def encode_request_header(api_key: int, api_version: int, correlation_id: int, client_id: str | None) -> bytes:

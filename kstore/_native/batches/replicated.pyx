@@ -30,6 +30,7 @@ cdef RecordBatch batch_at(object records, Py_ssize_t position, Py_ssize_t limit)
 
 
 @cython.final
+@cython.no_gc
 @cython.freelist(4)
 cdef class ReplicatedBatches:
     """The batches in `records`, from `position` on, that a follower with the log end offset `next_offset` may append.

@@ -37,6 +37,7 @@ cdef enum:
     FETCH_MAX = 18
     FETCH_FLEXIBLE = 12
     CONTROLLED_SHUTDOWN = 7
+    API_VERSIONS = 18
     # Python objects for one topic and one partition, for the allowance: tuples, their ints, the topic's name.
     TOPIC_COST = 256
     PRODUCE_PARTITION_COST = 160
@@ -132,6 +133,7 @@ def set_flexible_versions(versions):
     known_keys = 1024
 
 
+@cython.no_gc
 @cython.freelist(64)
 cdef class RequestHeader:
     def __repr__(self):
@@ -188,6 +190,19 @@ def decode_request_header(buffer, Py_ssize_t position, Py_ssize_t limit):
         return read_request_header(<bytes_ptr>view.buf, position, limit)
     finally:
         PyBuffer_Release(&view)
+
+
+cpdef bint has_tagged_response_header(int api_key, int api_version) except -1:
+    if not 0 <= api_key < known_keys or flexible_from[api_key] < 0:
+        raise ValueError(f"no API has the key {api_key}")
+    return api_key != API_VERSIONS and api_version >= flexible_from[api_key]
+
+
+def encode_response_header(int api_key, int api_version, int32_t correlation_id):
+    cdef unsigned char header[5]
+    store_u32(header, <uint32_t>correlation_id)
+    header[4] = 0  # no tagged fields
+    return header[: 4 + has_tagged_response_header(api_key, api_version)]
 
 
 cdef int check_range(Py_buffer* view, Py_ssize_t position, Py_ssize_t limit) except -1:
@@ -472,6 +487,7 @@ def decode_fetch(buffer, Py_ssize_t position, Py_ssize_t limit, int version):
 # --- responses
 
 @cython.final
+@cython.no_gc
 @cython.freelist(64)
 cdef class ProduceResult:
     """The result of one partition in a Produce response. produce_fetch.pxd explains the fields."""
@@ -491,6 +507,7 @@ cdef class ProduceResult:
 
 
 @cython.final
+@cython.no_gc
 @cython.freelist(64)
 cdef class FetchResult:
     """The result of one partition in a Fetch response. produce_fetch.pxd explains the fields."""

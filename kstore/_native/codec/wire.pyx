@@ -50,6 +50,7 @@ KINDS = {
 cdef enum:
     TAG_COST = 400
 
+cdef object NOT_GIVEN = object()
 cdef tuple no_arguments = ()
 cdef object member_descriptor = type(type("_Slotted", (), {"__slots__": ("a",)}).a)
 
@@ -87,13 +88,13 @@ cdef class Struct:
         cdef Py_ssize_t i
         cdef Py_ssize_t given = 0
         for i in range(layout.count):
-            name = layout.names[i]
-            if name in fields:
+            value = fields.get(layout.names[i], NOT_GIVEN)
+            if value is not NOT_GIVEN:
                 given += 1
-                slot_set(self, layout.offsets[i], fields[name])
+                slot_set(self, layout.offsets[i], value)
             else:
                 slot_set(self, layout.offsets[i], layout.fresh(i))
-        if "unknown_tags" in fields:
+        if given < len(fields) and "unknown_tags" in fields:
             given += 1
             self.unknown_tags = fields["unknown_tags"]
         if given != len(fields):
@@ -344,7 +345,7 @@ cdef class Program:
         if fields is None:
             return write_int8(w, 0)
         fields.sort()
-        if len(dict(fields)) != len(fields):
+        if unknown and len(dict(fields)) != len(fields):
             raise ValueError(f"{self.message.decode()} v{self.version}: a tag twice in {fields!r:.200}")
         write_uvarint(w, <uint32_t>len(fields))
         for tag, data in fields:
@@ -388,7 +389,7 @@ cdef object read_value(Op* op, Kind kind, bint flexible, Cursor* c):
             return null_of(op, c)
         charge(c, TEXT_COST + size)
         text = decode_text(c, c.p, size)
-        if not text.isascii():
+        if len(text) != size:  # not ASCII
             charge(c, 4 * len(text))
         c.p += size
         return text

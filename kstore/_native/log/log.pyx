@@ -323,6 +323,7 @@ cdef class LogCore:
         UnexpectedAppendOffsetError, KafkaStorageError, and without `wait` DiskWaitError.
         """
         cdef RecordBatch batch
+        cdef int32_t epoch
         cdef ReplicatedBatches batches = ReplicatedBatches.__new__(ReplicatedBatches)
         self.check_online()
         batches.check(records, position, -1 if size < 0 else position + size, self.log_end_offset, leader_epoch)

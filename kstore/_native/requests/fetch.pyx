@@ -323,12 +323,12 @@ cdef class Fetch:
         cdef FetchPartition wanted
         cdef FetchResult result
         cdef int32_t session_id = self.session_id()
-        cdef bint has_errors = False
+        cdef bint has_session = session_id != NO_SESSION, has_errors = False
         cdef dict topics = {}
         cdef list of_topic = None
         last_name = None
         for wanted, result in self.results:
-            if session_id != NO_SESSION:
+            if has_session:
                 has_changed = wanted.remember_sent(result)
                 if self.session is not None and not has_changed:
                     continue

@@ -6,6 +6,7 @@ from kstore._native.network.connection cimport Request
 from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.requests.quotas cimport ByteQuotas
 from kstore._native.requests.effects cimport EffectsCore
+from kstore._native.requests.traffic cimport TopicTraffic
 
 
 cdef class ProduceHandler:
@@ -48,6 +49,9 @@ cdef class ProduceCore:
     # For the purgatory: the offset that each partition waits for.
     cdef readonly dict partitions
     cdef public object timer
+    # The counters of the last topic that was counted.
+    cdef object counted_topic
+    cdef TopicTraffic traffic
 
     cpdef object start(self)
     cpdef list append_all(self)
@@ -56,6 +60,7 @@ cdef class ProduceCore:
         self, PartitionCore partition, object buffer, Py_ssize_t position, Py_ssize_t size, int64_t now_ms,
         object checked=*,
     )
+    cdef int count(self, object topic, LogAppendInfo info) except -1
     cpdef object respond_or_wait(self, bint has_waited)
     cdef object commit_error(self, object topic_partition, UncommittedAppend append)
     cdef bytes respond(self)

@@ -22,7 +22,6 @@ from kstore._native.libkstore cimport (
 from kstore._native.log.log cimport LogAppendInfo, LogCore
 from kstore._native.network.connection cimport Request
 from kstore._native.replica.partition cimport PartitionCore
-from kstore._native.requests.traffic cimport TopicTraffic
 
 from kstore._native.batches.batch import ZSTD
 from kstore._native.network.connection import PENDING
@@ -185,7 +184,6 @@ cdef class ProduceCore:
         Raises the errors of `Partition.append_as_leader`.
         """
         cdef LogAppendInfo info
-        cdef TopicTraffic traffic
         cdef UncommittedAppend uncommitted
         cdef ProduceResult result = ProduceResult.__new__(ProduceResult)
         cdef LogCore log = partition.log
@@ -195,10 +193,7 @@ cdef class ProduceCore:
         )
         self.handler.effects.deliver(effects)
         if not info.is_duplicate:
-            traffic = self.handler.traffic[topic]
-            traffic.produces += 1
-            traffic.messages_in += info.record_count
-            traffic.bytes_in += info.size_in_bytes
+            self.count(topic, info)
         if self.payload.acks == -1 and log.high_watermark <= info.last_offset:
             uncommitted = UncommittedAppend.__new__(UncommittedAppend)
             uncommitted.end_offset = info.last_offset + 1
@@ -212,6 +207,14 @@ cdef class ProduceCore:
         result.log_append_time_ms = info.log_append_time
         result.log_start_offset = info.log_start_offset
         return result
+
+    cdef int count(self, object topic, LogAppendInfo info) except -1:
+        if topic != self.counted_topic:
+            self.traffic, self.counted_topic = self.handler.traffic[topic], topic
+        self.traffic.produces += 1
+        self.traffic.messages_in += info.record_count
+        self.traffic.bytes_in += info.size_in_bytes
+        return 0
 
     # --- responding ---
 
