@@ -45,6 +45,7 @@ static inline const uint8_t *ks_read_varint32(const uint8_t *p, const uint8_t *l
     }
     uint32_t bits = 0;
     unsigned shift = 0;
+#pragma GCC unroll 5
     while (p < limit && shift < 7 * KS_VARINT32_MAX) {
         uint8_t byte = *p++;
         bits |= (uint32_t)(byte & 0x7f) << shift;

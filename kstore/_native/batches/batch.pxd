@@ -3,6 +3,7 @@ from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
 from kstore._native.batches.record cimport RecordIterator
 from kstore._native.libkstore cimport ks_records_walk
 
+cdef bint has_valid_crc(const uint8_t *batch, Py_ssize_t size) except -1
 cdef uint32_t crc32c_of(const uint8_t *data, Py_ssize_t size, uint32_t before=*) except? 0
 
 cdef class RecordsSummary:

@@ -98,6 +98,11 @@ cdef uint32_t crc32c_of(const uint8_t *data, Py_ssize_t size, uint32_t before=0)
     return _crc32c(window, before) if before else _crc32c(window)
 
 
+cdef bint has_valid_crc(const uint8_t *batch, Py_ssize_t size) except -1:
+    cdef uint32_t computed = crc32c_of(batch + KS_BATCH_ATTRIBUTES, max(size - KS_BATCH_ATTRIBUTES, 0))
+    return computed == <uint32_t> ks_load32(batch + KS_BATCH_CRC)
+
+
 @cython.final
 @cython.no_gc
 @cython.freelist(16)
@@ -234,7 +239,7 @@ cdef class RecordBatch:
         return crc32c_of(self.data + KS_BATCH_ATTRIBUTES, max(self.size_in_bytes - KS_BATCH_ATTRIBUTES, 0))
 
     cpdef bint is_crc_valid(self) except -1:
-        return self.compute_crc() == <uint32_t> ks_load32(self.data + KS_BATCH_CRC)
+        return has_valid_crc(self.data, self.size_in_bytes)
 
     cpdef int ensure_valid(self) except -1:
         cdef uint32_t computed = self.compute_crc()

@@ -33,6 +33,9 @@ cdef class RecordIterator:
             return self._log_append_time
         return ks_add64(self._base_timestamp, raw.timestamp_delta)
 
+    cdef inline bint has_ended(self) noexcept:
+        return self._index >= self._count and self._p == self._limit and self._pieces is None
+
     cdef bint step(self, ks_record *raw) except -1
     cdef Record record_of(self, const ks_record *raw)
     cdef object fail(self, str why)

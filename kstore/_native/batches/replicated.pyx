@@ -5,13 +5,11 @@ Most batches have no producer id and the same leader epoch. No Python object is 
 
 cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
-from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint8_t, uint32_t
+from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint8_t
 
-from kstore._native.batches.batch cimport RecordBatch, crc32c_of
+from kstore._native.batches.batch cimport RecordBatch, has_valid_crc
 from kstore._native.libkstore cimport (
-    KS_BATCH_ATTRIBUTES,
     KS_BATCH_BASE_OFFSET,
-    KS_BATCH_CRC,
     KS_BATCH_LEADER_EPOCH,
     KS_BATCH_MAX_TIMESTAMP,
     KS_BATCH_PRODUCER_ID,
@@ -77,7 +75,7 @@ cdef class ReplicatedBatches:
             epoch = ks_load32(p + KS_BATCH_LEADER_EPOCH)
             if epoch > max_leader_epoch:
                 break
-            if crc32c_of(p + KS_BATCH_ATTRIBUTES, size - KS_BATCH_ATTRIBUTES) != <uint32_t> ks_load32(p + KS_BATCH_CRC):
+            if not has_valid_crc(p, size):
                 batch_at(records, start, limit).ensure_valid()
             base_offset = ks_load64(p + KS_BATCH_BASE_OFFSET)
             last_offset = ks_batch_last_offset(p)

@@ -7,7 +7,7 @@ cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING
 from libc.stdint cimport INT64_MAX, INT64_MIN, int32_t, int64_t, uint8_t
 
-from kstore._native.batches.batch cimport RecordBatch
+from kstore._native.batches.batch cimport RecordBatch, has_valid_crc
 from kstore._native.batches.record cimport RecordIterator, placed
 from kstore._native.libkstore cimport (
     KS_BATCH_ATTRIBUTES,
@@ -73,7 +73,8 @@ cdef class Piece:
         self.batch.data = data
         self.batch.position = self.position
         self.batch.size_in_bytes = <int32_t>size
-        self.batch.ensure_valid()
+        if not has_valid_crc(data, size):
+            self.batch.ensure_valid()  # It raises the error.
         # The CRC does not cover the base offset. A damaged one would hide this batch or the following ones.
         cdef int64_t base_offset = ks_load64(data + KS_BATCH_BASE_OFFSET), last_offset = ks_batch_last_offset(data)
         if base_offset < self.next_offset and self.position > 0:
@@ -106,7 +107,7 @@ cdef class Piece:
     cdef bint step(self, ks_record *raw) except -1:
         """Reads the next wanted record, which belongs to `records`. False at the end."""
         while True:
-            while self.is_in_batch and self.records.step(raw):
+            while self.is_in_batch and not self.records.has_ended() and self.records.step(raw):
                 if (
                     self.first_offset <= self.records.offset_of(raw) < self.until
                     and self.since_ms <= self.records.timestamp_of(raw) <= self.last_ms
