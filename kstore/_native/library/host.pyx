@@ -5,7 +5,7 @@ from cpython.bytearray cimport PyByteArray_AS_STRING
 from libc.stdint cimport int64_t, uint8_t
 
 from kstore._native.batches.batch cimport RecordBatch
-from kstore._native.library.lookup cimport record_in
+from kstore._native.library.lookup cimport RecordFinder, Search
 from kstore._native.libkstore cimport (
     KS_BATCH_ATTRIBUTES,
     KS_BATCH_HEADER_SIZE,
@@ -29,6 +29,9 @@ from kstore._native.storage.index cimport OffsetIndex
 from kstore._native.log.append_rules import CLIENT
 from kstore._native.log.log import HIGH_WATERMARK
 from kstore.errors import KstoreError, OffsetConflictError
+
+# All logs of a process share it, so that its memory does not grow with them.
+cdef RecordFinder finder = RecordFinder()
 
 
 cpdef int check_next_offset(LogCore log, object expected_offset) except -1:
@@ -193,7 +196,7 @@ cdef class HostCore(Monitor):
         cdef SegmentCore segment
         cdef FileRecords records
         cdef FileHandle handle
-        cdef int64_t position = 0, end = 0, expected_bytes = 0
+        cdef Search search
         self.enter()
         try:
             log = partition.log
@@ -205,13 +208,15 @@ cdef class HostCore(Monitor):
             segment = log._active if offset >= log._active.base_offset else log.segments.floor(offset)
             if segment is None or segment._offset_index is None or segment._records is None:
                 return None
-            records, end = segment._records, segment.size
+            records = segment._records
+            search = Search(offset, records.version, 0, segment.size, 0, False)
             try:
-                index = <OffsetIndex?>segment._offset_index
-                position = index.position_before(offset, self._index_blocks, &expected_bytes)
+                if not finder.recall(&search):
+                    index = <OffsetIndex?>segment._offset_index
+                    search.position = index.position_before(offset, self._index_blocks, &search.expected_bytes)
                 handle = records.handle(False)
             except (KstoreError, OSError, ValueError):
                 return None
         finally:
             self.mutex.release()
-        return record_in(handle, records.path, position, end, offset, expected_bytes) if position >= 0 else None
+        return finder.find(handle, records.path, &search) if search.position >= 0 else None

@@ -1,13 +1,18 @@
 """Finds single records and positions in a `.log` file."""
 
+cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.stdint cimport int64_t, uint8_t
+from libc.stdint cimport INT32_MAX, int64_t, uint8_t, uint64_t
+from libc.stdlib cimport calloc, free
 
 from kstore._native.library.piece cimport Piece, new_piece
 from kstore._native.libkstore cimport (
+    KS_BATCH_BASE_OFFSET,
     KS_BATCH_HEADER_SIZE,
     ks_batch_last_offset,
+    ks_batch_size,
     ks_found,
+    ks_load64,
     ks_record,
     ks_walk,
     ks_walk_next,
@@ -20,17 +25,70 @@ from kstore._native.storage.file_records cimport FileRecords
 from kstore.errors import KafkaError
 
 
-cdef object record_in(FileHandle handle, str path, int64_t position, int64_t end, int64_t offset, int64_t expected):
-    """The record's batch probably ends within `expected` bytes after `position`; 0 if that is unknown."""
-    cdef ks_walk walk
+cdef enum:
+    # 4 MiB, whose pages the system provides when they are first written.
+    KNOWN_BATCHES = 1 << 18
+
+
+@cython.final
+cdef class RecordFinder:
+    """Reads single records, and remembers the places of the batches that it has passed.
+
+    An offset index has an entry for every 4 KB, so a search reads many small batches. A known batch is read alone.
+    A place is kept until another batch needs its slot, and counts only for one `version` of its file.
+    """
+
+    def __dealloc__(self):
+        free(self.known)
+
+    cdef bint recall(self, Search *search) noexcept:
+        """True if the batch that begins with the offset is known. The search then covers only that batch."""
+        if self.known == NULL:
+            return False
+        cdef KnownBatch *batch = self.slot_of(search.version, search.offset)
+        if batch.key != key_of(search.version, search.offset):
+            return False
+        search.position, search.end, search.is_exact = batch.position, batch.position + batch.size, True
+        return True
+
+    cdef KnownBatch *slot_of(self, int64_t version, int64_t offset) noexcept:
+        """Neighbours in a file are neighbours here, and the odd factor sets the files apart."""
+        return &self.known[(<uint64_t>version * 162013 + <uint64_t>offset) % KNOWN_BATCHES]
+
+    cdef void remember(self, int64_t version, const ks_walk *walk) noexcept:
+        """Notes the complete batches of the last read of a walk."""
+        cdef int64_t offset, start = 0, size = ks_batch_size(walk.window, walk.window_size)
+        if self.known == NULL:
+            self.known = <KnownBatch *>calloc(KNOWN_BATCHES, sizeof(KnownBatch))
+        while size > 0 and self.known != NULL:
+            offset = ks_load64(walk.window + start + KS_BATCH_BASE_OFFSET)
+            self.slot_of(version, offset)[0] = KnownBatch(key_of(version, offset), walk.window_start + start, size)
+            start += size
+            size = ks_batch_size(walk.window + start, walk.window_size - start)
+
+    cdef object find(self, FileHandle handle, str path, const Search *search):
+        """As `find_record`."""
+        cdef ks_walk walk
+        record = record_in(handle, path, search, &walk)
+        if record is not None and not search.is_exact:
+            self.remember(search.version, &walk)
+        return record
+
+
+cdef inline uint64_t key_of(int64_t version, int64_t offset) noexcept:
+    """The offsets of one file differ in their lowest 31 bits."""
+    return <uint64_t>version << 31 | <uint64_t>(offset & INT32_MAX)
+
+
+cdef object record_in(FileHandle handle, str path, const Search *search, ks_walk *walk):
     cdef ks_found found
     cdef ks_record raw
-    cdef int64_t status
-    ks_walk_start(&walk, handle.fd, position, end, True)
-    if expected > 0:
-        walk.read_size = min(walk.read_size, expected + KS_BATCH_HEADER_SIZE)
+    cdef int64_t status, offset = search.offset
+    ks_walk_start(walk, handle.fd, search.position, search.end, True)
+    if search.expected_bytes > 0:
+        walk.read_size = min(walk.read_size, search.expected_bytes + KS_BATCH_HEADER_SIZE)
     with nogil:
-        status = ks_walk_to_offset(&walk, offset, &found)
+        status = ks_walk_to_offset(walk, offset, &found)
     if status != 1 or found.base_offset > offset:
         return None
     cdef int64_t start = found.position - walk.window_start
@@ -50,7 +108,9 @@ def find_record(FileRecords records not None, int64_t position, int64_t offset):
 
     None if there is no such record, or after any fault. An ordinary read then finds the reason.
     """
-    return record_in(records.handle(), records.path, position, records.size_in_bytes, offset, 0)
+    cdef ks_walk walk
+    cdef Search search = Search(offset, records.version, position, records.size_in_bytes, 0, False)
+    return record_in(records.handle(), records.path, &search, &walk)
 
 
 def sparse_positions(FileRecords records not None, int64_t position, int64_t interval):

@@ -7,6 +7,8 @@ cdef class FileRecords:
     cdef readonly str path
     cdef readonly bint writable
     cdef readonly int64_t size_in_bytes
+    # No other file of this process has this number. A truncation changes it.
+    cdef int64_t version
     cdef int64_t _preallocated
     cdef FileHandle _handle
     cdef bint _closed

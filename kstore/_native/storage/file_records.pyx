@@ -10,6 +10,7 @@ Calls with `wait=False` raise NotCachedError if they would have to wait for the 
 
 import os
 import stat
+from itertools import count
 
 cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
@@ -54,6 +55,7 @@ cdef enum:
     QUICK_DECOMPRESSED_BYTES = 2 * 1024 * 1024
 
 cdef dict slow_searches = {}
+cdef object versions = count(1)
 
 cdef int READ_FLAGS = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW
 cdef int WRITE_FLAGS = os.O_RDWR | os.O_CLOEXEC | os.O_NOFOLLOW
@@ -86,6 +88,7 @@ cdef class FileRecords:
         size; trim() and close() release unused ones."""
         self.path = os.fspath(path)
         self.writable = writable
+        self.version = next(versions)
         self._preallocated = 0
         self._closed = False
         if create:
@@ -283,6 +286,7 @@ cdef class FileRecords:
             raise ValueError(f"{self.path} of {self.size_in_bytes} bytes cannot be cut to {size}")
         removed = self.size_in_bytes - size
         if removed or self._preallocated:
+            self.version = next(versions)
             self._is_written = True
             with nogil:
                 status = ks_file_truncate(handle.fd, size)

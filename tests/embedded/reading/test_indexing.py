@@ -111,3 +111,29 @@ def test_log_of_a_broker_has_the_same_forms():
 def test_until_may_be_a_float(writer, readable):
     fill(writer, 4)
     assert [len(list(readable.read(0, until))) for until in (2.0, 2.5, float("inf"))] == [2, 3, 4]
+
+
+def test_known_place_of_a_batch_ends_with_a_truncation(tmp_path):
+    """The new first value holds a copy of the old second batch, exactly at that batch's old position."""
+    with kstore.Log.open(tmp_path) as log:
+        log.append(b"kept")
+        [file] = tmp_path.rglob("*.log")
+        log.append(bytes(1000))
+        position = file.stat().st_size
+        log.append(b"old")
+        old_batch = file.read_bytes()[position:]
+        assert [log[2].value, log[2].value] == [b"old", b"old"]
+        log.truncate_to(1)
+        log.append(bytes(1001) + old_batch)
+        log.append(b"new")
+        assert file.read_bytes().index(old_batch) == position
+        assert log[2].value == b"new"
+
+
+def test_logs_do_not_share_known_places(tmp_path):
+    with kstore.Log.open(tmp_path / "a") as short, kstore.Log.open(tmp_path / "b") as long:
+        for number in range(200):
+            short.append(b"%d" % number)
+            long.extend([b"%d" % number * 50] * 2)
+        for number in [*range(199, -1, -1), *range(200)]:
+            assert (short[number].value, long[number].value) == (b"%d" % number, b"%d" % (number // 2) * 50)
