@@ -134,7 +134,7 @@ def partition_contest(
     kafka: str, workplace: Path, scale: partitions.PartitionScale, wanted: list[str]
 ) -> tuple[list[Figure], dict[str, dict[str, list[Run]]], int]:
     contest = partitions.LoadContest(kafka, workplace, scale, say)
-    figures = [figure for load in LOADS.values() if load.name in wanted for figure in contest.measure(load)]
+    figures = contest.measure([load for load in LOADS.values() if load.name in wanted])
     if any(name in wanted for name in steps.STEPS):
         figures += steps.measure(
             kafka, workplace, wanted, rounds=scale.step_rounds, warm_up_seconds=scale.step_warm_up_seconds, say=say

@@ -2,8 +2,8 @@
 
 import os
 import time
-from collections.abc import Callable, Mapping
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
@@ -13,7 +13,7 @@ from benchmarks.side_by_side.load import BROKER_CPU, Placement, Run
 from benchmarks.side_by_side.machine import pin
 from benchmarks.side_by_side.partitions.clients import JavaClients, null_brokers
 from benchmarks.side_by_side.partitions.counters import can_count_system_calls, system_calls_per_record
-from benchmarks.side_by_side.partitions.loads import LOADS, UNLIMITED, Goal, Load, Side
+from benchmarks.side_by_side.partitions.loads import BUSY_LOADS, LOADS, UNLIMITED, Goal, Load, Side
 from benchmarks.side_by_side.workloads import SIDES
 from tests.judge.kafka import KafkaBroker
 
@@ -49,9 +49,20 @@ class LoadContest:
         self.runs: dict[str, dict[str, list[Run]]] = {}
         self.discarded = 0
 
-    def measure(self, load: Load) -> list[Figure]:
+    def measure(self, loads: Sequence[Load]) -> list[Figure]:
+        """Busy loads with the same security share their brokers, so that Kafka compiles the common code once."""
+        groups: dict[object, list[Load]] = {}
+        for load in loads:
+            groups.setdefault(load.is_secured if load.name in BUSY_LOADS else load.name, []).append(load)
+        found: dict[str, list[Figure]] = {}
+        for group in groups.values():
+            with JavaClients(self.workplace / "clients.log") as clients, self._running(group[0], clients) as sides:
+                found |= {load.name: self._measure(load, sides, clients) for load in group}
+        return [figure for load in loads for figure in found[load.name]]
+
+    @contextmanager
+    def _running(self, load: Load, clients: JavaClients) -> Iterator[Mapping[str, Side]]:
         with ExitStack() as stack:
-            clients = stack.enter_context(JavaClients(self.workplace / "clients.log"))
             sides: dict[str, Side] = {}
             for name, version in self.versions.items():
                 side = Side(version, load, self.workplace / f"{load.name}-{name}", clients)
@@ -59,9 +70,14 @@ class LoadContest:
                 if Placement.is_pinned:
                     for pid in side.pids:
                         pin(pid, BROKER_CPU)
-            calls = {name: self._warm_up(side) for name, side in sides.items()}
-            runs = self.runs[load.name] = self._run_pairs(load, sides)
-            ceiling = producer_ceiling(clients, load) if load.rate_goal is not None else None
+            yield sides
+
+    def _measure(self, load: Load, sides: Mapping[str, Side], clients: JavaClients) -> list[Figure]:
+        for side in sides.values():
+            side.load = load
+        calls = {name: self._warm_up(side) for name, side in sides.items()}
+        runs = self.runs[load.name] = self._run_pairs(load, sides)
+        ceiling = producer_ceiling(clients, load) if load.rate_goal is not None else None
         return figures(load, runs, calls, ceiling)
 
     def _warm_up(self, side: Side) -> list[float]:
