@@ -54,3 +54,11 @@ def test_alert_rules_and_the_table_of_alerts_use_the_same_metrics() -> None:
     rules = (Path(__file__).parents[2] / "deploy/monitoring/alerts.yml").read_text()
     in_table, in_rules = (set(re.findall(r"(?:kafka|kstore)_\w+", text)) for text in (table, rules))
     assert in_rules == in_table
+
+
+def test_each_help_text_names_its_subject(start_secured: StartSecured) -> None:
+    """Prometheus and Grafana show each text without its neighbours."""
+    vague = re.compile(r"\b(it|those|these|them|one|who)\b|^(What|How|Of|Since|Where|From)\b", re.IGNORECASE)
+    metrics = start_secured().call(lambda app: collect(app.context, app.listeners))
+    texts = [metric.documentation for metric in metrics]
+    assert not [text for text in texts if vague.search(text) or len(text.split()) < 3]

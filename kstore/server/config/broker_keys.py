@@ -10,10 +10,10 @@ real ones.
 
 # Why a key has no effect in kstore. Each one that is set is logged at the start. "refused" stops the start instead.
 REASONS = {
-    "cluster": "it matters to a member of a cluster only, which zookeeper.connect makes",
+    "cluster": "it applies only in a cluster (zookeeper.connect)",
     "cores": "partitions are recovered on all cores, and each task waits its own interval first",
     "formats": "the first bytes of a store show whether it is PEM or PKCS12",
-    "kraft": "it matters to a broker under KRaft controllers only, which process.roles=broker makes",
+    "kraft": "it applies only under KRaft controllers (process.roles=broker)",
     "later": "kstore does not do this yet",
     "loop": "one event loop does the work of these threads and queues",
     "magic": "kstore keeps records of format version 2 only and never converts them",

@@ -29,10 +29,14 @@ TRAFFIC: tuple[tuple[str, str, Callable[[TopicTraffic], int]], ...] = (
     ("messagesin", "Records that producers wrote", lambda traffic: traffic.messages_in),
     ("bytesin", "Bytes of batches that producers wrote", lambda traffic: traffic.bytes_in),
     ("bytesout", "Bytes of batches that consumers were sent", lambda traffic: traffic.bytes_out),
-    ("totalproducerequests", "Partitions of produce requests", lambda traffic: traffic.produces),
-    ("failedproducerequests", "Those that were refused", lambda traffic: traffic.failed_produces),
-    ("totalfetchrequests", "Partitions of fetch answers", lambda traffic: traffic.fetches),
-    ("failedfetchrequests", "Those that told of an error", lambda traffic: traffic.failed_fetches),
+    ("totalproducerequests", "Partitions in Produce requests", lambda traffic: traffic.produces),
+    (
+        "failedproducerequests",
+        "Partitions of Produce requests that were refused",
+        lambda traffic: traffic.failed_produces,
+    ),
+    ("totalfetchrequests", "Partitions in Fetch responses", lambda traffic: traffic.fetches),
+    ("failedfetchrequests", "Partitions in Fetch responses with an error", lambda traffic: traffic.failed_fetches),
 )
 
 
@@ -76,10 +80,12 @@ def traffic(context: Context) -> Iterator[Metric]:
 
 
 def requests(listeners: Listeners) -> Iterator[Metric]:
-    counts = CounterMetricFamily("kafka_network_requestmetrics_requests", "Requests answered", labels=["request"])
+    counts = CounterMetricFamily(
+        "kafka_network_requestmetrics_requests", "Requests that got a response", labels=["request"]
+    )
     times = HistogramMetricFamily(
         "kafka_network_requestmetrics_totaltime_seconds",
-        "From when a request was taken up until its answer was ready to leave; waiting in purgatory is part of it",
+        "Time from the start of a request until its response was ready, including the time in purgatory",
         labels=["request"],
     )
     for api_key, durations in enumerate(listeners.durations):
@@ -103,7 +109,7 @@ def connections(listeners: Listeners) -> Iterator[Metric]:
     for connection in listeners.connections:
         counts[connection.listener_name] += 1
     family = GaugeMetricFamily(
-        "kafka_server_socketservermetrics_connection_count", "Open connections", labels=["listener"]
+        "kafka_server_socketservermetrics_connection_count", "Open connections of a listener", labels=["listener"]
     )
     for listener, count in counts.items():
         family.add_metric([listener], count)
@@ -120,7 +126,7 @@ def logs(context: Context) -> Iterator[Metric]:
     sizes = GaugeMetricFamily("kafka_log_log_size", "Bytes of a partition's segments", labels=labels)
     segments = GaugeMetricFamily("kafka_log_log_numlogsegments", "Segments of a partition", labels=labels)
     starts = GaugeMetricFamily("kafka_log_log_logstartoffset", "First offset of a partition", labels=labels)
-    ends = GaugeMetricFamily("kafka_log_log_logendoffset", "Offset of the next record", labels=labels)
+    ends = GaugeMetricFamily("kafka_log_log_logendoffset", "Offset of a partition's next record", labels=labels)
     for partition in context.replicas:
         log = partition.log
         where = [log.topic_partition.topic, str(log.topic_partition.partition)]
@@ -152,28 +158,32 @@ def cleaner(context: Context) -> Iterator[Metric]:
         uncleanable.add_metric([log_dir.path], sum(log.log_dir is log_dir for log in found.uncleanable))
     yield uncleanable
     yield gauge(
-        f"{type_name}_max_dirty_percent", "How dirty the dirtiest compacted log is", 100 * found.max_dirty_ratio
+        f"{type_name}_max_dirty_percent", "Dirty share of the dirtiest compacted log", 100 * found.max_dirty_ratio
     )
     idle_ms = context.clock.monotonic_ms() - found.last_run_ms if found.last_run_ms >= 0 else 0
-    yield gauge(f"{type_name}_time_since_last_run_ms", "Since dirty logs were looked for", idle_ms)
+    yield gauge(f"{type_name}_time_since_last_run_ms", "Time since the last search for logs to compact", idle_ms)
     type_name = "kafka_log_logcleaner"
     yield gauge(
         f"{type_name}_cleaner_recopy_percent",
-        "Of the bytes that it read, those that stayed",
+        "Share of the bytes that the last compaction kept",
         0 if stats is None else 100 * stats.bytes_written / max(1, stats.bytes_read),
     )
     yield gauge(
         f"{type_name}_max_buffer_utilization_percent",
-        "How full its map of keys was",
+        "Share of the memory for keys that the last compaction used",
         0 if stats is None else 100 * stats.map_used,
     )
-    yield gauge(f"{type_name}_max_clean_time_secs", "How long it took", 0 if stats is None else stats.elapsed_ms / 1000)
+    yield gauge(
+        f"{type_name}_max_clean_time_secs",
+        "Duration of the last compaction",
+        0 if stats is None else stats.elapsed_ms / 1000,
+    )
 
 
 def purgatories(context: Context) -> Iterator[Metric]:
     family = GaugeMetricFamily(
         "kafka_server_delayedoperationpurgatory_purgatorysize",
-        "Requests that wait",
+        "Requests that wait in purgatory: Produce for replicas, Fetch for records",
         labels=["delayedoperation"],
     )
     family.add_metric(["Produce"], len(context.effects.produces))
@@ -183,12 +193,16 @@ def purgatories(context: Context) -> Iterator[Metric]:
 
 def flushes(context: Context) -> Iterator[Metric]:
     buckets, seconds = histogram(context.flusher.durations)
-    family = HistogramMetricFamily("kafka_log_logflushstats_logflush_seconds", "Flushes of logs to the disk")
+    family = HistogramMetricFamily("kafka_log_logflushstats_logflush_seconds", "Duration of flushes of logs")
     family.add_metric([], buckets, seconds)
     yield family
 
 
 def info(context: Context) -> Iterator[Metric]:
-    family = GaugeMetricFamily("kafka_server_app_info", "Always 1", labels=["version", "cluster_id", "node_id"])
+    family = GaugeMetricFamily(
+        "kafka_server_app_info",
+        "Version and ids of this broker as labels; always 1",
+        labels=["version", "cluster_id", "node_id"],
+    )
     family.add_metric([__version__, context.cluster_id, str(context.node_id)], 1)
     yield family

@@ -23,7 +23,7 @@ COUNTERS = (
     ("offset_commit", "committed_offsets", "Offsets that were committed"),
     ("offset_expiration", "expired_offsets", "Offsets that outlived offsets.retention.minutes"),
     ("offset_deletion", "deleted_offsets", "Offsets that were deleted on request, or with their topic or group"),
-    ("group_completed_rebalance", "completed_rebalances", "Rebalances that came to a new generation"),
+    ("group_completed_rebalance", "completed_rebalances", "Rebalances that led to a new generation of a group"),
     ("consumer_group_rebalance", "consumer_rebalances", "New epochs of groups of the consumer protocol"),
 )
 
@@ -58,7 +58,7 @@ def describe_groups(counted: Counted) -> Iterator[Metric]:
     states = Counter((group.type, group.state) for group in counted.groups)
     members = GaugeMetricFamily("kafka_consumergroup_members", "Members of a group", labels=["consumergroup"])
     labels = ["consumergroup", "topic", "partition"]
-    offsets = GaugeMetricFamily("kafka_consumergroup_current_offset", "What a group has committed", labels=labels)
+    offsets = GaugeMetricFamily("kafka_consumergroup_current_offset", "Committed offset of a group", labels=labels)
     lags = GaugeMetricFamily("kafka_consumergroup_lag", "Records that a group has still to consume", labels=labels)
     for group in counted.groups:
         members.add_metric([group.group_id], group.member_count)
@@ -70,8 +70,10 @@ def describe_groups(counted: Counted) -> Iterator[Metric]:
                 if end is not None:  # the partition is here
                     lags.add_metric(where, max(0, end - committed.offset))
     manager = "kafka_coordinator_group_groupmetadatamanager"
-    yield GaugeMetricFamily(f"{manager}_numgroups", "Groups", value=len(counted.groups))
-    yield GaugeMetricFamily(f"{manager}_numoffsets", "Offsets that are kept", value=len(offsets.samples))
+    yield GaugeMetricFamily(f"{manager}_numgroups", "Groups that this broker coordinates", value=len(counted.groups))
+    yield GaugeMetricFamily(
+        f"{manager}_numoffsets", "Committed offsets that this broker keeps", value=len(offsets.samples)
+    )
     for state in STATES:
         text = f"Classic groups in the state {state}"
         yield GaugeMetricFamily(f"{manager}_numgroups{state.lower()}", text, value=states[CLASSIC, state])

@@ -36,7 +36,7 @@ def _partitions(context: Context, status: Status) -> Iterator[Metric]:
     led = [partition.leader for partition in replicas if partition.leader is not None]
     type_name = "kafka_server_replicamanager"
     yield gauge(f"{type_name}_partitioncount", "Partitions that this broker holds", len(replicas.partitions))
-    yield gauge(f"{type_name}_leadercount", "Partitions that it leads", len(led))
+    yield gauge(f"{type_name}_leadercount", "Partitions that this broker leads", len(led))
     yield gauge(f"{type_name}_offlinereplicacount", "Partitions whose log directory has failed", len(replicas.offline))
     yield gauge(
         f"{type_name}_underreplicatedpartitions",
@@ -50,7 +50,7 @@ def _partitions(context: Context, status: Status) -> Iterator[Metric]:
     )
     yield gauge(
         f"{type_name}_atminisrpartitioncount",
-        "Led partitions that would refuse acks=all if one more replica went",
+        "Led partitions with exactly min.insync.replicas in-sync replicas",
         sum(leader.is_at_min_isr for leader in led),
     )
     yield gauge(
@@ -64,8 +64,8 @@ def _in_sync_replicas(context: Context) -> Iterator[Metric]:
     replicas = context.replicas
     for name, text, count in (
         ("isrshrinks", "Times that a replica left the ISR of a led partition", replicas.isr_shrinks),
-        ("isrexpands", "Times that one joined it", replicas.isr_expands),
-        ("failedisrupdates", "Changes of it that the controller refused", replicas.failed_isr_updates),
+        ("isrexpands", "Times that a replica joined the ISR of a led partition", replicas.isr_expands),
+        ("failedisrupdates", "ISR changes that the controller refused", replicas.failed_isr_updates),
     ):
         yield CounterMetricFamily(f"kafka_server_replicamanager_{name}", text, value=count)
 
@@ -83,7 +83,7 @@ def _lags(status: Status) -> Iterator[Metric]:
         )
     yield family
     for name, text, value in (
-        ("maxlag", "The largest of those", status.max_lag),
+        ("maxlag", "Largest lag of a followed partition behind its leader, in records", status.max_lag),
         ("failedpartitionscount", "Partitions that are fetched no more because of damage", status.failed_partitions),
     ):
         manager = GaugeMetricFamily(f"kafka_server_replicafetchermanager_{name}", text, labels=["clientid"])
@@ -99,15 +99,15 @@ def _controller(context: Context, status: Status) -> Iterator[Metric]:
     offline = sum(partition.leader < 0 for partition in partitions)
     imbalanced = sum(partition.leader != partition.replicas[0] for partition in partitions if partition.replicas)
     for name, text, value in (
-        ("activecontrollercount", "1 where the metadata is written", int(controls)),
-        ("activebrokercount", "Brokers that are there", brokers if controls else 0),
+        ("activecontrollercount", "1 on the broker that reports for the controller, 0 on the others", int(controls)),
+        ("activebrokercount", "Live brokers of the cluster", brokers if controls else 0),
         ("offlinepartitionscount", "Partitions without a leader", offline),
         (
             "preferredreplicaimbalancecount",
-            "Partitions that another than the preferred replica leads",
+            "Partitions whose leader is not the preferred replica",
             imbalanced,
         ),
-        ("globaltopiccount", "Topics", len(image.topics)),
+        ("globaltopiccount", "Topics of the cluster", len(image.topics)),
         ("globalpartitioncount", "Partitions of all topics", len(partitions)),
     ):
         yield gauge(f"kafka_controller_kafkacontroller_{name}", text, value)
@@ -124,8 +124,8 @@ def _session(status: Status) -> Iterator[Metric]:
     )
     for name, text, value in (
         ("zookeepersyncconnects", "Times that a connection to ZooKeeper began", session.connects if session else None),
-        ("zookeeperdisconnects", "Times that it was lost", session.disconnects if session else None),
-        ("zookeeperexpires", "Sessions that came to their end", session.expirations if session else None),
+        ("zookeeperdisconnects", "Connections to ZooKeeper that were lost", session.disconnects if session else None),
+        ("zookeeperexpires", "ZooKeeper sessions that expired", session.expirations if session else None),
     ):
         yield CounterMetricFamily(f"{type_name}_{name}", text, value=value)
 

@@ -89,6 +89,6 @@ def describe_transactions(copied: Copied) -> Iterator[Metric]:
     yield ids
     yield GaugeMetricFamily(
         "kstore_oldest_open_transaction_age_seconds",
-        "Since the start of the oldest transaction without all its markers, 0 if there is none",
+        "Age of the oldest transaction without all its markers, 0 if there is none",
         value=(copied.now_ms - oldest_start_ms) / 1000,
     )
