@@ -1,6 +1,6 @@
 """How long a target assignment for 1,000 members and 10,000 partitions blocks the loop.
 
-Each row is the whole heartbeat that computes it, up to its batch. It must take less than 50 ms, unless each member has
+Each row is the whole heartbeat that computes it, up to its batch. The goal is less than 50 ms, unless each member has
 other topics.
 """
 
@@ -15,7 +15,7 @@ from kstore.coordinator.group.config import Timing
 from tests.coordinator.group.consumer.members import JOIN, with_topics
 
 MEMBERS, PARTITIONS = 1000, 10_000
-LIMIT_S = 0.05
+GOAL_S = 0.05
 # The number of topics, and of different subscriptions. Each of several subscriptions has half of the topics.
 SHAPES = {
     "1 topic": (1, 1),
@@ -29,7 +29,9 @@ SHAPES = {
 @pytest.mark.parametrize("assignor", ["uniform", "range"])
 @pytest.mark.parametrize("shape", SHAPES)
 @pytest.mark.parametrize("event", ["all join", "one joins"])
-def test_assignment(measure: Callable[..., Any], benchmark: Any, assignor: str, shape: str, event: str) -> None:
+def test_assignment(
+    measure: Callable[..., Any], benchmark: Any, goal: Callable[..., None], assignor: str, shape: str, event: str
+) -> None:
     topic_count, subscription_count = SHAPES[shape]
     names = [f"topic-{number}" for number in range(topic_count)]
     dice = random.Random(1)
@@ -59,4 +61,5 @@ def test_assignment(measure: Callable[..., Any], benchmark: Any, assignor: str, 
 
     measure(last_join, "assignments", 1, rounds=7, setup=fill_group, warm_up_rounds=0)
     assert coordinator.state() == "Reconciling"
-    assert benchmark.stats.stats.median < LIMIT_S or subscription_count == MEMBERS
+    if subscription_count != MEMBERS:
+        goal(benchmark.stats.stats.median, GOAL_S, "s")

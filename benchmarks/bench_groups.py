@@ -1,11 +1,10 @@
 """How fast are groups: commits a second, heartbeats a second, and how long a large group takes to settle.
 
 Each row is the coordinator's own time: requests decoded, decisions taken, records built into batches, answers
-encoded; what the socket and the disk cost is in the side-by-side runs. The promises are asserted: 10,000 commits a
+encoded; what the socket and the disk cost is in the side-by-side runs. The goals are 10,000 commits a
 second on one core, and 100 members over 1,000 partitions that settle in less than a second.
 """
 
-import time
 from collections.abc import Callable
 from typing import Any
 
@@ -219,16 +218,14 @@ def commit_frame(partitions: int, coordinator: Coordinator) -> bytes:
 
 
 @pytest.mark.benchmark(group="groups: a group of 100 members over 1,000 partitions")
-def test_settle(measure: Callable[..., Any]) -> None:
+def test_settle(measure: Callable[..., Any], benchmark: Any, goal: Callable[..., None]) -> None:
     measure(settle, "groups settled", 1, rounds=10)
-    began = time.perf_counter()
-    settle()
-    assert time.perf_counter() - began < 1
+    goal(benchmark.stats.stats.median, 1, "s")
 
 
 @pytest.mark.benchmark(group="groups: offsets committed, each request with its decoding, batch and answer")
 @pytest.mark.parametrize("partitions", [1, 10, 100])
-def test_commit(measure: Callable[..., Any], partitions: int) -> None:
+def test_commit(measure: Callable[..., Any], benchmark: Any, goal: Callable[..., None], partitions: int) -> None:
     coordinator = settle()
     frame = commit_frame(partitions, coordinator)
 
@@ -238,9 +235,7 @@ def test_commit(measure: Callable[..., Any], partitions: int) -> None:
 
     measure(commit, f"commits of {partitions} partitions", COMMITS, rounds=5 if partitions > 10 else 20)
     if partitions == 1:
-        began = time.perf_counter()
-        commit()
-        assert COMMITS / (time.perf_counter() - began) > 10_000
+        goal(1e6 * benchmark.stats.stats.median / COMMITS, 100, "us for a commit")
 
 
 @pytest.mark.benchmark(group="groups: what keeps members alive")

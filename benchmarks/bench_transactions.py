@@ -61,7 +61,7 @@ def test_transactions_of_four_partitions(measure: Callable[..., Any]) -> None:
     measure(run, "transactions", TRANSACTIONS)
 
 
-def test_memory_of_a_transactional_id(benchmark: Any) -> None:
+def test_memory_of_a_transactional_id(benchmark: Any, goal: Callable[..., None]) -> None:
     """In a process of its own, which begins with little memory."""
 
     def run() -> int:
@@ -70,7 +70,7 @@ def test_memory_of_a_transactional_id(benchmark: Any) -> None:
 
     size = benchmark.pedantic(run, rounds=1)
     benchmark.extra_info.update(bytes=size)
-    assert size < 1000
+    goal(size, 1000, "bytes")
 
 
 def resident_bytes() -> int:

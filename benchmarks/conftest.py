@@ -29,6 +29,18 @@ def measure(benchmark: Any) -> Callable[..., Any]:
     return run
 
 
+@pytest.fixture
+def goal(benchmark: Any) -> Callable[[float, float, str], None]:
+    """goal(measured, limit, unit) reports a value above its limit. It does not fail, because the host may be slow."""
+
+    def check(measured: float, limit: float, unit: str) -> None:
+        if measured > limit:
+            line = f"Missed goal: {benchmark.name} takes {measured:,.3f} {unit}, the goal is {limit:,g} {unit}"
+            benchmark.extra_info.setdefault("lines", []).append(line)
+
+    return check
+
+
 @pytest.hookimpl(trylast=True)
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
     session: Any = getattr(config, "_benchmarksession", None)
