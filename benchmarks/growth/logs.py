@@ -55,7 +55,11 @@ def producers(site: Site, size: int) -> None:
 def segments(site: Site, size: int) -> None:
     leader = create_log(site, TOPIC, ROLLING)
     client = site.client(leader)
-    times = [2 * number * SEGMENT_MS for number in range(size)]
+    # After one abort, each read_committed fetch has to look for others.
+    transactions = site.client(coordinator(site, TRANSACTION))
+    abort_once(transactions, client, [init_producer(transactions, "producer")], 0)
+    wait_for(lambda: client.fetch(TOPIC, 0).last_stable_offset == 2, "the marker")
+    times = [int(1000 * time.time()) + 2 * number * SEGMENT_MS for number in range(1, size)]
     with site.measure("roll"):
         for timestamp in times:
             produce_all(client, [batch(b"value", timestamp=timestamp)])
@@ -66,12 +70,12 @@ def segments(site: Site, size: int) -> None:
             check(response.responses[0].partitions)
     with site.measure("100 searches by time"):
         for response in ask_all(client, 100 * [list_offsets_request([KEY], times[-1])], 7):
-            assert response.topics[0].partitions[0].offset == size - 1
+            assert response.topics[0].partitions[0].offset == size
     with site.measure("describe log directories"):
         check(client.ask(DescribeLogDirsRequest(topics=None), 4).results)
     client = restart_leader(site)
     with site.measure("delete records"):
-        check(client.ask(delete_records_request([KEY], size - 1), 2).topics[0].partitions)
+        check(client.ask(delete_records_request([KEY], size), 2).topics[0].partitions)
 
 
 def aborts(site: Site, size: int) -> None:

@@ -52,7 +52,7 @@ def collect_aborted_transactions(log: LogState, start_offset: int, upper_bound_o
     """The aborted transactions that overlap [start_offset, upper_bound_offset). Their markers may lie in later
     segments."""
     aborted: list[AbortedTxn] = []
-    for segment in log.segments.starting_from(start_offset):
+    for segment in log.segments.with_aborts_from(start_offset):
         found, complete = segment.txn_index.collect(start_offset, upper_bound_offset)
         aborted += found
         if complete:

@@ -78,6 +78,7 @@ class WarmupSegments(Segments):
     def __init__(self, segments: Segments) -> None:
         self._copies: list[Segment] = []
         self._bases = segments.base_offsets
+        self._sealed_with_aborts = segments.sealed_with_aborts()
         self._segments = _CopyOnAccess(segments, self._copies)
 
     def close_handles(self) -> None:

@@ -12,11 +12,13 @@ class Segments:
     Never empty once the log is loaded. `active` is the last segment, and the only one that grows.
     """
 
-    __slots__ = ("_bases", "_segments")
+    __slots__ = ("_bases", "_sealed_with_aborts", "_segments")
 
     def __init__(self) -> None:
         self._bases: list[int] = []
         self._segments: list[Segment] = []
+        # None after a change of the list. Only the active segment of a loaded log gets new aborts.
+        self._sealed_with_aborts: list[int] | None = None
 
     def __len__(self) -> int:
         return len(self._segments)
@@ -45,6 +47,7 @@ class Segments:
 
     def add(self, segment: Segment) -> None:
         """Adds a segment, or replaces the one with the same base offset."""
+        self._sealed_with_aborts = None
         index = bisect_left(self._bases, segment.base_offset)
         if index < len(self._bases) and self._bases[index] == segment.base_offset:
             self._segments[index] = segment
@@ -54,6 +57,7 @@ class Segments:
 
     def remove(self, segment: Segment) -> None:
         index = self._segments.index(segment, bisect_left(self._bases, segment.base_offset))
+        self._sealed_with_aborts = None
         del self._bases[index]
         del self._segments[index]
 
@@ -80,6 +84,20 @@ class Segments:
     def starting_from(self, offset: int) -> list[Segment]:
         """The segment that contains `offset`, and all segments after it."""
         return self._segments[max(bisect_right(self._bases, offset) - 1, 0) :]
+
+    def sealed_with_aborts(self) -> list[int]:
+        """The indexes in the list of the sealed segments that may have markers of aborted transactions."""
+        if self._sealed_with_aborts is None:
+            sealed = enumerate(self._segments[:-1])
+            self._sealed_with_aborts = [index for index, segment in sealed if segment.txn_index.may_have_entries]
+        return self._sealed_with_aborts
+
+    def with_aborts_from(self, offset: int) -> Iterator[Segment]:
+        """As `starting_from`, without the sealed segments whose transaction index is empty."""
+        indexes = self.sealed_with_aborts()
+        for number in range(bisect_left(indexes, bisect_right(self._bases, offset) - 1), len(indexes)):
+            yield self._segments[indexes[number]]
+        yield self.active
 
     def between(self, start_offset: int, end_offset: int) -> list[Segment]:
         """The segments that may contain offsets in [start_offset, end_offset)."""

@@ -139,3 +139,8 @@ class TransactionIndex:
     @property
     def exists(self) -> bool:
         return self._entries is None or self._written > 0
+
+    @property
+    def may_have_entries(self) -> bool:
+        """Unlike `exists`, this is also true for an entry that a full disk has refused."""
+        return self._entries is None or bool(self._entries)

@@ -1,5 +1,7 @@
 """Appending, as leader and as follower, and rolling. The cases are those of Kafka's UnifiedLogTest and LocalLogTest."""
 
+from unittest.mock import patch
+
 import pytest
 
 from kstore._native.checksum import crc32c
@@ -16,6 +18,7 @@ from kstore.errors import (
 from kstore.log.partition.append import COORDINATOR
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.partition.wrong_offsets import UnexpectedAppendOffsetError
+from kstore.log.segment.transaction_index import TransactionIndex
 from tests.log.build import NOW, append, batch, batches_of, marker, offsets_of
 from tests.log.conftest import MakeLog
 
@@ -205,6 +208,37 @@ def test_only_aborted_transactions_are_indexed(make_log: MakeLog) -> None:
         append(log, marker(producer_id, commit=commit), origin=COORDINATOR)
     found = log.collect_aborted_transactions(0, 100)
     assert [(txn.producer_id, txn.first_offset, txn.last_offset) for txn in found] == [(1, 0, 1), (3, 4, 5)]
+
+
+def abort(log: PartitionLog, producer_id: int) -> None:
+    """Writes a transaction whose marker begins a segment."""
+    append(log, batch(producer_id=producer_id, producer_epoch=0, base_sequence=0, transactional=True))
+    log.roll(now_ms=NOW)
+    append(log, marker(producer_id, commit=False), origin=COORDINATOR)
+
+
+def test_search_for_aborts_skips_segments_without_any(make_log: MakeLog) -> None:
+    log = make_log()
+    abort(log, 1)
+    for _ in range(20):
+        log.roll(now_ms=NOW)
+        append(log, batch())
+    with patch.object(TransactionIndex, "collect", autospec=True, side_effect=TransactionIndex.collect) as collect:
+        assert log.collect_aborted_transactions(2, 3) == []
+    assert collect.call_count == 1
+
+
+def test_search_for_aborts_follows_rolls_and_truncations(make_log: MakeLog) -> None:
+    def aborted(start_offset: int) -> list[int]:
+        return [txn.producer_id for txn in log.collect_aborted_transactions(start_offset, 100)]
+
+    log = make_log()
+    for producer_id in range(4):
+        abort(log, producer_id)
+        assert aborted(0) == list(range(producer_id + 1))
+    assert [aborted(offset) for offset in (1, 2, 5, 6)] == [[0, 1, 2, 3], [1, 2, 3], [2, 3], [3]]
+    log.truncate_to(4, now_ms=NOW)
+    assert aborted(0) == [0, 1]
 
 
 # --- as follower ---
