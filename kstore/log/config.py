@@ -1,21 +1,20 @@
 """The configuration of one partition's log, in Kafka's words, units and defaults.
 
 A `LogConfig` is a value: a change makes a new one, and `PartitionLog.update_config` takes it. Field
-`retention_ms` is Kafka's topic key `retention.ms`; `topic_keys` holds their types and valid values
+`retention_ms` is Kafka's topic key `retention.ms`; `topic_keys` holds their types, defaults and valid values
 (LogConfig.java, release 3.9).
 """
 
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from kstore._native.batches.batch import CREATE_TIME, LOG_APPEND_TIME
+from kstore.log.topic_keys import TOPIC_KEYS
 from kstore.model import LONG_MAX
 
 if TYPE_CHECKING:
     from kstore.config_def import ConfigValue
 
-
-CREATE_TIME = 0
-LOG_APPEND_TIME = 1
 
 # Ids as in a batch's attributes; -1 keeps the compression of the producer (BrokerCompressionType.java).
 PRODUCER_COMPRESSION = -1
@@ -29,43 +28,50 @@ COMPRESSION_IDS = {
 }
 
 
+def _fields(values: "Mapping[str, ConfigValue]") -> dict[str, Any]:
+    return {name.replace(".", "_"): tuple(each) if isinstance(each, list) else each for name, each in values.items()}
+
+
+_DEFAULTS = _fields({name: key.parse(key.default or "") for name, key in TOPIC_KEYS.items()})
+
+
 class LogConfig(NamedTuple):
-    segment_bytes: int = 1024 * 1024 * 1024
-    segment_ms: int = 7 * 24 * 60 * 60 * 1000
-    segment_jitter_ms: int = 0
-    segment_index_bytes: int = 10 * 1024 * 1024
-    flush_messages: int = LONG_MAX
-    flush_ms: int = LONG_MAX
-    retention_bytes: int = -1
-    retention_ms: int = 7 * 24 * 60 * 60 * 1000
-    max_message_bytes: int = 1024 * 1024 + 12
-    index_interval_bytes: int = 4096
-    delete_retention_ms: int = 24 * 60 * 60 * 1000
-    min_compaction_lag_ms: int = 0
-    max_compaction_lag_ms: int = LONG_MAX
-    file_delete_delay_ms: int = 60 * 1000
-    min_cleanable_dirty_ratio: float = 0.5
-    cleanup_policy: tuple[str, ...] = ("delete",)
-    unclean_leader_election_enable: bool = False
-    min_insync_replicas: int = 1
-    compression_type: str = "producer"
-    compression_gzip_level: int = -1
-    compression_lz4_level: int = 9
-    compression_zstd_level: int = 3
-    preallocate: bool = False
-    message_format_version: str = "3.0-IV1"
-    message_timestamp_type: str = "CreateTime"
-    message_timestamp_difference_max_ms: int = LONG_MAX
-    message_timestamp_before_max_ms: int = LONG_MAX
-    message_timestamp_after_max_ms: int = LONG_MAX
-    leader_replication_throttled_replicas: tuple[str, ...] = ()
-    follower_replication_throttled_replicas: tuple[str, ...] = ()
-    message_downconversion_enable: bool = True
-    remote_storage_enable: bool = False
-    local_retention_ms: int = -2
-    local_retention_bytes: int = -2
-    remote_log_copy_disable: bool = False
-    remote_log_delete_on_disable: bool = False
+    segment_bytes: int = _DEFAULTS["segment_bytes"]
+    segment_ms: int = _DEFAULTS["segment_ms"]
+    segment_jitter_ms: int = _DEFAULTS["segment_jitter_ms"]
+    segment_index_bytes: int = _DEFAULTS["segment_index_bytes"]
+    flush_messages: int = _DEFAULTS["flush_messages"]
+    flush_ms: int = _DEFAULTS["flush_ms"]
+    retention_bytes: int = _DEFAULTS["retention_bytes"]
+    retention_ms: int = _DEFAULTS["retention_ms"]
+    max_message_bytes: int = _DEFAULTS["max_message_bytes"]
+    index_interval_bytes: int = _DEFAULTS["index_interval_bytes"]
+    delete_retention_ms: int = _DEFAULTS["delete_retention_ms"]
+    min_compaction_lag_ms: int = _DEFAULTS["min_compaction_lag_ms"]
+    max_compaction_lag_ms: int = _DEFAULTS["max_compaction_lag_ms"]
+    file_delete_delay_ms: int = _DEFAULTS["file_delete_delay_ms"]
+    min_cleanable_dirty_ratio: float = _DEFAULTS["min_cleanable_dirty_ratio"]
+    cleanup_policy: tuple[str, ...] = _DEFAULTS["cleanup_policy"]
+    unclean_leader_election_enable: bool = _DEFAULTS["unclean_leader_election_enable"]
+    min_insync_replicas: int = _DEFAULTS["min_insync_replicas"]
+    compression_type: str = _DEFAULTS["compression_type"]
+    compression_gzip_level: int = _DEFAULTS["compression_gzip_level"]
+    compression_lz4_level: int = _DEFAULTS["compression_lz4_level"]
+    compression_zstd_level: int = _DEFAULTS["compression_zstd_level"]
+    preallocate: bool = _DEFAULTS["preallocate"]
+    message_format_version: str = _DEFAULTS["message_format_version"]
+    message_timestamp_type: str = _DEFAULTS["message_timestamp_type"]
+    message_timestamp_difference_max_ms: int = _DEFAULTS["message_timestamp_difference_max_ms"]
+    message_timestamp_before_max_ms: int = _DEFAULTS["message_timestamp_before_max_ms"]
+    message_timestamp_after_max_ms: int = _DEFAULTS["message_timestamp_after_max_ms"]
+    leader_replication_throttled_replicas: tuple[str, ...] = _DEFAULTS["leader_replication_throttled_replicas"]
+    follower_replication_throttled_replicas: tuple[str, ...] = _DEFAULTS["follower_replication_throttled_replicas"]
+    message_downconversion_enable: bool = _DEFAULTS["message_downconversion_enable"]
+    remote_storage_enable: bool = _DEFAULTS["remote_storage_enable"]
+    local_retention_ms: int = _DEFAULTS["local_retention_ms"]
+    local_retention_bytes: int = _DEFAULTS["local_retention_bytes"]
+    remote_log_copy_disable: bool = _DEFAULTS["remote_log_copy_disable"]
+    remote_log_delete_on_disable: bool = _DEFAULTS["remote_log_delete_on_disable"]
 
     @property
     def compact(self) -> bool:
@@ -120,7 +126,4 @@ class LogConfig(NamedTuple):
     @classmethod
     def from_values(cls, values: "Mapping[str, ConfigValue]") -> "LogConfig":
         """Creates it from parsed values by topic key (`topic_keys`), with Kafka's defaults for missing keys."""
-        fields: dict[str, Any] = {
-            name.replace(".", "_"): tuple(value) if isinstance(value, list) else value for name, value in values.items()
-        }
-        return cls(**fields)
+        return cls(**_fields(values))

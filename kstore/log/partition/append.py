@@ -7,12 +7,12 @@ stamp-in-place).
 from collections.abc import Callable
 from typing import NamedTuple
 
-from kstore._native.batches.batch import COMPRESSION_NAMES, HEADER_SIZE, RecordBatch
+from kstore._native.batches.batch import COMPRESSION_NAMES, HEADER_SIZE, LOG_APPEND_TIME, RecordBatch
 from kstore._native.batches.builder import finish_packed
 from kstore._native.log.append_rules import CLIENT, COORDINATOR, AppendRulesCore, single_batch
 from kstore._native.log.log import LogAppendInfo
 from kstore.errors import InvalidRecordError, InvalidTimestampError, KstoreError, MessageTooLargeError
-from kstore.log.config import LOG_APPEND_TIME, LogConfig
+from kstore.log.config import LogConfig
 from kstore.model import NO_TIMESTAMP, TopicPartition
 
 __all__ = ["CLIENT", "COORDINATOR", "AppendRules", "CheckedBatch", "LogAppendInfo", "SlowBatchError", "single_batch"]
