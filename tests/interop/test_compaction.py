@@ -190,7 +190,7 @@ def produce(client: WireClient, records: bytes) -> None:
 
 
 def assert_sound_but_for_holes(tools: KafkaTools, directory: Path) -> None:
-    """Kafka's tool counts holes in the offsets as a complaint of the log; there is no other."""
+    """Kafka's tool complains of gaps in offsets. This ignores that, and checks the rest."""
     files = sorted(p for p in directory.iterdir() if p.suffix in (".index", ".timeindex"))
     for arguments in ([], ["--index-sanity-check"]):
         printed = tools.dump_log(*files, deep=False, arguments=arguments)

@@ -136,7 +136,8 @@ def compiled_tool_server(version: str) -> Path:
     if done.returncode:
         raise JudgeError(f"javac: {done.stderr}")
     classes.mkdir(exist_ok=True)
-    # Each rename is atomic, for several test processes may do this at once; ToolServer's comes last and is the sign.
+    # Each rename is atomic, because several test processes may do this at once. ToolServer's class comes last, and
+    # marks the build as complete.
     for file in sorted(staging.iterdir(), key=lambda file: file.name == compiled.name):
         file.replace(classes / file.name)
     staging.rmdir()

@@ -127,7 +127,7 @@ def test_followers_log_with_holes(tmp_path: Path, tools: KafkaTools) -> None:
     for number in range(100):
         log.append_as_follower(batch(2, base_offset=5 * number, leader_epoch=3), leader_epoch=3, now_ms=NOW)
     close(log)
-    # Kafka's tool counts holes as a complaint of the log ("Non-consecutive"); the rest must be sound.
+    # Kafka's tool complains of gaps in offsets ("Non-consecutive"). Ignore that, and check the rest.
     printed = tools.dump_log(*sorted((tmp_path / "topic-0").glob("*.*index")), deep=False)
     assert "Mismatches" not in printed
     printed = tools.dump_log(*sorted((tmp_path / "topic-0").glob("*.snapshot")))

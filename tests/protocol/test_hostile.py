@@ -206,7 +206,7 @@ def build(
     name: str,
     values: list[Any],
 ) -> Any:
-    """A message of defaults, but with `values` in the field `name` at the end of `path`."""
+    """Builds a message with default values. The struct at the end of `path` gets `values` in its field `name`."""
     top = node = message()
     for step, struct, is_array in path:
         child = getattr(message, struct)()

@@ -1,8 +1,8 @@
 """Rolling a log: the active segment is sealed, and a new one takes its place (UnifiedLog.roll).
 
 A roll leaves the partition in `unflushed_partitions` for the next flush. It waits only for a truncation that is not
-synced yet, because a power loss could bring the old records back beside the new segment. An append has waited for that
-before, and background tasks ask `postpone_roll`.
+synced yet, because a power loss could bring the old records back beside the new segment. Callers make sure that it does
+not wait: an append has already waited for the sync, and background tasks ask `postpone_roll`.
 """
 
 import logging

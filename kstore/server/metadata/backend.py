@@ -2,6 +2,10 @@
 
 No other code asks which one it is. It asks whether there are other brokers, reads a flag of the dialect, or lets the
 back end do the work.
+
+Under KRaft controllers, requests that change metadata are forwarded before they reach a handler. So these methods only
+raise NotControllerError there: `elect_leaders`, `reassign` and `reassignments`, the catalog's `change` and
+`change_configs`, and `add`, `remove` and `change` of the stores.
 """
 
 from abc import ABC, abstractmethod

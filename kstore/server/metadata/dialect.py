@@ -23,4 +23,10 @@ ZOOKEEPER = Dialect(
     checks_deletion_on_the_broker=True,
     has_group_configs=False,
 )
-KRAFT = Dialect(*(not flag for flag in ZOOKEEPER))
+KRAFT = Dialect(
+    explains_refused_creation=False,
+    denies_configs_of_denied_topics=False,
+    reports_deleted_acl_once=False,
+    checks_deletion_on_the_broker=False,
+    has_group_configs=True,
+)

@@ -1,8 +1,10 @@
 """Listening sockets and the connections accepted on them, within their limits.
 
 A client beyond the limits is closed at once, as Kafka does with those beyond `max.connections.per.ip`
-(SocketServer.scala). Once a second idle memory is given back, and connections are closed on which nothing moved
-for `connections.max.idle.ms` though it is the client's turn, or which hold up others with half a frame.
+(SocketServer.scala). Once a second idle memory is given back, and these connections are closed:
+
+- one on which the broker has waited for the client for `connections.max.idle.ms`;
+- one whose unfinished frame holds up other connections.
 """
 
 import asyncio

@@ -103,7 +103,7 @@ def _apply(context: Context, image: ClusterImage, key: TopicPartition, state: Pa
             context.effects.deliver(
                 held.leader.on_metadata(state.replicas, frozenset(state.isr), state.partition_epoch)
             )
-            # A follower that has left the ISR must be read again, even if the partition is idle.
+            # A follower may have left the ISR. Its next fetch must read even an idle partition, so that it can rejoin.
             context.effects.fetches.activate(key)
         return
     if (latest := later_epoch_in_log(context, key, topic_id, state.leader_epoch)) is not None:

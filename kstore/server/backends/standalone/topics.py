@@ -94,8 +94,8 @@ class Topics(Catalog):
     async def start(self, decide: Decision) -> None:
         """Writes the records that `decide` returns, and applies the image to the replicas for the first time.
 
-        If the disk is too full for them, `resume` writes them later. Until then the logs can be read. Only
-        a metadata log from a backup cannot wait, because its leader epochs would replace the later ones of the logs.
+        If the disk is too full for them, `resume` writes them later. Until then the logs can be read. After a
+        restore they must be written at once, because the backup's leader epochs would replace the logs' later ones.
         """
         try:
             await self._write(decide)
