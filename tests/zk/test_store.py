@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, TypeVar
+from unittest.mock import patch
 
 import pytest
 
@@ -116,10 +117,26 @@ def test_delete_topic_removes_all_znodes(empty_zookeeper: ZooKeeper) -> None:
         }
         assert set((await store.write_states(states, controller_epoch)).values()) == {0}
         await store.request_deletion("orders")
-        await store.delete_topic("orders", controller_epoch)
+        await store.delete_topics(["orders"], controller_epoch)
         assert await store.topic_names() == []
         assert await store.topics_to_delete() == []
         assert not await store.session.exists(znodes.topic_config("orders"))
+
+    run_with_store(empty_zookeeper, story)
+
+
+def test_topics_are_deleted_together(empty_zookeeper: ZooKeeper) -> None:
+    async def story(store: ClusterStore) -> None:
+        controller_epoch = await store.elect(1, 0)
+        assert controller_epoch is not None
+        names = [f"topic-{number}" for number in range(10)]
+        for name in ["kept", *names]:
+            assert await store.create_topic(topic(name), {}, controller_epoch)
+        await store.write_states({TopicPartition(name, 0): new_partition((1,)) for name in names}, controller_epoch)
+        with patch.object(store.session, "multi", wraps=store.session.multi) as multi:
+            await store.delete_topics([*names, "unknown"], controller_epoch)
+        assert multi.call_count == 2
+        assert await store.topic_names() == await store.session.children(znodes.CONFIG_TOPICS) == ["kept"]
 
     run_with_store(empty_zookeeper, story)
 

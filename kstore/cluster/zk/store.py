@@ -9,12 +9,13 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from itertools import compress
 
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, PartitionImage, TopicImage
 from kstore.cluster.producer_id_blocks import BLOCK_SIZE, next_block_start
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.fencing import fenced_multi
-from kstore.cluster.zk.pipeline import pipelined
+from kstore.cluster.zk.pipeline import chunks_of, pipelined
 from kstore.cluster.zk.session import Check, Create, Delete, Operation, OperationFailed, Session, SetData, Znode
 from kstore.cluster.zk.znodes import ControllerEpoch, TopicAssignment
 from kstore.errors import ConfigError, CorruptMetadataError, SessionLostError, UnknownTopicOrPartitionError
@@ -26,6 +27,7 @@ REGISTER_TRIES = 5
 # Znodes per transaction, because a request may have 1 MB (jute.maxbuffer).
 STATES_AT_ONCE = 50
 DELETED_AT_ONCE = 100
+TOPICS_DELETED_AT_ONCE = 50
 TRANSACTIONS_AT_ONCE = 20
 
 
@@ -273,18 +275,16 @@ class ClusterStore:
     async def topics_to_delete(self, *, watcher: Callable[[], None] | None = None) -> list[str]:
         return await self.session.children(znodes.DELETE_TOPICS, watcher=watcher)
 
-    async def delete_topic(self, name: str, controller_epoch: ControllerEpoch) -> None:
-        """Deletes a topic's znodes from the leaves up. The last transaction deletes the topic, its configuration and
-        the deletion request together, so that a new topic with the same name inherits nothing. Raises
-        ControllerMovedError."""
+    async def delete_topics(self, names: Sequence[str], controller_epoch: ControllerEpoch) -> None:
+        """Deletes the znodes of at most TOPICS_DELETED_AT_ONCE topics from the leaves up. The last transaction deletes
+        the topics, their configurations and the deletion requests together, so that a new topic with the same name
+        inherits nothing. Raises ControllerMovedError."""
+        last = [path(name) for name in names for path in (znodes.topic, znodes.topic_config, znodes.deletion)]
         while True:
-            *below, top = await self._tree(znodes.topic(name))
-            for first in range(0, len(below), DELETED_AT_ONCE):
-                await fenced_multi(
-                    self.session, controller_epoch, [Delete(path) for path in below[first : first + DELETED_AT_ONCE]]
-                )
-            last = [top, znodes.topic_config(name), znodes.deletion(name)]
-            there = [Delete(path) for path in last if await self.session.exists(path)]
+            below = await self._descendants([znodes.topic(name) for name in names])
+            for paths in chunks_of(below, DELETED_AT_ONCE):
+                await fenced_multi(self.session, controller_epoch, [Delete(path) for path in paths])
+            there = [Delete(path) for path in compress(last, await pipelined(self.session.exists, last))]
             if not there or not isinstance(await fenced_multi(self.session, controller_epoch, there), OperationFailed):
                 return
 
@@ -292,13 +292,13 @@ class ClusterStore:
         """Removes a deletion request that the controller refuses."""
         await fenced_multi(self.session, controller_epoch, [Delete(znodes.deletion(name))])
 
-    async def _tree(self, path: str) -> list[str]:
-        """A znode and all below it. Each comes before its parent."""
-        found, level = [], [path]
-        while level:
-            found += level
-            children = zip(level, await pipelined(self.session.children, level), strict=True)
-            level = [f"{parent}/{name}" for parent, names in children for name in names]
+    async def _descendants(self, paths: Sequence[str]) -> list[str]:
+        """All znodes below these. Each comes before its parent."""
+        found: list[str] = []
+        while paths:
+            children = zip(paths, await pipelined(self.session.children, paths), strict=True)
+            paths = [f"{parent}/{name}" for parent, names in children for name in names]
+            found += paths
         return found[::-1]
 
     # --- partition states ---
@@ -310,15 +310,15 @@ class ClusterStore:
 
         Returns the new versions, None for states that were not written. Raises ControllerMovedError, SessionLostError.
         """
-        for name in dict.fromkeys(key.topic for key, state in states.items() if state.partition_epoch < 0):
-            # Create the `partitions` znode without its parents. Otherwise a topic that was deleted in the meantime
-            # would come back without an assignment.
-            await fenced_multi(self.session, controller_epoch, [Create(znodes.partitions(name), b"")])
-        keys = list(states)
-        chunks = [keys[first : first + STATES_AT_ONCE] for first in range(0, len(keys), STATES_AT_ONCE)]
+        # Create the `partitions` znode without its parents. Otherwise a topic that was deleted in the meantime would
+        # come back without an assignment.
+        await pipelined(
+            lambda name: fenced_multi(self.session, controller_epoch, [Create(znodes.partitions(name), b"")]),
+            dict.fromkeys(key.topic for key, state in states.items() if state.partition_epoch < 0),
+        )
         written = await pipelined(
             lambda chunk: self._write_chunk({key: states[key] for key in chunk}, controller_epoch),
-            chunks,
+            chunks_of(states, STATES_AT_ONCE),
             at_once=TRANSACTIONS_AT_ONCE,
         )
         return {key: version for found in written for key, version in found.items()}

@@ -34,3 +34,19 @@ def test_error_starts_no_further_calls() -> None:
     with pytest.raises(SessionLostError):
         asyncio.run(pipelined(fail, range(10), at_once=4))
     assert started == [0, 1, 2, 3]
+
+
+def test_error_cancels_the_next_steps_of_other_calls() -> None:
+    async def story() -> None:
+        response: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+
+        async def call(number: int) -> None:
+            if number:
+                raise SessionLostError("no response")
+            await response
+
+        with pytest.raises(SessionLostError):
+            await pipelined(call, range(2))
+        assert response.cancelled()
+
+    asyncio.run(story())

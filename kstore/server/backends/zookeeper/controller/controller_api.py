@@ -10,7 +10,7 @@ from kstore.cluster.controller_decisions import UNCLEAN, ControllerDecisions, Re
 from kstore.cluster.image import TOPIC_RESOURCE, BrokerImage, PartitionImage, TopicImage
 from kstore.cluster.plan import Plan
 from kstore.cluster.reassignment import is_reassigning
-from kstore.cluster.zk.pipeline import pipelined
+from kstore.cluster.zk.pipeline import chunks_of, pipelined
 from kstore.cluster.zk.znodes import TopicAssignment
 from kstore.errors import (
     CorruptMetadataError,
@@ -92,13 +92,15 @@ class ControllerApi:
     async def _create_topics(
         self, decisions: ControllerDecisions, changes: TopicChangeSet, refusals: dict[str, KafkaError]
     ) -> Responses:
-        created: dict[str, TopicImage] = {}
-        for name, topic in changes.created.items():
-            configs = changes.configs.get((TOPIC_RESOURCE, name), {})
-            if await self._broker.store.create_topic(topic, configs, self._term.controller_epoch):
-                created[name] = topic
-            else:
-                refusals[name] = TopicAlreadyExistsError(f"topic {name!r} already exists or is being deleted")
+        async def create(topic: TopicImage) -> None:
+            configs = changes.configs.get((TOPIC_RESOURCE, topic.name), {})
+            if not await self._broker.store.create_topic(topic, configs, self._term.controller_epoch):
+                refusals[topic.name] = TopicAlreadyExistsError(
+                    f"topic {topic.name!r} already exists or is being deleted"
+                )
+
+        await pipelined(create, changes.created.values())
+        created = {name: topic for name, topic in changes.created.items() if name not in refusals}
         if not created:
             return []
         await self._watches.watch_topics(decisions, created)
@@ -107,20 +109,19 @@ class ControllerApi:
     async def _expand_topics(
         self, decisions: ControllerDecisions, changes: TopicChangeSet, refusals: dict[str, KafkaError]
     ) -> Responses:
-        expanded: dict[str, TopicImage] = {}
-        for name, topic in changes.expanded.items():
+        async def expand(name: str) -> None:
             if name in decisions.deleting:
                 # Add no partitions to a topic that is being deleted, because the deletion would wait for replicas that
                 # do not exist (KafkaApis.handleCreatePartitionsRequest).
                 refusals[name] = InvalidTopicError(f"topic {name!r} is being deleted")
-                continue
+                return
             new = {
                 index: partition.replicas
-                for index, partition in topic.partitions.items()
+                for index, partition in changes.expanded[name].partitions.items()
                 if partition.partition_epoch < 0
             }
 
-            def with_new(known: TopicAssignment, new: Mapping[int, tuple[int, ...]] = new) -> TopicAssignment:
+            def with_new(known: TopicAssignment) -> TopicAssignment:
                 if known.partitions.keys() & new.keys():
                     raise InvalidPartitionsError(f"the topic already has {len(known.partitions)} partitions")
                 return known._replace(partitions={**known.partitions, **new})
@@ -131,8 +132,9 @@ class ControllerApi:
                 raise
             except KafkaError as error:
                 refusals[name] = error
-            else:
-                expanded[name] = topic
+
+        await pipelined(expand, changes.expanded)
+        expanded = {name: topic for name, topic in changes.expanded.items() if name not in refusals}
         return await self._executor.execute(decisions.on_topics_created(expanded)) if expanded else []
 
     async def _delete_topics(self, changes: TopicChangeSet) -> Responses:
@@ -237,8 +239,7 @@ async def decide_reassignments(
     decisions: ControllerDecisions, targets: Mapping[TopicPartition, tuple[int, ...] | None]
 ) -> tuple[Plan, Refusals]:
     """`alter_reassignments` in slices. That gives the same plan, because a decision concerns one partition only."""
-    items = list(targets.items())
-    chunks = (dict(items[first : first + DECISIONS_AT_ONCE]) for first in range(0, len(items), DECISIONS_AT_ONCE))
+    chunks = (dict(chunk) for chunk in chunks_of(targets.items(), DECISIONS_AT_ONCE))
     parts = await TimeSlices().map(decisions.alter_reassignments, chunks)
     writes = {key: state for plan, _ in parts for key, state in plan.writes.items()}
     stop = tuple(each for plan, _ in parts for each in plan.stop)

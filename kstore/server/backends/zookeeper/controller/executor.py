@@ -16,6 +16,7 @@ from kstore.cluster.image import BrokerImage, PartitionImage
 from kstore.cluster.last_replica_standing import LogEndQuery
 from kstore.cluster.plan import Plan
 from kstore.cluster.zk.fencing import ControllerMovedError
+from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.znodes import TopicAssignment
 from kstore.model import TopicPartition
 from kstore.server.backends.zookeeper.controller.channel import Channel, ResponseHandler
@@ -116,9 +117,12 @@ class PlanExecutor:
         by_topic: dict[str, dict[int, PartitionImage]] = {}
         for key in keys:
             by_topic.setdefault(key.topic, {})[key.partition] = plan.writes[key]
-        for name, partitions in by_topic.items():
-            change = partial(with_replicas, partitions=partitions)
+
+        async def write(name: str) -> None:
+            change = partial(with_replicas, partitions=by_topic[name])
             await self._broker.store.change_assignment(name, change, self._term.controller_epoch)
+
+        await pipelined(write, by_topic)
 
     async def _refresh(self, keys: Sequence[TopicPartition]) -> Responses:
         """Reads states that another writer changed first, and decides again."""

@@ -78,7 +78,7 @@ class ControllerWatches:
             return []
         for name in [name for name in to_delete if name not in names]:
             # Finish the deletion, so that a later topic with this name is not deleted (KafkaController.scala).
-            await store.delete_topic(name, controller_epoch)
+            await store.delete_topics([name], controller_epoch)
         return [name for name in to_delete if name in names]
 
     async def _refuse_deletion(self, name: str, controller_epoch: ControllerEpoch) -> None:

@@ -87,9 +87,10 @@ class FakeStore:
     async def refuse_deletion(self, name: str, controller_epoch: ControllerEpoch) -> None:
         self.deletion_requests.remove(name)
 
-    async def delete_topic(self, name: str, controller_epoch: ControllerEpoch) -> None:
-        self.deletion_requests.remove(name)
-        self.removed.append(name)
+    async def delete_topics(self, names: list[str], controller_epoch: ControllerEpoch) -> None:
+        for name in names:
+            self.deletion_requests.remove(name)
+        self.removed += names
 
     async def write_states(
         self, states: Mapping[TopicPartition, PartitionImage], controller_epoch: ControllerEpoch
