@@ -71,7 +71,7 @@ def layers() -> dict[str, int]:
     """First-level name -> layer, from the docstring of kstore."""
     docstring = ast.get_docstring(ast.parse((KSTORE / "__init__.py").read_text())) or ""
     found = {}
-    for number, names in re.findall(r"^(\d+)\. +((?:\w+, )*\w+)(?: |$)", docstring, re.M):
+    for number, names in re.findall(r"^(\d+)\. +((?:\w+, )*\w+)(?: |$)", re.sub(r",\n +", ", ", docstring), re.M):
         found |= {name: int(number) for name in names.split(", ")}
     return found
 

@@ -5,6 +5,8 @@ from asyncio.tasks import sleep
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
+from kstore.steps import Steps
+
 Item = TypeVar("Item")
 Value = TypeVar("Value")
 
@@ -37,3 +39,15 @@ class TimeSlices:
             if time.monotonic() > self._end:
                 await self.give_way()
         return results
+
+
+async def in_slices(steps: Steps[Value]) -> Value:
+    """Runs all steps, and returns their result. Other requests are handled in between."""
+    slices = TimeSlices()
+    while True:
+        try:
+            next(steps)
+        except StopIteration as end:
+            result: Value = end.value
+            return result
+        await slices.give_way()
