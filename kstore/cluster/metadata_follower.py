@@ -13,6 +13,7 @@ from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_replay import MetadataReplay
 from kstore.errors import CorruptRecordError
 from kstore.model import TopicPartition
+from kstore.steps import Steps
 
 SOURCE = "the metadata log of the controllers"
 
@@ -40,7 +41,7 @@ class MetadataFollower:
     def last_fetched_epoch(self) -> int:
         return self._held[-1].partition_leader_epoch if self._held else self.replay.epoch
 
-    def on_records(self, records: bytes, high_watermark: int) -> None:
+    def on_records(self, records: bytes, high_watermark: int) -> Steps[None]:
         for batch in iter_batches(records, allow_partial_tail=True):
             if batch.last_offset < self.fetch_offset:
                 continue
@@ -50,7 +51,8 @@ class MetadataFollower:
         self.high_watermark = max(self.high_watermark, high_watermark)
         # Only the sender's own high watermark counts, because it may be a leader that was replaced.
         while self._held and self._held[0].last_offset < high_watermark:
-            self.replay.batch(self._held.popleft())
+            yield from self.replay.batch_in_steps(self._held[0])
+            self._held.popleft()
 
     def on_divergence(self) -> None:
         """The leader does not have the last record that was fetched."""
@@ -58,14 +60,14 @@ class MetadataFollower:
             raise CorruptRecordError(f"{SOURCE} has lost the committed record at offset {self.replay.offset}")
         self._held.clear()
 
-    def on_snapshot(self, content: bytes, *, end_offset: int, epoch: int) -> None:
+    def on_snapshot(self, content: bytes, *, end_offset: int, epoch: int) -> Steps[None]:
         if end_offset <= self.replay.offset:
             raise CorruptRecordError(f"{SOURCE} has lost the committed record at offset {self.replay.offset}")
         replay = MetadataReplay(f"the snapshot at offset {end_offset} of {SOURCE}", node_id=None)
         for batch in iter_batches(content):
             if not batch.is_crc_valid():
                 raise CorruptRecordError(f"{replay.source} is damaged")
-            replay.batch(batch)
+            yield from replay.batch_in_steps(batch)
         replay.source, replay.offset, replay.epoch = SOURCE, end_offset - 1, epoch
         self.replay, self._has_new_snapshot = replay, True
         self._held.clear()

@@ -12,6 +12,7 @@ from kstore.errors import ConfigError, CorruptRecordError, KafkaError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.control_records import KRaftVersionRecord, VotersRecord, decode_control_record
 from kstore.protocol.messages.metadata_records import decode_record
+from kstore.steps import Steps, finish
 
 # Control record types (ControlRecordType.java).
 KRAFT_VERSION = 5
@@ -55,12 +56,17 @@ class MetadataReplay:
 
     def batch(self, batch: RecordBatch) -> None:
         """Applies the records of one batch. Raises CorruptRecordError, UnsupportedVersionError, ConfigError."""
+        finish(self.batch_in_steps(batch))
+
+    def batch_in_steps(self, batch: RecordBatch) -> Steps[None]:
+        """No image may be taken between the steps, because the records of a batch take effect together."""
         if batch.is_control:
             for record in batch.records(MAX_BATCH_BYTES):
                 self._control(record)
         else:
             for record in batch.records(MAX_BATCH_BYTES):
                 self._record(record)
+                yield
         self.offset = batch.last_offset
         self.epoch = max(self.epoch, batch.partition_leader_epoch)
         self.timestamp = max(self.timestamp, batch.max_timestamp)

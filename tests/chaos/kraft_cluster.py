@@ -9,6 +9,7 @@ from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_follower import MetadataFollower
 from kstore.cluster.registrations import registrations
 from kstore.model import TopicPartition
+from kstore.steps import finish
 from tests.chaos.cluster import Broker, Cluster, State, UnknownError, eventually
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kraft import Controller, Quorum
@@ -60,7 +61,7 @@ class KraftCluster(Cluster):
         if not log.startswith(self._log):
             self._follower = MetadataFollower()
         self._log = log
-        self._follower.on_records(log, ALL_OFFSETS)
+        finish(self._follower.on_records(log, ALL_OFFSETS))
         if (update := self._follower.take_update()) is not None:
             self._image = update.image
         return self._image

@@ -6,6 +6,7 @@ from kstore.cluster.metadata_follower import MetadataFollower
 from kstore.cluster.records import encode_at_level
 from kstore.errors import CorruptRecordError
 from kstore.protocol.messages import metadata_records as kinds
+from kstore.steps import finish
 from tests.judge.wire_client import batch
 
 
@@ -26,37 +27,37 @@ def follower():
     """The topic `a` is committed, and `b` is not."""
     follower = MetadataFollower()
     level = kinds.FeatureLevelRecord(name="metadata.version", feature_level=21)
-    follower.on_records(at(0, level) + at(1, topic("a")) + at(2, topic("b")), 2)
+    finish(follower.on_records(at(0, level) + at(1, topic("a")) + at(2, topic("b")), 2))
     return follower
 
 
 def test_record_is_held_until_it_is_committed(follower):
     assert (topics(follower), follower.fetch_offset) == (["a"], 3)
-    follower.on_records(b"", 3)
+    finish(follower.on_records(b"", 3))
     assert topics(follower) == ["a", "b"]
 
 
 def test_held_record_is_dropped_if_a_new_leader_has_another(follower):
     follower.on_divergence()
-    follower.on_records(at(2, topic("c")), 3)
+    finish(follower.on_records(at(2, topic("c")), 3))
     assert topics(follower) == ["a", "c"]
 
 
 def test_high_watermark_of_one_leader_commits_no_record_of_another(follower):
-    follower.on_records(b"", 9)
-    follower.on_records(at(3, topic("c")), 3)
+    finish(follower.on_records(b"", 9))
+    finish(follower.on_records(at(3, topic("c")), 3))
     assert topics(follower) == ["a", "b"]
 
 
 def test_metadata_transaction_shows_only_as_a_whole(follower):
-    follower.on_records(at(3, kinds.BeginTransactionRecord()) + at(4, topic("c")), 5)
+    finish(follower.on_records(at(3, kinds.BeginTransactionRecord()) + at(4, topic("c")), 5))
     assert follower.take_update() is None
-    follower.on_records(at(5, kinds.EndTransactionRecord()), 6)
+    finish(follower.on_records(at(5, kinds.EndTransactionRecord()), 6))
     assert topics(follower) == ["a", "b", "c"]
 
 
 def test_snapshot_replaces_the_image(follower):
-    follower.on_snapshot(at(0, topic("c")), end_offset=50, epoch=4)
+    finish(follower.on_snapshot(at(0, topic("c")), end_offset=50, epoch=4))
     update = follower.take_update()
     assert (list(update.image.topics), update.changed) == (["c"], None)
     assert (follower.fetch_offset, follower.last_fetched_epoch) == (50, 4)
@@ -64,7 +65,12 @@ def test_snapshot_replaces_the_image(follower):
 
 def test_controllers_that_have_lost_committed_records_are_an_error(follower):
     with pytest.raises(CorruptRecordError, match="lost the committed record at offset 1"):
-        follower.on_snapshot(at(0, topic("c")), end_offset=1, epoch=4)
+        finish(follower.on_snapshot(at(0, topic("c")), end_offset=1, epoch=4))
     follower.on_divergence()
     with pytest.raises(CorruptRecordError, match="lost the committed record at offset 1"):
         follower.on_divergence()
+
+
+def test_replay_may_pause_after_each_record(follower: MetadataFollower) -> None:
+    assert len(list(follower.on_records(at(3, topic("c")), 4))) == 2
+    assert topics(follower) == ["a", "b", "c"]

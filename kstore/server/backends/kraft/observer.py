@@ -21,6 +21,7 @@ from kstore.protocol.messages.fetch_snapshot import FetchSnapshotRequest
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.backends.kraft.quorum import QUICK_TIMEOUT_MS, RETRY_S, Quorum
 from kstore.server.config.cluster.controllers import ControllerAddress
+from kstore.server.time_slices import in_slices
 
 rarely = RateLimitedLogger(logging.getLogger(__name__))
 
@@ -143,7 +144,7 @@ class Observer:
         elif result.diverging_epoch.end_offset >= 0:
             self.follower.on_divergence()
         else:
-            self.follower.on_records(bytes(result.records or b""), result.high_watermark)
+            await in_slices(self.follower.on_records(bytes(result.records or b""), result.high_watermark))
         if (update := self.follower.take_update()) is not None:
             await self._on_update(update)
 
@@ -162,5 +163,7 @@ class Observer:
             result = response.topics[0].partitions[0]
             content += result.unaligned_records
             if len(content) >= result.size:
-                self.follower.on_snapshot(bytes(content), end_offset=wanted.end_offset, epoch=wanted.epoch)
+                await in_slices(
+                    self.follower.on_snapshot(bytes(content), end_offset=wanted.end_offset, epoch=wanted.epoch)
+                )
                 return
