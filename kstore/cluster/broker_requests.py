@@ -13,6 +13,7 @@ from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest, LeaderA
 from kstore.protocol.messages.stop_replica import StopReplicaRequest, StopReplicaResponse
 from kstore.protocol.messages.update_metadata import UpdateMetadataRequest, UpdateMetadataResponse
 from kstore.protocol.schema import RequestMessage
+from kstore.steps import Steps
 
 LEADER_AND_ISR_VERSION = 7
 UPDATE_METADATA_VERSION = 8
@@ -69,6 +70,16 @@ class BrokerRequestBatch:
     def stop_replica(self, broker_ids: Iterable[int], key: TopicPartition, *, delete: bool) -> None:
         for broker_id in broker_ids:
             self._stop.setdefault(broker_id, {})[key] = delete
+
+    def prepare(self) -> Steps[None]:
+        """Makes the partition states ahead of a `build` without deleted topics. That is most of its work."""
+        for key, is_new in {each: None for keys in self._leader_and_isr.values() for each in keys.items()}:
+            self._leader_states[key, is_new] = self._leader_state(key, is_new=is_new)
+            yield
+        for key in {key: None for keys in self._metadata.values() for key in keys}:
+            partition = self._image.topics[key.topic].partitions[key.partition]
+            self._metadata_states[key] = self._partition_metadata(key, partition, is_deleted=False)
+            yield
 
     def build(
         self, *, deleted: Mapping[str, TopicImage] | None = None, metadata_first: bool = False

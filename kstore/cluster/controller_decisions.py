@@ -2,11 +2,12 @@
 
 Each event (a broker failed, a topic was created, a request arrived) gives a `Plan`, which others execute:
 
-    plan = controller.on_brokers_changed(live)           # decides; the image stays as it is
-    versions = ...                                       # write plan.writes, if the znode versions still match
-    requests = controller.apply_written(plan, versions)  # updates the image; these go to the brokers
+    plan = finish(controller.on_brokers_changed(live))           # decides; the partitions stay as they are
+    versions = ...                                               # write plan.writes, if the znode versions still match
+    requests = finish(controller.apply_written(plan, versions))  # updates the image; these go to the brokers
 
 One plan is executed at a time. If another writer was faster, the image keeps the old state until `refresh_states`.
+A method that returns `Steps` changes the image in its first step only. No other event may run before its last step.
 
 Kafka: KafkaController.scala, PartitionStateMachine.scala, ReplicaStateMachine.scala, TopicDeletionManager.scala.
 """
@@ -53,6 +54,7 @@ from kstore.errors import (
     UnknownTopicOrPartitionError,
 )
 from kstore.model import NO_LEADER, TopicPartition
+from kstore.steps import Steps
 
 log = logging.getLogger(__name__)
 
@@ -87,7 +89,7 @@ class ControllerDecisions:
 
     def on_elected(
         self, brokers: Mapping[int, BrokerImage], topics: Mapping[str, TopicImage], to_delete: Iterable[str]
-    ) -> Plan:
+    ) -> Steps[Plan]:
         """Takes over the state of the cluster that a new controller has read, and returns its first plan."""
         self.image = self.image._replace(
             brokers=brokers, topics=dict(topics), topic_names={topic.id: name for name, topic in topics.items()}
@@ -98,13 +100,13 @@ class ControllerDecisions:
             key: brokers if partition.leader == NO_LEADER else self._restarted_since_write(partition)
             for key, partition in self._partitions()
         }
-        plan = self._reconcile(
+        plan = yield from self._reconcile(
             f"broker {self.broker_id} became the controller", newly_registered_of=lambda key: restarted.get(key, ())
         )
         writes = _with_reassignments(plan.writes, dict(self._partitions_with_state()))
         return self._plan(writes, plan.reason)._replace(newly_registered=frozenset(brokers))
 
-    def on_brokers_changed(self, brokers: Mapping[int, BrokerImage]) -> Plan:
+    def on_brokers_changed(self, brokers: Mapping[int, BrokerImage]) -> Steps[Plan]:
         """Plans the elections and ISR changes after brokers registered, failed or changed.
 
         A new broker epoch means that a broker failed and registered again (rule broker-epoch).
@@ -122,7 +124,7 @@ class ControllerDecisions:
         log.info("live brokers=%s, registered=%s, failed=%s", sorted(brokers), sorted(registered), sorted(failed))
         events = [f"broker {id} registered" for id in sorted(registered)]
         events += [f"broker {id} failed" for id in sorted(failed - registered)]
-        plan = self._reconcile(", ".join(events), newly_registered_of=lambda _key: registered)
+        plan = yield from self._reconcile(", ".join(events), newly_registered_of=lambda _key: registered)
         return plan._replace(newly_registered=frozenset(registered), sends_live_brokers=True)
 
     def on_log_dirs_failed(self, broker_ids: Iterable[int]) -> list[BrokerRequest]:
@@ -136,7 +138,7 @@ class ControllerDecisions:
 
     def on_replica_states(
         self, broker_id: int, *, online: Iterable[TopicPartition], offline: Iterable[TopicPartition]
-    ) -> Plan:
+    ) -> Steps[Plan]:
         """Records which replicas a broker reported as online or offline.
 
         Those without a log directory cannot lead and leave the ISR. Those of a full disk return (rule full-disk), and
@@ -153,14 +155,14 @@ class ControllerDecisions:
         returned = frozenset(key for key in before - after if self.state(key) and key.topic not in self.deleting)
         leaderless = {key for key in returned if self._known(key).leader == NO_LEADER}
         event = "has a failed or full log directory" if after - before else "has replicas online again"
-        plan = self._reconcile(
+        plan = yield from self._reconcile(
             f"broker {broker_id} {event}",
             only=(after - before) | leaderless,
             newly_registered_of=lambda key: (broker_id,) if key in leaderless else (),
         )
         return plan._replace(sends_live_brokers=True, returned=returned)
 
-    def on_topics_created(self, topics: Mapping[str, TopicImage]) -> Plan:
+    def on_topics_created(self, topics: Mapping[str, TopicImage]) -> Steps[Plan]:
         """Topics were created or have more partitions. Elects the first leaders."""
         known = dict(self.image.topics)
         for name, topic in topics.items():
@@ -169,7 +171,7 @@ class ControllerDecisions:
             known[name] = topic._replace(partitions={**topic.partitions, **kept})
         self._set_topics(known)
         keys = [TopicPartition(name, index) for name, topic in topics.items() for index in topic.partitions]
-        return self._reconcile("the partition is new", only=frozenset(keys))
+        return (yield from self._reconcile("the partition is new", only=frozenset(keys)))
 
     def on_topics_removed(self, names: Iterable[str]) -> None:
         """Forgets topics whose znodes are gone."""
@@ -194,9 +196,9 @@ class ControllerDecisions:
         requests.update_metadata(self.image.brokers, [key for key in states if self.state(key) is not None])
         return requests.build()
 
-    def decide_again(self, keys: Container[TopicPartition]) -> Plan:
+    def decide_again(self, keys: Container[TopicPartition]) -> Steps[Plan]:
         """Decides again on partitions whose state another writer changed first."""
-        plan = self._reconcile("another writer changed the state", only=keys)
+        plan = yield from self._reconcile("another writer changed the state", only=keys)
         partitions = {key: partition for key, partition in self._partitions_with_state() if key in keys}
         return self._plan(_with_reassignments(plan.writes, partitions), plan.reason)
 
@@ -218,7 +220,7 @@ class ControllerDecisions:
             return Plan()
         return self._plan({key: after}, "proposed by the leader")._replace(sends_leader_and_isr=False)
 
-    def controlled_shutdown(self, broker_id: int, broker_epoch: int) -> Plan:
+    def controlled_shutdown(self, broker_id: int, broker_epoch: int) -> Steps[Plan]:
         """Moves the leadership of a broker that stops to other ISR members, and takes its followers out of the ISR.
 
         Partitions with one replica stay as they are. Raises StaleBrokerEpochError.
@@ -238,6 +240,7 @@ class ControllerDecisions:
                 after = remove_follower(partition, broker_id) if partition.leader in live.online else None
             if after is not None:
                 writes[key] = after
+            yield
         return self._plan(writes, f"broker {broker_id} shuts down")._replace(stop=tuple(stop))
 
     def led_by(self, broker_id: int) -> list[TopicPartition]:
@@ -520,7 +523,7 @@ class ControllerDecisions:
 
     # --- after a write ---
 
-    def apply_written(self, plan: Plan, versions: Mapping[TopicPartition, int | None]) -> list[BrokerRequest]:
+    def apply_written(self, plan: Plan, versions: Mapping[TopicPartition, int | None]) -> Steps[list[BrokerRequest]]:
         """Puts the written states into the image. Returns the requests for them and for the rest of the plan.
 
         `versions` are those of the znodes now, None if another writer was faster.
@@ -536,6 +539,7 @@ class ControllerDecisions:
         if plan.sends_leader_and_isr:
             for key, state in written.items():
                 self._add_leader_and_isr(requests, key, before[key], state, is_created=key in plan.created)
+                yield
         if written or plan.newly_registered or plan.sends_live_brokers:
             requests.update_metadata(brokers, [*written, *sorted(plan.returned)])
         if plan.newly_registered:
@@ -545,11 +549,13 @@ class ControllerDecisions:
                 for replica in plan.newly_registered.intersection(partition.replicas):
                     is_new = key in plan.created or _may_create_log(partition, replica)
                     requests.leader_and_isr([replica], key, is_new=is_new)
+                yield
         for broker_id, key, delete in plan.stop:
             # Send no StopReplica if the write of the new state failed, because the replica still belongs to the
             # partition.
             if key in written or key not in plan.writes:
                 requests.stop_replica([broker_id], key, delete=delete)
+        yield from requests.prepare()
         built = requests.build(metadata_first=bool(plan.newly_registered))
         if plan.newly_registered:
             built += self.delete_topics(self.deleting)
@@ -634,7 +640,7 @@ class ControllerDecisions:
         *,
         only: Container[TopicPartition] | None = None,
         newly_registered_of: Callable[[TopicPartition], Container[int]] = lambda _key: (),
-    ) -> Plan:
+    ) -> Steps[Plan]:
         """Elects leaders and shrinks ISRs to match the live replicas. `newly_registered_of` returns the replicas of a
         partition that have just registered."""
         writes = {}
@@ -643,6 +649,7 @@ class ControllerDecisions:
                 after = self._next_state(key, partition, restarted=newly_registered_of(key))
                 if after is not None:
                     writes[key] = after
+                yield
         return self._plan(writes, reason)
 
     def _next_state(

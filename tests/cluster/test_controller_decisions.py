@@ -25,6 +25,7 @@ from kstore.model import TopicPartition
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest
 from kstore.protocol.messages.stop_replica import StopReplicaRequest
 from kstore.protocol.messages.update_metadata import UpdateMetadataRequest
+from kstore.steps import finish
 from tests.executed_lines import executed_lines
 
 KEY = TopicPartition("orders", 0)
@@ -51,14 +52,16 @@ def topic(*replicas: int, name: str = "orders") -> dict[str, TopicImage]:
 
 def apply_writes(controller: ControllerDecisions, plan: Plan):
     """Applies all writes: partition epochs rise by one."""
-    return controller.apply_written(plan, {key: state.partition_epoch + 1 for key, state in plan.writes.items()})
+    return finish(
+        controller.apply_written(plan, {key: state.partition_epoch + 1 for key, state in plan.writes.items()})
+    )
 
 
 @pytest.fixture
 def controller() -> ControllerDecisions:
     """Brokers 1, 2 and 3 are live, and broker 1 leads orders-0."""
     made = ControllerDecisions(broker_id=1, epoch=5)
-    apply_writes(made, made.on_elected(brokers(1, 2, 3), topic(1, 2), []))
+    apply_writes(made, finish(made.on_elected(brokers(1, 2, 3), topic(1, 2), [])))
     return made
 
 
@@ -74,7 +77,7 @@ def kinds(requests) -> list[tuple[int, type]]:
 
 def test_first_live_replica_leads_new_partition() -> None:
     controller = ControllerDecisions(broker_id=1, epoch=5)
-    plan = controller.on_elected(brokers(2, 3), topic(1, 2, 3), [])
+    plan = finish(controller.on_elected(brokers(2, 3), topic(1, 2, 3), []))
     written = plan.writes[KEY]
     assert (written.leader, written.isr, written.leader_epoch, written.controller_epoch) == (2, (2, 3), 0, 5)
     assert plan.created == {KEY}
@@ -95,7 +98,7 @@ def test_first_live_replica_leads_new_partition() -> None:
 
 
 def test_next_isr_member_replaces_failed_leader(controller: ControllerDecisions) -> None:
-    plan = controller.on_brokers_changed(brokers(2, 3))
+    plan = finish(controller.on_brokers_changed(brokers(2, 3)))
     written = plan.writes[KEY]
     assert (written.leader, written.isr, written.leader_epoch, written.partition_epoch) == (2, (2,), 1, 0)
     assert kinds(apply_writes(controller, plan)) == [
@@ -107,18 +110,18 @@ def test_next_isr_member_replaces_failed_leader(controller: ControllerDecisions)
 
 
 def test_failed_follower_leaves_isr_and_raises_leader_epoch(controller: ControllerDecisions) -> None:
-    written = controller.on_brokers_changed(brokers(1, 3)).writes[KEY]
+    written = finish(controller.on_brokers_changed(brokers(1, 3))).writes[KEY]
     assert (written.leader, written.isr, written.leader_epoch) == (1, (1,), 1)
 
 
 def test_last_isr_member_stays_in_isr_and_leads_after_its_return(controller: ControllerDecisions) -> None:
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 3)))
-    apply_writes(controller, controller.on_brokers_changed(brokers(3)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 3))))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(3))))
     assert (state(controller).leader, state(controller).isr) == (-1, (1,))
     # Broker 2 may lack acknowledged records.
-    apply_writes(controller, controller.on_brokers_changed(brokers(2, 3)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(2, 3))))
     assert state(controller).leader == -1
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, 3, b1=200)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, 3, b1=200))))
     # The queries get no response. After several attempts, the silent replicas count as empty.
     for _ in range(MAX_UNANSWERED_QUERIES - 1):
         assert not report_log_ends(controller, {}).writes
@@ -128,23 +131,23 @@ def test_last_isr_member_stays_in_isr_and_leads_after_its_return(controller: Con
 
 
 def test_new_broker_epoch_counts_as_failure_and_return(controller: ControllerDecisions) -> None:
-    plan = controller.on_brokers_changed(brokers(1, 2, 3, b1=200))
+    plan = finish(controller.on_brokers_changed(brokers(1, 2, 3, b1=200)))
     assert (plan.writes[KEY].leader, plan.writes[KEY].isr, plan.newly_registered) == (2, (2,), {1})
     apply_writes(controller, plan)
 
 
 def test_state_of_a_lost_race_is_not_sent(controller: ControllerDecisions) -> None:
     before = state(controller)
-    plan = controller.on_brokers_changed(brokers(2, 3))
+    plan = finish(controller.on_brokers_changed(brokers(2, 3)))
     # The live brokers are sent anyway.
-    requests = controller.apply_written(plan, {KEY: None})
+    requests = finish(controller.apply_written(plan, {KEY: None}))
     assert [request.message.topic_states for request in requests] == [[], []]
     assert state(controller) == before
 
 
 def test_accepted_isr_proposal_is_sent_as_metadata_only(controller: ControllerDecisions) -> None:
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 3)))
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, 3, b2=200)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 3))))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, 3, b2=200))))
     current = state(controller)
     proposal = IsrProposal(1, current.leader_epoch, current.partition_epoch, {1: 101, 2: 200})
     plan = controller.alter_partition(KEY, proposal, broker_epoch=101)
@@ -164,12 +167,12 @@ def test_proposal_with_stale_broker_epoch_or_unknown_partition_is_refused(contro
 
 def test_controlled_shutdown_moves_leadership(controller: ControllerDecisions) -> None:
     assert controller.led_by(1) == [KEY]
-    apply_writes(controller, controller.controlled_shutdown(1, 101))
+    apply_writes(controller, finish(controller.controlled_shutdown(1, 101)))
     assert (state(controller).leader, controller.led_by(1)) == (2, [])
 
 
 def test_controlled_shutdown_stops_followers(controller: ControllerDecisions) -> None:
-    requests = apply_writes(controller, controller.controlled_shutdown(2, 102))
+    requests = apply_writes(controller, finish(controller.controlled_shutdown(2, 102)))
     assert state(controller).isr == (1,)
     (stop,) = [request for request in requests if isinstance(request.message, StopReplicaRequest)]
     (report_log_ends,) = stop.message.topic_states[0].partition_states
@@ -182,8 +185,8 @@ def test_topic_is_removed_after_its_last_replica(controller: ControllerDecisions
     assert [each.topic_states[0].partition_states[0].leader for each in metadata] == [DELETED] * 3
     assert not controller.on_replicas_deleted(1, [KEY])
     # Broker 2 is offline. It gets StopReplica after its return.
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 3)))
-    again = apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, 3, b2=200)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 3))))
+    again = apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, 3, b2=200))))
     assert (2, StopReplicaRequest) in kinds(again)
     assert (2, LeaderAndIsrRequest) not in kinds(again)
     assert controller.on_replicas_deleted(2, [KEY]) == ["orders"]
@@ -192,7 +195,7 @@ def test_topic_is_removed_after_its_last_replica(controller: ControllerDecisions
 
 
 def test_deletion_of_many_topics_sends_one_request_of_each_type(controller: ControllerDecisions) -> None:
-    apply_writes(controller, controller.on_topics_created(topic(1, 2, name="letters")))
+    apply_writes(controller, finish(controller.on_topics_created(topic(1, 2, name="letters"))))
     requests = controller.delete_topics(["orders", "letters", "unknown"])
     assert kinds(requests) == [
         *((id, UpdateMetadataRequest) for id in (1, 2, 3)),
@@ -208,7 +211,7 @@ def test_deleted_replicas_cost_no_more_than_their_number() -> None:
     def lines_for(size: int) -> int:
         controller = ControllerDecisions(broker_id=1, epoch=5)
         partitions = dict.fromkeys(range(size), topic(1)["orders"].partitions[0])
-        controller.on_elected(brokers(1), {"orders": TopicImage("orders", ID, partitions)}, ["orders"])
+        finish(controller.on_elected(brokers(1), {"orders": TopicImage("orders", ID, partitions)}, ["orders"]))
         keys = [TopicPartition("orders", index) for index in partitions]
         with executed_lines() as lines:
             assert controller.on_replicas_deleted(1, keys) == ["orders"]
@@ -218,7 +221,7 @@ def test_deleted_replicas_cost_no_more_than_their_number() -> None:
 
 
 def test_broker_failure_is_sent_to_all_brokers(controller: ControllerDecisions) -> None:
-    requests = apply_writes(controller, controller.on_brokers_changed(brokers(1, 2)))
+    requests = apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2))))
     assert kinds(requests) == [(1, UpdateMetadataRequest), (2, UpdateMetadataRequest)]
     assert {broker.id for broker in requests[0].message.live_brokers} == {1, 2}
 
@@ -226,9 +229,9 @@ def test_broker_failure_is_sent_to_all_brokers(controller: ControllerDecisions) 
 def test_new_broker_address_is_sent_to_all_brokers(controller: ControllerDecisions) -> None:
     moved = brokers(1, 2, 3)
     moved[3] = moved[3]._replace(endpoints=(BrokerEndpoint("PLAINTEXT", "elsewhere", 9003),))
-    requests = apply_writes(controller, controller.on_brokers_changed(moved))
+    requests = apply_writes(controller, finish(controller.on_brokers_changed(moved)))
     assert {kind for _, kind in kinds(requests)} == {UpdateMetadataRequest}
-    assert apply_writes(controller, controller.on_brokers_changed(moved)) == []
+    assert apply_writes(controller, finish(controller.on_brokers_changed(moved))) == []
 
 
 def test_new_controller_removes_dead_brokers_from_isr() -> None:
@@ -236,7 +239,7 @@ def test_new_controller_removes_dead_brokers_from_isr() -> None:
     written = PartitionImage((1, 2), isr=(1, 2), leader=1, leader_epoch=3, partition_epoch=4, controller_epoch=4)
     topics["orders"] = topics["orders"]._replace(partitions={0: written})
     controller = ControllerDecisions(broker_id=1, epoch=5)
-    assert controller.on_elected(brokers(1, 3), topics, []).writes[KEY].isr == (1,)
+    assert finish(controller.on_elected(brokers(1, 3), topics, [])).writes[KEY].isr == (1,)
 
 
 # --- directories ---
@@ -253,28 +256,28 @@ def test_broker_with_failed_log_dir_gets_its_leader_and_isr_again(controller: Co
 
 
 def test_offline_replica_loses_leadership(controller: ControllerDecisions) -> None:
-    plan = controller.on_replica_states(1, online=[], offline=[KEY])
+    plan = finish(controller.on_replica_states(1, online=[], offline=[KEY]))
     assert (plan.writes[KEY].leader, plan.writes[KEY].isr) == (2, (2,))
     requests = apply_writes(controller, plan)
     metadata = next(request.message for request in requests if isinstance(request.message, UpdateMetadataRequest))
     assert metadata.topic_states[0].partition_states[0].offline_replicas == [1]
     # A repeated report changes nothing. A proposal cannot add the replica to the ISR before the broker has restarted.
-    assert not controller.on_replica_states(1, online=[], offline=[KEY]).sends_live_brokers
+    assert not finish(controller.on_replica_states(1, online=[], offline=[KEY])).sends_live_brokers
     with pytest.raises(IneligibleReplicaError):
         in_sync(controller, 1, 2)
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, 3, b1=200)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, 3, b1=200))))
     assert controller.offline == {}
 
 
 def test_replica_that_is_online_again_leads_its_leaderless_partition(controller: ControllerDecisions) -> None:
     for broker_id in (1, 2):
-        apply_writes(controller, controller.on_replica_states(broker_id, online=[], offline=[KEY]))
+        apply_writes(controller, finish(controller.on_replica_states(broker_id, online=[], offline=[KEY])))
     assert (state(controller).leader, state(controller).isr) == (-1, (2,))
-    requests = apply_writes(controller, controller.on_replica_states(1, online=[KEY], offline=[]))
+    requests = apply_writes(controller, finish(controller.on_replica_states(1, online=[KEY], offline=[])))
     assert state(controller).leader == -1
     metadata = next(request.message for request in requests if isinstance(request.message, UpdateMetadataRequest))
     assert metadata.topic_states[0].partition_states[0].offline_replicas == [2]
-    apply_writes(controller, controller.on_replica_states(2, online=[KEY], offline=[]))
+    apply_writes(controller, finish(controller.on_replica_states(2, online=[KEY], offline=[])))
     # These brokers have no incarnation, so their logs are compared first.
     apply_writes(controller, report_log_ends(controller, {1: LogEnd(0, 5), 2: LogEnd(0, 5)}))
     assert (state(controller).leader, state(controller).isr) == (2, (2,))
@@ -285,8 +288,8 @@ def test_replica_that_is_online_again_leads_its_leaderless_partition(controller:
 
 def leaderless(controller: ControllerDecisions) -> None:
     """Broker 1 was the only ISR member and failed. Broker 2 is live."""
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 3)))
-    apply_writes(controller, controller.on_brokers_changed(brokers(2, 3)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 3))))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(2, 3))))
     assert (state(controller).leader, state(controller).isr) == (-1, (1,))
 
 
@@ -302,15 +305,15 @@ def test_unclean_election_needs_permission_of_topic(controller: ControllerDecisi
 
 
 def test_no_unclean_election_without_live_replica(controller: ControllerDecisions) -> None:
-    apply_writes(controller, controller.on_brokers_changed(brokers(3)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(3))))
     assert controller.topics_without_leader() == frozenset()
 
 
 def test_preferred_election(controller: ControllerDecisions) -> None:
     _, refusals = controller.elect_leaders(PREFERRED, [KEY])
     assert isinstance(refusals[KEY], ElectionNotNeededError)
-    apply_writes(controller, controller.on_brokers_changed(brokers(2, 3)))
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, 3, b1=200)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(2, 3))))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, 3, b1=200))))
     _, refusals = controller.elect_leaders(PREFERRED, None)
     assert isinstance(refusals[KEY], PreferredLeaderNotAvailableError)
     in_sync(controller, 1, 2)
@@ -322,10 +325,10 @@ def test_unclean_election(controller: ControllerDecisions) -> None:
     _, refusals = controller.elect_leaders(UNCLEAN, [KEY, TopicPartition("none", 0)])
     assert isinstance(refusals[KEY], ElectionNotNeededError)
     assert isinstance(refusals[TopicPartition("none", 0)], UnknownTopicOrPartitionError)
-    apply_writes(controller, controller.on_brokers_changed(brokers(3)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(3))))
     _, refusals = controller.elect_leaders(UNCLEAN, [KEY])
     assert isinstance(refusals[KEY], EligibleLeadersNotAvailableError)
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, 3, b2=200)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, 3, b2=200))))
     leaderless(controller)
     plan, refusals = controller.elect_leaders(UNCLEAN, [KEY])
     assert (plan.writes[KEY].leader, plan.writes[KEY].isr, refusals) == (2, (2,), {})
@@ -335,9 +338,9 @@ def test_unclean_election(controller: ControllerDecisions) -> None:
 def out_of_sync() -> ControllerDecisions:
     """Broker 1 led orders-0 as the only ISR member and failed. Brokers 2 and 3 are live."""
     controller = ControllerDecisions(broker_id=4, epoch=5)
-    apply_writes(controller, controller.on_elected(brokers(1, 2, 3), topic(1, 2, 3), []))
-    apply_writes(controller, controller.on_brokers_changed(brokers(1)))
-    apply_writes(controller, controller.on_brokers_changed(brokers(2, 3)))
+    apply_writes(controller, finish(controller.on_elected(brokers(1, 2, 3), topic(1, 2, 3), [])))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1))))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(2, 3))))
     assert (state(controller).leader, state(controller).isr) == (-1, (1,))
     return controller
 
@@ -361,22 +364,22 @@ def test_unclean_election_ignores_outdated_log_ends() -> None:
     asked = controller.unclean_candidates(None)
     controller.record_log_ends(asked, {KEY: {2: LogEnd(0, 5), 3: LogEnd(0, 9)}})
     # The broker has restarted since and may have lost records.
-    apply_writes(controller, controller.on_brokers_changed(brokers(2, 3, b3=300)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(2, 3, b3=300))))
     assert controller.elect_leaders(UNCLEAN, [KEY])[0].writes[KEY].leader == 2
     stale = {KEY: asked[KEY]._replace(leader_epoch=asked[KEY].leader_epoch - 1)}
     controller.record_log_ends(stale, {KEY: {3: LogEnd(0, 9)}})
     assert controller.elect_leaders(UNCLEAN, [KEY])[0].writes[KEY].leader == 2
     # It also does not count as a reply to the query for a partition that awaits log ends (rule last-replica-standing).
     controller.record_log_ends(asked, {KEY: {2: LogEnd(0, 5), 3: LogEnd(0, 9)}})
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, 3, b1=300, b3=300)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, 3, b1=300, b3=300))))
     assert (controller.log_ends.awaiting, controller.unclean_candidates(None)) == ({KEY}, {})
     _, refusals = controller.elect_leaders(UNCLEAN, [KEY])
     assert isinstance(refusals[KEY], EligibleLeadersNotAvailableError)
 
 
 def test_leaders_are_rebalanced(controller: ControllerDecisions) -> None:
-    apply_writes(controller, controller.on_brokers_changed(brokers(2, 3)))
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, 3, b1=200)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(2, 3))))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, 3, b1=200))))
     assert controller.rebalance_leaders(10).writes == {}
     in_sync(controller, 1, 2)
     assert controller.rebalance_leaders(10).writes[KEY].leader == 1
@@ -452,7 +455,7 @@ def test_new_controller_continues_reassignment() -> None:
         (3, 2, 1), isr=(1, 2), leader=1, leader_epoch=3, partition_epoch=4, adding_replicas=(3,), removing_replicas=(1,)
     )
     controller = ControllerDecisions(broker_id=1, epoch=5)
-    plan = controller.on_elected(brokers(1, 2, 3), {"orders": TopicImage("orders", ID, {0: moving})}, [])
+    plan = finish(controller.on_elected(brokers(1, 2, 3), {"orders": TopicImage("orders", ID, {0: moving})}, []))
     # The leader gets a new epoch, because it may not know the new replicas yet.
     assert plan.writes[KEY].leader_epoch == 4
     assert roles(apply_writes(controller, plan)) == {1: False, 2: False, 3: True}
@@ -477,7 +480,7 @@ def test_state_of_another_writer_is_taken_over(controller: ControllerDecisions) 
     assert {kind for _, kind in kinds(requests)} == {UpdateMetadataRequest}
     assert state(controller) == theirs
     controller.image = controller.image._replace(brokers=brokers(2, 3))
-    assert controller.decide_again({KEY}).writes[KEY].leader == -1
+    assert finish(controller.decide_again({KEY})).writes[KEY].leader == -1
 
 
 def test_refresh_skips_partitions_without_state(controller: ControllerDecisions) -> None:
@@ -493,15 +496,15 @@ def test_new_controller_detects_brokers_that_restarted_unnoticed() -> None:
     state = PartitionImage((3, 1, 2), isr=(3, 1, 2), leader=3, leader_epoch=4, partition_epoch=7, mzxid=200)
     topics = {"orders": TopicImage("orders", ID, {0: state})}
     controller = ControllerDecisions(broker_id=1, epoch=2)
-    plan = controller.on_elected(brokers(1, 2, 3, b3=201), topics, [])
+    plan = finish(controller.on_elected(brokers(1, 2, 3, b3=201), topics, []))
     after = plan.writes[KEY]
     assert (after.leader, after.isr, after.leader_epoch) == (1, (1, 2), 5)
     # A broker that was registered when the state was written stays. The only ISR member leads again, in a new epoch.
-    assert not ControllerDecisions(broker_id=1, epoch=2).on_elected(brokers(1, 2, 3, b3=199), topics, []).writes
+    assert not finish(ControllerDecisions(broker_id=1, epoch=2).on_elected(brokers(1, 2, 3, b3=199), topics, [])).writes
     # The only ISR member is compared with the live replicas first (rule last-replica-standing).
     alone = {"orders": TopicImage("orders", ID, {0: state._replace(isr=(3,))})}
     controller = ControllerDecisions(broker_id=1, epoch=2)
-    assert controller.on_elected(brokers(1, 2, 3, b3=201), alone, []).writes[KEY].leader == -1
+    assert finish(controller.on_elected(brokers(1, 2, 3, b3=201), alone, [])).writes[KEY].leader == -1
     assert controller.log_ends.awaiting == {KEY}
 
 
@@ -510,12 +513,12 @@ def test_new_controller_detects_brokers_that_restarted_unnoticed() -> None:
 
 def test_returning_last_isr_member_is_compared_with_live_replicas(controller: ControllerDecisions) -> None:
     leaderless(controller)
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, 3, b1=200)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, 3, b1=200))))
     # There is no leader yet, and no unclean election either.
     assert (state(controller).leader, controller.topics_without_leader()) == (-1, frozenset())
     assert controller.log_end_queries() == {KEY: LogEndQuery(ID, state(controller).leader_epoch, frozenset({1, 2}))}
     # An unrelated event arrives before the replies.
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, b1=200)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, b1=200))))
     assert state(controller).leader == -1
     plan = report_log_ends(controller, {1: LogEnd(0, 5), 2: LogEnd(0, 9)})
     apply_writes(controller, plan)
@@ -533,24 +536,24 @@ def report_log_ends(controller: ControllerDecisions, ends: dict[int, LogEnd], mi
 def last_isr_member_failed() -> ControllerDecisions:
     """Broker 1 led orders-0 as the only ISR member and failed. Broker 2 is live, broker 3 is not."""
     controller = ControllerDecisions(broker_id=2, epoch=5)
-    apply_writes(controller, controller.on_elected(brokers(1, 2, 3, lives=LIVES), topic(1, 2, 3), []))
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, lives=LIVES)))
-    apply_writes(controller, controller.on_brokers_changed({}))
-    apply_writes(controller, controller.on_brokers_changed(brokers(2, lives=LIVES)))
+    apply_writes(controller, finish(controller.on_elected(brokers(1, 2, 3, lives=LIVES), topic(1, 2, 3), [])))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, lives=LIVES))))
+    apply_writes(controller, finish(controller.on_brokers_changed({})))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(2, lives=LIVES))))
     assert (state(controller).leader, state(controller).isr) == (-1, (1,))
     return controller
 
 
 def test_intact_last_isr_member_leads_at_once() -> None:
     controller = last_isr_member_failed()
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, b1=200, lives=LIVES)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, b1=200, lives=LIVES))))
     assert (state(controller).leader, state(controller).isr, controller.log_ends.awaiting) == (1, (1,), set())
 
 
 def test_suspect_last_isr_member_waits_for_all_replicas() -> None:
     controller = last_isr_member_failed()
     crashed = LIVES | {1: "x"}
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, b1=200, lives=crashed)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, b1=200, lives=crashed))))
     known = {1: LogEnd(0, 5), 2: LogEnd(0, 3)}
     apply_writes(controller, report_log_ends(controller, known))
     assert (state(controller).leader, controller.log_ends.awaiting, controller.has_silent_replicas()) == (
@@ -563,10 +566,10 @@ def test_suspect_last_isr_member_waits_for_all_replicas() -> None:
     assert isinstance(refusals[KEY], PreferredLeaderNotAvailableError)
     assert not controller.rebalance_leaders(0).writes
     following = ControllerDecisions(broker_id=2, epoch=6)
-    assert not following.on_elected(brokers(1, 2, b1=200, lives=crashed), controller.image.topics, []).writes
+    assert not finish(following.on_elected(brokers(1, 2, b1=200, lives=crashed), controller.image.topics, [])).writes
     assert following.log_ends.awaiting == {KEY}
     # Broker 3 returns, replies and has the longest log.
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, 3, b1=200, lives=crashed)))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, 3, b1=200, lives=crashed))))
     assert (state(controller).leader, controller.has_silent_replicas()) == (-1, True)
     plan = report_log_ends(controller, known | {3: LogEnd(0, 9)})
     apply_writes(controller, plan)
@@ -577,7 +580,7 @@ def test_suspect_last_isr_member_waits_for_all_replicas() -> None:
 def suspect_isr_member_back() -> ControllerDecisions:
     """As `last_isr_member_failed`, and broker 1 has returned after a crash of its machine."""
     controller = last_isr_member_failed()
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, b1=200, lives=LIVES | {1: "x"})))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, b1=200, lives=LIVES | {1: "x"}))))
     return controller
 
 
@@ -585,8 +588,8 @@ def test_wait_includes_replica_that_shuts_down_after_its_reply() -> None:
     """A replica requested its shutdown between its reply and the decision. It had the longest log, and another one was
     elected."""
     controller = suspect_isr_member_back()
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, 3, b1=200, lives=LIVES | {1: "x"})))
-    apply_writes(controller, controller.controlled_shutdown(3, 103))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, 3, b1=200, lives=LIVES | {1: "x"}))))
+    apply_writes(controller, finish(controller.controlled_shutdown(3, 103)))
     assert not report_log_ends(controller, {1: LogEnd(0, 5), 2: LogEnd(0, 3), 3: LogEnd(0, 9)}).writes
     assert controller.log_ends.awaiting == {KEY}
 
@@ -596,7 +599,7 @@ def test_replies_to_outdated_query_are_ignored() -> None:
     asked = controller.log_end_queries()
     ends = {KEY: {1: LogEnd(0, 5), 2: LogEnd(0, 3)}}
     # Broker 3 returned after the query.
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, 3, b1=200, lives=LIVES | {1: "x"})))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, 3, b1=200, lives=LIVES | {1: "x"}))))
     assert not controller.elect_by_log_end(asked, ends, min_isr={"orders": 1}).writes
     # The query was about another partition.
     assert not controller.elect_by_log_end({}, ends, min_isr={"orders": 1}).writes
@@ -613,7 +616,7 @@ def test_log_end_of_earlier_registration_is_ignored() -> None:
     controller = suspect_isr_member_back()
     report_log_ends(controller, {1: LogEnd(0, 5), 2: LogEnd(0, 7)})
     again = brokers(1, 2, b1=200, b2=300, lives=LIVES | {1: "x", 2: "y"})
-    apply_writes(controller, controller.on_brokers_changed(again))
+    apply_writes(controller, finish(controller.on_brokers_changed(again)))
     assert controller.has_silent_replicas()
     plan, refusals = controller.elect_leaders(UNCLEAN, [KEY])
     assert not plan.writes
@@ -627,7 +630,7 @@ def test_isr_member_cannot_be_removed_while_log_ends_are_awaited() -> None:
     )  # fmt: skip
     controller = ControllerDecisions(broker_id=2, epoch=9)
     topics = {"orders": TopicImage("orders", ID, {0: state})}
-    apply_writes(controller, controller.on_elected(brokers(1, 2, lives={1: "x", 2: "b"}), topics, []))
+    apply_writes(controller, finish(controller.on_elected(brokers(1, 2, lives={1: "x", 2: "b"}), topics, [])))
     assert controller.log_ends.awaiting == {KEY}
     _, refusals = controller.alter_reassignments({KEY: None})
     assert isinstance(refusals[KEY], InvalidReplicaAssignmentError)
@@ -635,7 +638,7 @@ def test_isr_member_cannot_be_removed_while_log_ends_are_awaited() -> None:
 
 def test_automatic_unclean_election_waits_for_log_ends() -> None:
     controller = last_isr_member_failed()
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, b1=200, lives=LIVES | {1: "x"})))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, b1=200, lives=LIVES | {1: "x"}))))
     assert not controller.elect_unclean_leaders({"orders"}).writes
     plan = report_log_ends(controller, {1: LogEnd(0, 5), 2: LogEnd(0, 7)}, min_isr=0)
     assert plan.writes[KEY].leader == 2
@@ -643,14 +646,14 @@ def test_automatic_unclean_election_waits_for_log_ends() -> None:
 
 def test_removed_topic_awaits_no_log_ends() -> None:
     controller = last_isr_member_failed()
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, b1=200, lives=LIVES | {1: "x"})))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, b1=200, lives=LIVES | {1: "x"}))))
     controller.on_topics_removed(["orders"])
     assert controller.log_ends.awaiting == set()
 
 
 def test_unclean_election_ends_wait_with_longest_known_log() -> None:
     controller = last_isr_member_failed()
-    apply_writes(controller, controller.on_brokers_changed(brokers(1, 2, b1=200, lives=LIVES | {1: "x"})))
+    apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, b1=200, lives=LIVES | {1: "x"}))))
     known = {1: LogEnd(0, 5), 2: LogEnd(0, 7)}
     apply_writes(controller, report_log_ends(controller, known))
     plan, _ = controller.elect_leaders(UNCLEAN, [KEY])
@@ -663,19 +666,21 @@ def test_suspect_follower_leaves_isr() -> None:
         (1, 2), isr=(1, 2), leader=1, leader_epoch=4, partition_epoch=7, mzxid=900, incarnations={1: "a", 2: "b"}
     )
     topics = {"orders": TopicImage("orders", ID, {0: state})}
-    found = ControllerDecisions(broker_id=1, epoch=9).on_elected(brokers(1, 2, lives={1: "a", 2: "x"}), topics, [])
-    assert (found.writes[KEY].leader, found.writes[KEY].isr) == (1, (1,))
-    assert (
-        not ControllerDecisions(broker_id=1, epoch=9)
-        .on_elected(brokers(1, 2, lives={1: "a", 2: "b"}), topics, [])
-        .writes
+    found = finish(
+        ControllerDecisions(broker_id=1, epoch=9).on_elected(brokers(1, 2, lives={1: "a", 2: "x"}), topics, [])
     )
+    assert (found.writes[KEY].leader, found.writes[KEY].isr) == (1, (1,))
+    assert not finish(
+        ControllerDecisions(broker_id=1, epoch=9).on_elected(brokers(1, 2, lives={1: "a", 2: "b"}), topics, [])
+    ).writes
 
 
 def test_new_controller_compares_logs_of_leaderless_partitions() -> None:
     lost = PartitionImage((1, 2), isr=(1,), leader=-1, leader_epoch=3, partition_epoch=4)
     controller = ControllerDecisions(broker_id=2, epoch=5)
-    apply_writes(controller, controller.on_elected(brokers(1, 2), {"orders": TopicImage("orders", ID, {0: lost})}, []))
+    apply_writes(
+        controller, finish(controller.on_elected(brokers(1, 2), {"orders": TopicImage("orders", ID, {0: lost})}, []))
+    )
     assert state(controller).leader == -1
     # The queries get no response. After several attempts, the silent replicas count as empty.
     for _ in range(MAX_UNANSWERED_QUERIES - 1):
@@ -691,10 +696,10 @@ def test_restored_partition_waits_for_all_replicas(lives: dict[int, str], first:
     backup = PartitionImage((1, 2), isr=(1,), leader=1, leader_epoch=3, partition_epoch=5)
     topics = {"orders": TopicImage("orders", ID, {0: restored_state(backup, now_ms=0)})}
     controller = ControllerDecisions(broker_id=3, epoch=5)
-    assert not controller.on_elected(brokers(first, 3, lives=lives), topics, []).writes
+    assert not finish(controller.on_elected(brokers(first, 3, lives=lives), topics, [])).writes
     assert not controller.elect_unclean_leaders({"orders"}).writes
     ends = {1: LogEnd(3, 5), 2: LogEnd(8, 9)}
     assert not controller.elect_by_log_end(controller.log_end_queries(), {KEY: ends}, min_isr={"orders": 0}).writes
-    assert not controller.on_brokers_changed(brokers(1, 2, 3, lives=lives)).writes
+    assert not finish(controller.on_brokers_changed(brokers(1, 2, 3, lives=lives))).writes
     plan = controller.elect_by_log_end(controller.log_end_queries(), {KEY: ends}, min_isr={"orders": 0})
     assert (plan.writes[KEY].leader, plan.writes[KEY].isr) == (2, (2,))

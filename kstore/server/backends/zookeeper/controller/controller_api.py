@@ -31,7 +31,7 @@ from kstore.server.backends.zookeeper.controller.topic_change_set import TopicCh
 from kstore.server.backends.zookeeper.controller.watches import ControllerWatches
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
 from kstore.server.metadata.catalog import Decision
-from kstore.server.time_slices import TimeSlices
+from kstore.server.time_slices import TimeSlices, in_slices
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -104,7 +104,7 @@ class ControllerApi:
         if not created:
             return []
         await self._watches.watch_topics(decisions, created)
-        return await self._executor.execute(decisions.on_topics_created(created))
+        return await self._executor.execute(await in_slices(decisions.on_topics_created(created)))
 
     async def _expand_topics(
         self, decisions: ControllerDecisions, changes: TopicChangeSet, refusals: dict[str, KafkaError]
@@ -135,7 +135,7 @@ class ControllerApi:
 
         await pipelined(expand, changes.expanded)
         expanded = {name: topic for name, topic in changes.expanded.items() if name not in refusals}
-        return await self._executor.execute(decisions.on_topics_created(expanded)) if expanded else []
+        return await self._executor.execute(await in_slices(decisions.on_topics_created(expanded))) if expanded else []
 
     async def _delete_topics(self, changes: TopicChangeSet) -> Responses:
         await pipelined(self._broker.store.request_deletion, changes.deleted)
@@ -189,7 +189,7 @@ class ControllerApi:
         """
         async with self._term.event() as decisions:
             log.info("broker %d: controlled shutdown requested", broker_id)
-            await self._executor.execute(decisions.controlled_shutdown(broker_id, broker_epoch))
+            await self._executor.execute(await in_slices(decisions.controlled_shutdown(broker_id, broker_epoch)))
             return decisions.led_by(broker_id)
 
     async def claim_producer_ids(self, broker_id: int, *, now_ms: int) -> int:

@@ -25,7 +25,7 @@ from kstore.server.backends.zookeeper.controller.term import ControllerTerm
 from kstore.server.backends.zookeeper.controller.topic_durability import TopicDurability
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
 from kstore.server.config.control_plane import control_plane_endpoint
-from kstore.server.time_slices import TimeSlices
+from kstore.server.time_slices import TimeSlices, in_slices
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -67,7 +67,7 @@ class PlanExecutor:
         if not self._term.is_current(decisions):
             raise ControllerMovedError("the controller's term ended during a write")
         before = {key: decisions.state(key) for key, version in versions.items() if version is not None}
-        responses = self.send(decisions.apply_written(plan, versions))
+        responses = self.send(await in_slices(decisions.apply_written(plan, versions)))
         # Log after the requests are queued, because thousands of lines take longer than the requests.
         await TimeSlices().map(lambda key: log_change(key, before[key], plan.writes[key], plan.reason), before)
         # Removed replicas get their StopReplica first: after this write no controller knows them any more.
@@ -134,7 +134,7 @@ class PlanExecutor:
             if key.topic in topics and key.partition in topics[key.topic].partitions
         }
         responses = self.send(decisions.refresh_states(states))
-        plan = decisions.decide_again(frozenset(states))
+        plan = await in_slices(decisions.decide_again(frozenset(states)))
         return responses + (await self.execute(plan) if plan.writes else [])
 
     # --- comparison of logs (rule last-replica-standing) ---

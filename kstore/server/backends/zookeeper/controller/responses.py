@@ -20,6 +20,7 @@ from kstore.protocol.messages.stop_replica import StopReplicaRequest, StopReplic
 from kstore.server.backends.zookeeper.controller.executor import PlanExecutor
 from kstore.server.backends.zookeeper.controller.term import ControllerTerm
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
+from kstore.server.time_slices import in_slices
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -105,7 +106,7 @@ class BrokerResponses:
         offline: Sequence[TopicPartition],
     ) -> None:
         async def update(decisions: ControllerDecisions) -> None:
-            plan = decisions.on_replica_states(broker_id, online=online, offline=offline)
+            plan = await in_slices(decisions.on_replica_states(broker_id, online=online, offline=offline))
             if plan.sends_live_brokers:
                 await self._executor.execute_and_follow_up(plan)
 

@@ -17,7 +17,7 @@ from kstore.model import ZERO_UUID, random_uuid
 from kstore.server.backends.zookeeper.controller.executor import PlanExecutor
 from kstore.server.backends.zookeeper.controller.term import ControllerTerm
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
-from kstore.server.time_slices import TimeSlices
+from kstore.server.time_slices import in_slices
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -57,11 +57,10 @@ class ControllerWatches:
         brokers = await store.brokers(watcher=self._watcher(decisions, self.on_brokers))
         names = await store.topic_names(watcher=self._watcher(decisions, self.on_topics))
         topics = await self._with_ids(await self._read_topics(decisions, names), controller_epoch)
-        plan = decisions.on_elected(
-            brokers, topics, await self._read_deletions(decisions, set(names), controller_epoch)
-        )
+        to_delete = await self._read_deletions(decisions, set(names), controller_epoch)
         self._term.start(decisions, controller_epoch)
         self._executor.sync_channels(brokers)
+        plan = await in_slices(decisions.on_elected(brokers, topics, to_delete))
         await self._executor.execute_and_follow_up(plan)
         await self.on_reassignment(decisions)
         await self.on_preferred_election(decisions)
@@ -104,10 +103,8 @@ class ControllerWatches:
 
     async def on_brokers(self, decisions: ControllerDecisions) -> None:
         brokers = await self._broker.store.brokers(watcher=self._watcher(decisions, self.on_brokers))
-        slices = TimeSlices()
-        plan = decisions.on_brokers_changed(brokers)
         self._executor.sync_channels(brokers)
-        await slices.give_way()  # the decision and its execution each visit all partitions
+        plan = await in_slices(decisions.on_brokers_changed(brokers))
         await self._executor.execute_and_follow_up(plan)
 
     async def on_topics(self, decisions: ControllerDecisions) -> None:
@@ -118,7 +115,7 @@ class ControllerWatches:
         if new:
             log.info("new topics in ZooKeeper: %s", sorted(new))
             topics = await self._with_ids(new, self._term.controller_epoch)
-            await self._executor.execute(decisions.on_topics_created(topics))
+            await self._executor.execute(await in_slices(decisions.on_topics_created(topics)))
         removed = set(known) - set(names)
         if removed:
             log.warning("topics removed from ZooKeeper: %s", sorted(removed))
@@ -133,8 +130,12 @@ class ControllerWatches:
             await self.on_topics(decisions)  # look for new topics, because a damaged znode may have been repaired
 
     async def _add_partitions(self, decisions: ControllerDecisions, names: Sequence[str]) -> None:
-        expanded = {}
-        for name, topic in (await self._read_topics(decisions, names)).items():
+        store, expanded = self._broker.store, {}
+        # Most changes are this controller's own, and need no read of the topic's partition states.
+        assignments = await store.assignments(names, watcher=self._topic_watcher(decisions))
+        topics = decisions.image.topics
+        grown = [name for name, each in assignments.items() if each.partitions.keys() - topics[name].partitions.keys()]
+        for name, topic in (await store.topics(grown)).items():
             known = decisions.image.topics[name]
             if topic.id == known.id and topic.partitions.keys() - known.partitions.keys():
                 expanded[name] = topic
@@ -143,7 +144,7 @@ class ControllerWatches:
             del expanded[name]
         if expanded:
             log.info("topics with new partitions: %s", sorted(expanded))
-            await self._executor.execute(decisions.on_topics_created(expanded))
+            await self._executor.execute(await in_slices(decisions.on_topics_created(expanded)))
 
     async def on_deletions(self, decisions: ControllerDecisions) -> None:
         store, controller_epoch = self._broker.store, self._term.controller_epoch

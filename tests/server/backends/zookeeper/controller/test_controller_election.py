@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -77,6 +78,9 @@ class FakeStore:
         if self.failures:
             raise self.failures.pop()
         return {name: self.there[name] for name in names if name in self.there}
+
+    async def assignments(self, names: Iterable[str], *, watcher: Any = None) -> dict[str, TopicAssignment]:
+        return {name: assignment_of(self.there[name]) for name in names if name in self.there}
 
     async def topics_to_delete(self, *, watcher: Any = None) -> list[str]:
         return list(self.deletion_requests)
@@ -459,5 +463,36 @@ def test_unclean_election_asks_for_log_ends_first(tmp_path: Path, monkeypatch: p
         state = scene.controller.term.decisions().state(KEY)
         assert state is not None
         assert (state.leader, state.isr) == (2, (2,))
+
+    played(tmp_path, story)
+
+
+def test_states_are_read_again_only_for_a_topic_that_has_grown(tmp_path: Path) -> None:
+    async def story(scene: Scene) -> None:
+        scene.store.there["orders"] = topic(1)
+        await scene.controller.check()
+        decisions, watches = scene.controller.term.decisions(), scene.controller.watches
+        with patch.object(scene.store, "topics", wraps=scene.store.topics) as read:
+            await watches._add_partitions(decisions, ["orders"])
+            scene.store.there["orders"] = TopicImage("orders", ID, dict.fromkeys((0, 1), new_partition((1,))))
+            await watches._add_partitions(decisions, ["orders"])
+        assert [call.args[0] for call in read.call_args_list] == [[], ["orders"]]
+        assert len(decisions.image.topics["orders"].partitions) == 2
+
+    played(tmp_path, story)
+
+
+def test_term_that_ends_in_a_pause_of_its_first_plan_writes_nothing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kstore.server.time_slices.SLICE_S", -1)
+
+    async def story(scene: Scene) -> None:
+        scene.store.there["orders"], scene.store.alive = topic(1), {1: BrokerImage(1, (), epoch=5)}
+        asyncio.get_running_loop().call_soon(scene.controller.resign, "the session has expired")
+        with patch.object(scene.store, "write_states") as write_states:
+            await scene.controller.check()
+        assert not scene.controller.is_active
+        write_states.assert_not_called()
 
     played(tmp_path, story)
