@@ -28,6 +28,12 @@ CHANGES_KEPT_MS = 15 * 60 * 1000
 Resource = tuple[int, str]
 
 
+def pause_after_listing_s(notifications: int) -> float:
+    """The pause before notifications are listed again. ZooKeeper lists all of them, also the known ones, so a burst of
+    changes would otherwise cost the square of their number."""
+    return min(notifications / 5000, 1)
+
+
 class StoredConfig(NamedTuple):
     configs: dict[str, str]
     version: int = -1  # of the znode; -1 if it does not exist

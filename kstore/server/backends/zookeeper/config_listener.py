@@ -12,7 +12,7 @@ from collections.abc import Callable, Container, Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
-from kstore.cluster.zk.configs import Resource
+from kstore.cluster.zk.configs import Resource, pause_after_listing_s
 from kstore.errors import CorruptMetadataError, SessionLostError
 from kstore.log.topic_keys import KEEP_EVERYTHING
 from kstore.model import TopicPartition
@@ -84,6 +84,8 @@ class ConfigListener:
 
     def _on_change_znode(self) -> None:
         async def update() -> None:
+            if self._lock.locked():
+                await sleep(pause_after_listing_s(len(self._seen)))
             while not self._broker.is_stopping:
                 try:
                     return await self.update()

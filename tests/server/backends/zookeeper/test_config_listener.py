@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Iterable
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock, patch
 
 from kstore._native.system_clock import SystemClock
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
@@ -181,3 +182,22 @@ def test_slow_read_does_not_bring_back_an_old_configuration() -> None:
         assert scene.known == {ORDERS: {"retention.ms": "-1"}}
 
     asyncio.run(run())
+
+
+def test_only_a_burst_of_notifications_is_listed_with_pauses() -> None:
+    async def story() -> None:
+        scene, tasks = Scene(), []
+        scene.configs._context.start_task = tasks.append
+        scene.store.told = {f"change_{number}": ORDERS for number in range(1000)}
+        await scene.configs.update()
+        scene.configs.update = AsyncMock()
+        with patch("kstore.server.backends.zookeeper.config_listener.sleep") as sleep:
+            scene.configs._on_change_znode()
+            await tasks.pop()
+            async with scene.configs._lock:
+                scene.configs._on_change_znode()
+                await tasks.pop()
+        sleep.assert_awaited_once_with(0.2)
+        assert scene.configs.update.await_count == 2
+
+    asyncio.run(story())

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Generic, TypeVar
 
 from kstore.clock import Clock
-from kstore.cluster.zk.configs import CHANGES_KEPT_MS
+from kstore.cluster.zk.configs import CHANGES_KEPT_MS, pause_after_listing_s
 from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.session import Delete, Session
 from kstore.errors import CorruptMetadataError, SessionLostError
@@ -89,6 +89,8 @@ class ZnodeMirror(ABC, Generic[Key, Value]):
                 self._is_due = False
                 try:
                     await self.update()
+                    if self._is_due:
+                        await sleep(pause_after_listing_s(len(self._seen_ms)))
                 except SessionLostError as error:
                     log.info("changes in %s not read yet: %s", ", ".join(self._directories), error)
                     self._is_due = True
