@@ -12,6 +12,7 @@ from kstore.server.metadata.backend import FollowerLag, MetadataBackend, Periodi
 from kstore.server.replication.member import Member
 from kstore.server.replication.replica_fetchers import ReplicaFetchers
 from kstore.server.requests.effects import Replication
+from kstore.server.time_slices import TimeSlices
 from kstore.server.transactions.other_brokers import OtherBrokers
 
 
@@ -49,7 +50,9 @@ class ClusterBackend(MetadataBackend, ABC):
     async def shrink_isrs(self) -> None:
         """Proposes to remove lagging replicas from the ISR."""
         context = self._context
+        slices = TimeSlices(context.effects.end_turn)
         for partition in list(context.replicas):
+            await slices.give_way()
             with isolated("%s: checking the ISR", partition.topic_partition):
                 context.effects.deliver(partition.maybe_shrink_isr(context.clock.monotonic_ms()))
         self._fetchers.match_config()

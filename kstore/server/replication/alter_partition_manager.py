@@ -7,6 +7,7 @@ or may not know the current registration of this broker yet.
 
 import logging
 from asyncio.tasks import sleep
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from kstore.error_names import error_name
@@ -26,6 +27,8 @@ VERSION = 3
 RETRY_MS = 50
 MAX_RETRY_MS = 500
 TIMEOUT_MS = 30_000
+# The controller decides on a request in one turn of its event loop, and this broker applies the response in one.
+MAX_PROPOSALS = 1000
 
 
 class AlterPartitionManager:
@@ -49,10 +52,10 @@ class AlterPartitionManager:
             while self._waiting and not self._broker.is_stopping:
                 # Yield once, so that proposals of the same turn of the event loop go into one request.
                 await sleep(0)
-                proposals = {key: each for key, each in self._waiting.items() if self._is_current(each)}
-                self._waiting = {}
+                taken = [self._waiting.pop(key) for key in list(islice(self._waiting, MAX_PROPOSALS))]
+                proposals = {each.topic_partition: each for each in taken if self._is_current(each)}
                 if not proposals:
-                    break
+                    continue
                 self._has_undecided = False
                 if not await self._send(list(proposals.values())):
                     # A newer proposal for the same partition replaces the old one.

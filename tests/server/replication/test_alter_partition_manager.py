@@ -152,3 +152,15 @@ def test_late_response_does_not_count_for_a_new_topic_of_the_same_name(
     scene = Scene([created_again], monkeypatch)
     scene.run()
     assert (scene.partition.agreed, len(scene.asked), scene.replicas.failed_isr_updates) == ([], 1, 0)
+
+
+def test_many_proposals_are_sent_in_several_requests(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(isr_proposals, "MAX_PROPOSALS", 2)
+    scene = Scene([unreachable, AGREED, AGREED, AGREED], monkeypatch)
+    for name in ("gone", "also gone", "a", "b", "c", "d"):
+        if "gone" not in name:
+            scene.replicas.partitions[name, 0] = Leading()
+        scene.proposals.add(IsrProposed(TopicPartition(name, 0), ID, 4, 7, PROPOSAL.isr))
+    scene.run()
+    assert [len(request.topics[0].partitions) for request in scene.asked] == [2, 2, 2, 1]
+    assert all(len(partition.agreed) == 1 for partition in scene.replicas.partitions.values())
