@@ -33,6 +33,7 @@ from kstore.server.access.actions import DESCRIBE_TOPIC
 from kstore.server.context import Context
 from kstore.server.network.inter_broker_listener import follower_or_consumer, may_be_from_broker
 from kstore.server.responses.respond import respond, respond_later
+from kstore.server.time_slices import TimeSlices
 
 EARLIEST_PENDING_UPLOAD_TIMESTAMP = -6
 
@@ -48,6 +49,7 @@ SPECIAL_FROM = {
 LEADER_EPOCH_FROM = 4
 LEADER_NOT_AVAILABLE = 5
 NOT_FOUND = (-1, -1, -1)
+PARTITIONS_AT_ONCE = 500
 
 
 def handle(context: Context, request: Request) -> object:
@@ -79,10 +81,22 @@ def handle(context: Context, request: Request) -> object:
             partitions.append(answer)
         topics.append(ListOffsetsResponse.ListOffsetsTopicResponse(name=topic.name, partitions=partitions))
     response = ListOffsetsResponse(topics=topics)
+    if len(search.left) > PARTITIONS_AT_ONCE:
+        return respond_later(context, request, found_in_slices(context, request, search, response))
     missing = search(False)
     if not missing:
         return respond(request, response)
     return respond_later(context, request, found_cold(context, request, search, missing, response))
+
+
+async def found_in_slices(context: Context, request: Request, search: "Search", response: Message) -> Message:
+    wanted, slices = search.left, TimeSlices()
+    for first in range(0, len(wanted), PARTITIONS_AT_ONCE):
+        search.left = wanted[first : first + PARTITIONS_AT_ONCE]
+        if not request.connection.closed and (missing := search(False)):
+            await found_cold(context, request, search, missing, response)
+        await slices.give_way()
+    return response
 
 
 async def found_cold(
