@@ -28,6 +28,8 @@ log = logging.getLogger(__name__)
 LOG_TICK_MS = 500
 SPACE_CHECK_MS = 500
 MOST_CLEANERS = 64
+# Checkpoints and deletions that are completed in one turn of the event loop.
+WORK_AT_ONCE = 256
 CLEANER_CHECK_MS = 250
 
 
@@ -91,7 +93,7 @@ class Tasks:
         # Flushes and syncs run at the same time. Other work keeps its order, because the checkpoints have one.
         syncs: list[Work] = [work for work in due if isinstance(work, FlushWork | SyncWork)]
         others = [work for work in due if not isinstance(work, FlushWork | SyncWork | RetentionWork)]
-        running = self._start_work([*([others] if others else []), *([work] for work in syncs)])
+        running = self._start_work([*([others[:WORK_AT_ONCE]] if others else []), *([work] for work in syncs)])
         if replicas.logs.has_pending_flushes and self._flushing is None:
             self._flushing = self._context.loop.create_task(self._flush_rest())
         while replicas.logs.has_pending_retention and not self._stopping:
@@ -101,6 +103,8 @@ class Tasks:
         if self._retentions and self._retaining is None:
             self._retaining = self._context.loop.create_task(self._retain())
         await running
+        for first in range(WORK_AT_ONCE, len(others), WORK_AT_ONCE):
+            await self._start_work([others[first : first + WORK_AT_ONCE]])
         if self._stopping:
             return
         for path, topic_partitions in replicas.logs.take_failed_dirs().items():

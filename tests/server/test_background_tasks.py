@@ -195,3 +195,13 @@ def test_one_tick_leads_to_all_flushes_that_are_due(start_broker, monkeypatch):
     clock.advance(1000)
     broker.run(lambda app: app.tasks.tend_logs())
     broker.wait_for(lambda app: all(app.context.replicas.get("t", each).log.recovery_point for each in range(7)))
+
+
+def test_deletions_beyond_one_turn_are_all_done(start_broker, monkeypatch) -> None:
+    monkeypatch.setattr("kstore.server.background_tasks.WORK_AT_ONCE", 2)
+    broker = start_broker(overrides={"log.segment.delete.delay.ms": "0"})
+    directory, client = Path(broker.call(lambda app: app.config.log_dirs[0])), broker.connect()
+    client.create_topic("t", 7)
+    assert len(list(directory.glob("t-*"))) == 7
+    client.ask(DeleteTopicsRequest(topic_names=["t"]), 5)
+    wait_until(lambda: not list(directory.glob("t-*")), timeout=30, what="the directories are removed")
