@@ -136,9 +136,11 @@ class DiskSpace(DiskSpaceCore):
         with suppress(OSError), self._opened(RESERVE_FILE) as descriptor:
             size = self._reserved()
             step = min(wanted - size, FileSystemSize(self._path).free)
+            # Only a file with holes is allocated from its start, because that visits all its blocks.
+            start = size if size == os.fstat(descriptor).st_size else 0
             while step >= BLOCK_BYTES:
                 try:
-                    os.posix_fallocate(descriptor, 0, size + step)
+                    os.posix_fallocate(descriptor, start, size + step - start)
                 except OSError as error:
                     if error.errno not in NO_SPACE:
                         raise
