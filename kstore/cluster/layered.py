@@ -85,7 +85,11 @@ def changed_keys(before: Mapping[Key, Value], after: Mapping[Key, Value]) -> lis
     if isinstance(after, Layered) and after.base is (before.base if isinstance(before, Layered) else before):
         keys = _different_keys(before.layer if isinstance(before, Layered) else {}, after.layer)
         return [key for key in keys if before.get(key) is not after.get(key)]
-    return _different_keys(dict(before.items()), dict(after.items()))
+    return _different_keys(_flat(before), _flat(after))
+
+
+def _flat(mapping: Mapping[Key, Value]) -> Mapping[Key, Value]:
+    return mapping.merged() if isinstance(mapping, Layered) else mapping
 
 
 def _different_keys(old: Mapping[Key, object], new: Mapping[Key, object]) -> list[Key]:

@@ -127,3 +127,6 @@ class LogConfig(NamedTuple):
     def from_values(cls, values: "Mapping[str, ConfigValue]") -> "LogConfig":
         """Creates it from parsed values by topic key (`topic_keys`), with Kafka's defaults for missing keys."""
         return cls(**_fields(values))
+
+    def with_values(self, values: "Mapping[str, ConfigValue]") -> "LogConfig":
+        return self._replace(**_fields(values)) if values else self

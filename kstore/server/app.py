@@ -303,6 +303,10 @@ def flush_check_ms(config: ServerConfig) -> int:
 
 
 def configure_logging() -> None:
+    # The lines name no source, thread or process, and a change of leaders writes thousands of them (Python's Logging
+    # HOWTO, "Optimization").
+    logging._srcfile = None
+    logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False
     logging.basicConfig(
         stream=sys.stderr,
         level=logging.INFO,
@@ -326,6 +330,9 @@ def handle_signals(app: App, loop: asyncio.AbstractEventLoop) -> None:
 # The collector runs after so many more objects were created than deleted. A request that waits has about ten, and they
 # are deleted without it. With Python's default of 700, it searches the requests of many clients again and again.
 COLLECTED_OBJECTS = 20_000
+# The middle generation is searched often, because the loop stands still for all objects in it. The last number keeps
+# full collections as rare as with Python's 10 and 10.
+COLLECTOR_THRESHOLDS = (COLLECTED_OBJECTS, 1, 43)
 
 
 @contextlib.contextmanager
@@ -356,7 +363,7 @@ async def serve(
         from kstore.server.metrics.metrics_server import MetricsServer
 
         metrics = MetricsServer(*metrics_at)
-    gc.set_threshold(COLLECTED_OBJECTS)
+    gc.set_threshold(*COLLECTOR_THRESHOLDS)
     app = App(config)
     await app.start(loading=no_garbage_collection())
     creation = None

@@ -15,6 +15,7 @@ from typing import NamedTuple, TypeVar
 from kstore.cluster.zk.security import NO_SECURITY, Security
 from kstore.config_def import ConfigKey, ConfigValue, KeyValue
 from kstore.errors import ConfigError, InvalidConfigError
+from kstore.log.config import LogConfig
 from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS, broker_default
 from kstore.replica.read_replica import SELECTORS
 from kstore.server.config.authorizer_config import AuthorizerConfig, authorizer_config
@@ -76,6 +77,7 @@ class ServerConfig:
     log_dirs: tuple[str, ...]
     metadata_dir: str
     topic_defaults: dict[str, ConfigValue]  # topic key -> value, from the broker's own keys
+    default_log_config: LogConfig  # the same values
     ip_connection_limits: dict[str, int]  # max.connections.per.ip.overrides
     listener_connection_limits: dict[str, int]  # listener.name.<listener>.max.connections
     inter_broker_listener: str
@@ -463,6 +465,7 @@ class ServerConfig:
         elif self.log_cleaner_dedupe_buffer_size // self.log_cleaner_threads < MIB:
             self._fault("log.cleaner.dedupe.buffer.size", "must be 1 MiB or more for each of log.cleaner.threads")
         self.topic_defaults = {name: broker_default(name, self.value) for name in TOPIC_KEYS}
+        self.default_log_config = LogConfig.from_values(self.topic_defaults)
         for name, least in DURATIONS:
             milliseconds = self.topic_defaults[name]
             assert isinstance(milliseconds, int)

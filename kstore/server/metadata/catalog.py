@@ -3,7 +3,7 @@
 import contextlib
 import logging
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 
 from kstore._native.network.connection import Connection
@@ -50,7 +50,7 @@ def log_config(config: ServerConfig, overrides: Mapping[str, str]) -> LogConfig:
                 log.warning("a topic's value is not used: %s", error)
                 if name in KEEP_EVERYTHING:
                     own[name] = TOPIC_KEYS[name].parse(KEEP_EVERYTHING[name])
-    return LogConfig.from_values(config.topic_defaults | own)
+    return config.default_log_config.with_values(own)
 
 
 def cleaner_config(config: ServerConfig) -> CleanerConfig:
@@ -64,6 +64,13 @@ def cleaner_config(config: ServerConfig) -> CleanerConfig:
         io_max_bytes_per_second=config.log_cleaner_io_max_bytes_per_second,
         backoff_ms=config.log_cleaner_backoff_ms,
     )
+
+
+def reconfigured_partitions(before: ClusterImage, after: ClusterImage) -> Iterator[TopicPartition]:
+    """The partitions of the topics whose own configuration was written."""
+    for kind, name in changed_keys(before.configs, after.configs):
+        if kind == TOPIC_RESOURCE and name in after.topics:
+            yield from (TopicPartition(name, index) for index in after.topics[name].partitions)
 
 
 def apply_configs(

@@ -160,20 +160,20 @@ class ControllerRequestHandler:
         context = self._context
         replicas = context.replicas
         for topic in request.topic_states:
+            stopped = []
             for state in topic.partition_states:
                 key = TopicPartition(topic.topic_name, state.partition_index)
                 held = replicas.partitions.get(key)
                 if held is None:
                     continue
-                if held.log.topic_id not in (None, ZERO_UUID, topic.topic_id) and topic.topic_id != ZERO_UUID:
-                    log.info("%s: replica stopped, new_topic_id=%s", key, uuid_to_text(topic.topic_id))
-                elif state.leader_epoch > held.leader_epoch and context.node_id not in state.replicas:
-                    log.info(
-                        "%s: replica stopped, replicas=%s leader_epoch=%d", key, state.replicas, state.leader_epoch
-                    )
-                else:
-                    continue
-                context.effects.deliver(replicas.stop(key))
+                is_replaced = held.log.topic_id not in (None, ZERO_UUID, topic.topic_id) and topic.topic_id != ZERO_UUID
+                if is_replaced or (state.leader_epoch > held.leader_epoch and context.node_id not in state.replicas):
+                    stopped.append(key.partition)
+                    context.effects.deliver(replicas.stop(key))
+            if stopped:
+                # A line for each of thousands of partitions would hold up the loop.
+                line = "topic %s: replicas stopped, they were reassigned or have an old id, topic_id=%s partitions=%s"
+                log.info(line, topic.topic_name, uuid_to_text(topic.topic_id), stopped)
 
 
 def _replaced_topics(before: ClusterImage, after: ClusterImage, request: UpdateMetadataRequest) -> list[str]:
