@@ -305,15 +305,13 @@ class LocalHost(HostCore, Tending):
 
     # --- background ---
 
-    def watch_time_limits(self) -> None:
+    def watch_time_limits(self, only: list[TopicPartition] | None = None) -> None:
         """Starts the background thread if stored records have a time limit, which must not wait for an append."""
 
         def watch() -> None:
-            if (
-                self._maintenance is None
-                and self.refusal is None
-                and any(map(_has_time_limit, self.logs.logs.values()))
-            ):
+            logs = self.logs.logs
+            found = logs.values() if only is None else [logs[key] for key in only if key in logs]
+            if self._maintenance is None and self.refusal is None and any(map(_has_time_limit, found)):
                 self._start_maintenance()
 
         if self._background:

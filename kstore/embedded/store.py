@@ -29,13 +29,14 @@ from kstore.embedded.standalone import config_of, find_topic
 from kstore.errors import KstoreError
 from kstore.log.dirs.background_work import Work
 from kstore.log.dirs.manager import LogManager
+from kstore.model import TopicPartition
 from kstore.protocol.schema import Message
 from kstore.replica.manager import ReplicaManager
 from kstore.replica.partition import Partition
 from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_check
 from kstore.server.backends.standalone.topics import Topics
 from kstore.server.config.server_config import ServerConfig
-from kstore.server.metadata.catalog import Decision, log_config
+from kstore.server.metadata.catalog import Decision, log_config, reconfigured_partitions
 from kstore.server.requests.effects import Effects
 from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
 from kstore.times import Time
@@ -91,22 +92,25 @@ class StoreHost(LocalHost):
 
     def change(self, decide: Decision) -> None:
         """Changes the metadata, and wakes the threads that wait for records of deleted partitions."""
+        changed: list[TopicPartition] = []
 
         def change() -> Exception | None:
             try:
                 records = decide(self.metadata.image)
             except Exception as refusal:
                 return refusal  # Nothing has changed, whatever its type is.
-            before = dict(self.partitions)
-            self.topics.change_now(lambda _: records)
-            for key, partition in before.items():
-                if key not in self.partitions:
+            watched = [self.partitions[key] for key in self._watchers if key in self.partitions]
+            before = self.metadata.image
+            changed.extend(reconfigured_partitions(before, self.topics.change_now(lambda _: records)))
+            self.notify_all()
+            for partition in watched:
+                if partition.topic_partition not in self.partitions:
                     self.wake(partition)
             return None
 
         if (refusal := self.modify(change)) is not None:
             raise refusal
-        self.watch_time_limits()
+        self.watch_time_limits(changed)
         self.check_space()
         if any(log_dir.space.is_full for log_dir in self.logs.dirs):
             # Free the space now, because the background thread may not run.
@@ -214,7 +218,7 @@ class LogStore(Closable):
         return {name: len(topic.partitions) for name, topic in sorted(image.topics.items())}
 
     def __contains__(self, topic: object) -> bool:
-        return topic in self.topics
+        return self._host.do(lambda: topic in self._host.metadata.image.topics)
 
     def __iter__(self) -> Iterator[str]:
         return iter(self.topics)
