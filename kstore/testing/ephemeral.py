@@ -2,6 +2,7 @@
 
 import threading
 from collections.abc import Mapping
+from functools import cached_property
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
@@ -11,9 +12,6 @@ from kstore.cluster.topic_changes import delete_topics
 from kstore.embedded.closing import close_all
 from kstore.model import TopicPartition
 from kstore.server.config.endpoints import Endpoint, parse_endpoints
-from kstore.testing import coordinators
-from kstore.testing.expiry import Expiry
-from kstore.testing.faults.controls import Faults
 from kstore.testing.faults.dispatcher import FaultDispatcher
 from kstore.testing.faults.fault import FaultList
 from kstore.testing.node import WILDCARDS
@@ -24,7 +22,10 @@ from kstore.testing.snapshot import Snapshot, empty_snapshot, restore_snapshot, 
 from kstore.testing.topics import TopicHelpers
 from kstore.testing.waiting import CLIENT_TIMEOUT_S, in_thread
 
+# These are imported at their first use, because many tests have only clients.
 if TYPE_CHECKING:
+    from kstore.testing.expiry import Expiry
+    from kstore.testing.faults.controls import Faults
     from kstore.testing.znodes.tree import ZnodeTree
 
 
@@ -41,9 +42,20 @@ class Ephemeral(TopicHelpers):
         nodes = Nodes(size, config, znodes, lambda context: FaultDispatcher(context, fault_list, release))
         super().__init__(nodes, fault_list.refusals)
         self._empty = empty_snapshot(self._nodes)
-        self.faults = Faults(self._nodes, fault_list)
-        self.time = Expiry(self._nodes)
+        self._fault_list = fault_list
         _open.add(self)
+
+    @cached_property
+    def faults(self) -> "Faults":
+        from kstore.testing.faults.controls import Faults
+
+        return Faults(self._nodes, self._fault_list)
+
+    @cached_property
+    def time(self) -> "Expiry":
+        from kstore.testing.expiry import Expiry
+
+        return Expiry(self._nodes)
 
     # --- addresses ---
 
@@ -76,16 +88,22 @@ class Ephemeral(TopicHelpers):
         return self._nodes.leader(TopicPartition(topic, partition))[0].id
 
     def coordinator(self, group: str | None = None, *, transactional_id: str | None = None) -> int:
+        from kstore.testing import coordinators
+
         return self.leader(*coordinators.coordinator_partition(self._nodes, group, transactional_id))
 
     # --- groups ---
 
     def committed_offsets(self, group: str) -> dict[tuple[str, int], int]:
         """(topic, partition) -> the offset that the group reads next."""
+        from kstore.testing import coordinators
+
         return coordinators.committed_offsets(self._nodes, group)
 
     def wait_for_group(self, group: str, members: int = 1, *, timeout_s: float = CLIENT_TIMEOUT_S) -> list[str]:
         """Waits until the group is stable with so many members, and returns their ids. Raises AssertionError."""
+        from kstore.testing import coordinators
+
         try:
             found = coordinators.stable_group(self._nodes, group, timeout_s, members)
         except AssertionError as error:

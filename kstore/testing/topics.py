@@ -10,9 +10,6 @@ from kstore._native.batches.batch import NONE
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize
 from kstore.cluster.topic_names import INTERNAL_TOPICS
-from kstore.embedded.message import Message, pairs
-from kstore.embedded.options import OptionValue, topic_configs
-from kstore.embedded.partitioner import partition_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.errors import NotEnoughReplicasError, TopicAlreadyExistsError
 from kstore.model import NO_LEADER, TopicPartition
@@ -23,9 +20,11 @@ from kstore.testing.nodes import Nodes
 from kstore.testing.refusals import Refusals
 from kstore.testing.waiting import CLIENT_TIMEOUT_S, in_thread, poll, wait_for
 
-# These are imported at their first use, because a test that has only clients needs neither.
+# These are imported at their first use, because a test that has only clients needs none of them.
 if TYPE_CHECKING:
     from kstore.embedded.log import Log
+    from kstore.embedded.message import Message
+    from kstore.embedded.options import OptionValue
     from kstore.testing.records import TopicRecord
 
 BROKER_DEFAULT = -1
@@ -49,9 +48,11 @@ class TopicHelpers:
         return {name: len(found[name].partitions) for name in sorted(found.keys() - INTERNAL_TOPICS)}
 
     def create_topic(
-        self, topic: str, *, partitions: int = BROKER_DEFAULT, replicas: int = BROKER_DEFAULT, **options: OptionValue
+        self, topic: str, *, partitions: int = BROKER_DEFAULT, replicas: int = BROKER_DEFAULT, **options: "OptionValue"
     ) -> None:
         """Creates a topic. `options` are Kafka's topic configuration with `_` for `.`. Raises KafkaError."""
+        from kstore.embedded.options import topic_configs
+
         configs = topic_configs(options, keep=False)
         controller = self._nodes.controller
         catalog = controller.context.topics
@@ -70,6 +71,8 @@ class TopicHelpers:
 
         Records without a partition go where Java's producer sends their key, and without a key to each in turn.
         """
+        from kstore.embedded.message import Message
+        from kstore.embedded.partitioner import partition_of
         from kstore.testing.records import as_records, header_bytes, to_bytes
 
         wanted = as_records(records)
@@ -96,7 +99,7 @@ class TopicHelpers:
         if leader is not None and leader.is_under_min_isr:
             raise NotEnoughReplicasError(f"{key} has fewer running replicas than min.insync.replicas")
 
-    def _append(self, key: TopicPartition, messages: list[Message]) -> None:
+    def _append(self, key: TopicPartition, messages: list["Message"]) -> None:
         node, replica = self._nodes.leader(key)
         log, config = _log_of(node, replica), replica.log.config
         for batch in _batches(messages, min(BATCH_BYTES, config.max_message_bytes, config.segment_bytes)):
@@ -227,8 +230,9 @@ def _log_of(node: Node, replica: Partition) -> "Log":
     return Log(node.host, replica, compression=NONE)
 
 
-def _batches(messages: list[Message], max_bytes: int) -> Iterator[list[Message]]:
+def _batches(messages: list["Message"], max_bytes: int) -> Iterator[list["Message"]]:
     """Splits the messages so that only a batch of one message can exceed `max_bytes`."""
+    from kstore.embedded.message import pairs
     from kstore.testing.records import to_bytes
 
     batch: list[Message] = []

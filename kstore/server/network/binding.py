@@ -10,6 +10,7 @@ import errno
 import logging
 import socket
 from collections.abc import Callable, Collection
+from contextlib import suppress
 from typing import NamedTuple, TypeAlias
 
 log = logging.getLogger(__name__)
@@ -78,6 +79,8 @@ def _addresses(host: str) -> list[Address]:
     """The addresses of a name, IPv4 first, or the address itself. Raises OSError."""
     if host.lower() == LOCALHOST:
         return [Address("127.0.0.1"), Address("::1")]
+    with suppress(OSError, ValueError):  # getaddrinfo would import the codec for international names
+        return [Address(socket.inet_ntoa(socket.inet_pton(socket.AF_INET, host)))]
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     except UnicodeError:

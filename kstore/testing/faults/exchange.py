@@ -9,7 +9,6 @@ from collections.abc import Callable
 from kstore._native.network.connection import PENDING, Request
 from kstore.errors import InvalidRequestError, error_of
 from kstore.protocol.api_keys import Api
-from kstore.protocol.error_responses.building import add_error, whole_request_error
 from kstore.protocol.error_responses.targets import Target
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import Message
@@ -18,7 +17,6 @@ from kstore.server.responses.respond import respond
 from kstore.testing.faults.fault import DELAY, ERROR, NO_ANSWER, WRONG_CHECKSUM, Fault, FaultList
 from kstore.testing.faults.frames import Frame, decode_response
 from kstore.testing.faults.targets import DecodedRequest
-from kstore.testing.faults.wrong_checksum import with_wrong_checksum
 
 
 class Exchange:
@@ -88,6 +86,8 @@ class Exchange:
         if self._connection.closed:
             return
         if header.api_key == Api.FETCH:
+            from kstore.testing.faults.wrong_checksum import with_wrong_checksum
+
             frame = with_wrong_checksum(self._request, self._faults, frame)
         elif frame is not None and header.api_key != Api.API_VERSIONS:
             self._faults.refusals.add_response(header.api_key, header.client_id, decode_response(header, frame))
@@ -123,6 +123,8 @@ class Exchange:
     def _whole_request_error(self, fault: Fault) -> Message | None:
         if fault.selector.names_targets:
             return None
+        from kstore.protocol.error_responses.building import whole_request_error
+
         return whole_request_error(self._request.body, self._request.header.api_version, fault.action.error_code)
 
     def _fail(self, fault: Fault) -> None:
@@ -138,6 +140,8 @@ class Exchange:
                 self._connection.close()  # as Kafka does, because there is no response
                 return
             for target in targets:
+                from kstore.protocol.error_responses.building import add_error
+
                 add_error(response, target, fault.action.error_code)
             self._send(respond(header, response))
 
