@@ -45,6 +45,10 @@ sanitizers = ["-fsanitize=address,undefined", "-fno-sanitize-recover=undefined"]
 core_flags = ["-std=c11", "-D_GNU_SOURCE", "-fPIC", "-fvisibility=hidden", *optimize, *sanitizers]
 if STRICT:
     core_flags += ["-Wall", "-Wextra", "-Wconversion", "-Werror"]
+# Most of the time goes into short calls of libpython, which -fno-plt makes direct.
+module_flags = ["-D_GNU_SOURCE", "-fno-plt", *optimize, *sanitizers]
+# These save the compiler's time and change no code: no garbage collection below 512 MiB, and no analysis for warnings.
+QUICK_GCC = ["-pipe", "--param=ggc-min-heapsize=524288", *([] if STRICT else ["-Wno-all"])]
 
 core_sources = sorted(str(path.relative_to(ROOT)) for path in (ROOT / "src").glob("*.c"))
 core_headers = sorted(str(path.relative_to(ROOT)) for path in (ROOT / "src").glob("*.h"))
@@ -116,9 +120,34 @@ class BuildAfterCore(build_ext):
             module.sources = translated[module.name]
         super().run()
 
+    def build_extensions(self) -> None:
+        compiler = self.compiler.compiler_so
+        if is_gcc(compiler):
+            includes = [f"-I{directory}" for directory in self.include_dirs]
+            header = precompile_python_header([*compiler, *includes, *module_flags], Path(self.build_temp))
+            for module in self.extensions:
+                module.extra_compile_args = [*module_flags, *QUICK_GCC, "-include", str(header)]
+        super().build_extensions()
+
     def build_extension(self, module: Extension) -> None:
         super().build_extension(module)
         show(f"[{next(self.finished)}/{len(self.extensions)}] {module.name}")
+
+
+def is_gcc(compiler: list[str]) -> bool:
+    try:
+        return b"Free Software Foundation" in subprocess.run([*compiler, "--version"], capture_output=True).stdout
+    except OSError:
+        return False  # setuptools reports the missing compiler
+
+
+def precompile_python_header(command: list[str], directory: Path) -> Path:
+    """Returns a header with the first lines of each module. GCC reads its text if the compiled form does not fit."""
+    header = directory / "python_header.h"
+    directory.mkdir(parents=True, exist_ok=True)
+    header.write_text("#define PY_SSIZE_T_CLEAN\n#include <Python.h>\n")
+    subprocess.run([*command, "-x", "c-header", str(header), "-o", f"{header}.gch"], check=False)
+    return header
 
 
 def show(progress: str) -> None:
@@ -153,6 +182,7 @@ def to_c(modules: list[Extension]) -> list[Extension]:
             "initializedcheck": False,
             "embedsignature": True,
             "binding": True,
+            "emit_code_comments": STRICT or PROFILE,
             "auto_pickle": False,
             "freethreading_compatible": False,
         },
@@ -165,8 +195,7 @@ def extension(source: str) -> Extension:
         [source],
         include_dirs=["src"],
         depends=core_headers + core_sources,
-        # Most of the time goes into short calls of libpython, which -fno-plt makes direct.
-        extra_compile_args=["-D_GNU_SOURCE", "-fno-plt", *optimize, *sanitizers],
+        extra_compile_args=module_flags,
         extra_link_args=sanitizers,
     )
 
