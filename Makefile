@@ -225,7 +225,7 @@ bench-console: $(VENV)/.test ## the console with 10,000 partitions
 # and back ends. KSTORE=../other runs the brokers of another clone.
 bench-growth: $(VENV)/.test ## fails if a cost grows faster than the work
 	@$(PYTHON) tests/setup/prepare.py packages jars
-	$(BIN)/python -m benchmarks.growth $(if $(ONLY),--only $(ONLY)) $(if $(ON),--on $(ON)) $(if $(KSTORE),--checkout $(KSTORE))
+	$(BIN)/python -m benchmarks.growth $(if $(ONLY),--only $(ONLY)) $(if $(ON),--on $(ON)) $(if $(DIR),--directory $(DIR)) $(if $(KSTORE),--checkout $(KSTORE))
 
 # About 15 minutes. ONLY=consumers selects one kind of client.
 bench-churn: $(VENV)/.test ## memory while 100,000 clients come and go

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from benchmarks.growth import clients, library, logs, topics
 from benchmarks.growth.site import BACK_ENDS, started
-from benchmarks.growth.verdict import FACTOR, Cost, faults, median_cost
+from benchmarks.growth.verdict import FACTOR, Cost, faults, medians, run_rounds
 from benchmarks.side_by_side.brokers import CHECKOUT
 
 SCENARIOS = topics.SCENARIOS | logs.SCENARIOS | clients.SCENARIOS
@@ -33,17 +33,18 @@ def run_library(name: str, directory: Path, size: int) -> dict[str, Cost]:
     return program.costs
 
 
-def compare(title: str, run: Run, usual_size: int, rounds: int) -> list[str]:
+def run_in_new_directory(run: Run, size: int) -> dict[str, Cost]:
+    with tempfile.TemporaryDirectory(prefix="kstore-growth-") as directory:
+        return run(Path(directory), size)
+
+
+def compare(title: str, run: Run, usual_size: int, rounds: int | None) -> list[str]:
     """Prints the medians of both sizes, which take turns. Returns the operations that exceed a limit."""
     sizes = (usual_size, FACTOR * usual_size)
-    results: dict[int, list[dict[str, Cost]]] = {size: [] for size in sizes}
-    for size in rounds * sizes:
-        with tempfile.TemporaryDirectory(prefix="kstore-growth-") as directory:
-            results[size].append(run(Path(directory), size))
-    print(f"\n{title}: {sizes[0]:,} and {sizes[1]:,}\n{HEADER}")
+    results = run_rounds(lambda: [run_in_new_directory(run, size) for size in sizes], rounds)
+    print(f"\n{title}: {sizes[0]:,} and {sizes[1]:,}, {len(results)} round(s)\n{HEADER}")
     failed = []
-    for operation in results[usual_size][0]:
-        usual, large = (median_cost([each[operation] for each in results[size]]) for size in sizes)
+    for operation, (usual, large) in medians(results).items():
         exceeded = ", ".join(faults(usual, large))
         figures = f"{usual.cpu_s:8.3f}{large.cpu_s:9.3f}{large.cpu_s / usual.cpu_s:7.1f}{large.elapsed_s:11.2f}"
         silence_ms = 1000 * max(usual.silence_s, large.silence_s)
@@ -58,13 +59,16 @@ def parse_arguments() -> argparse.Namespace:
     names = list(dict.fromkeys([*SCENARIOS, *library.SCENARIOS]))
     parser.add_argument("--only", nargs="+", choices=names, default=names)
     parser.add_argument("--on", nargs="+", choices=[*BACK_ENDS, LIBRARY], default=[*BACK_ENDS, LIBRARY])
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--rounds", type=int, help="default: one, and three if that exceeds a limit")
+    # A disk adds costs that are not kstore's: ext4 without a journal searches recently deleted inodes for each file.
+    parser.add_argument("--directory", default="/dev/shm", help="the place of all files; default: in memory")
     parser.add_argument("--checkout", help="run the brokers of another clone, built there")
     return parser.parse_args()
 
 
 def main() -> int:
     options = parse_arguments()
+    tempfile.tempdir = options.directory
     _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
     version = CHECKOUT + str(Path(options.checkout).resolve()) if options.checkout else "kstore"

@@ -202,7 +202,9 @@ def acl_filter(rule: CreateAclsRequest.AclCreation | None) -> dict[str, Any]:
 
 def wait_for_acls(site: Site, count: int) -> None:
     request = DescribeAclsRequest(**acl_filter(None))
-    wait_for(lambda: all(len(site.client(each).ask(request, 3).resources) == count for each in site.brokers), "ACLs")
+    site.wait_for(
+        lambda: all(len(site.client(each).ask(request, 3).resources) == count for each in site.brokers), "ACLs"
+    )
 
 
 def connections(site: Site, size: int) -> None:

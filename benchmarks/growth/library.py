@@ -1,5 +1,6 @@
 """Scenarios of the library. It runs in this process, and has no event loop that could be silent."""
 
+import gc
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -19,6 +20,7 @@ class Program:
 
     @contextmanager
     def measure(self, operation: str) -> Iterator[None]:
+        gc.collect()  # so that an operation does not pay for the garbage of earlier ones
         cpu_before_s, began = time.process_time(), time.monotonic()
         yield
         self.costs[operation] = Cost(time.process_time() - cpu_before_s, time.monotonic() - began, 0.0)

@@ -4,13 +4,18 @@ import contextlib
 import multiprocessing
 import os
 import resource
+import select
 import time
-from pathlib import Path
+from collections.abc import Iterator
+from typing import NamedTuple
 
+from benchmarks.growth.verdict import silence_s
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
 from tests.fix_broker import Client
 
 PING_INTERVAL_S = 0.02
+# After this time without a response, the threads of the broker are examined.
+LATE_S = 0.03
 
 
 def cpu_s(pid: int) -> float:
@@ -23,16 +28,33 @@ def cpu_of_ended_children_s() -> float:
     return usage.ru_utime + usage.ru_stime
 
 
-def queued_s(pid: int) -> float:
-    """The time for which the main thread was ready to run, but had no core."""
-    return int(Path(f"/proc/{pid}/schedstat").read_text().split()[1]) / 1e9
+class Schedule(NamedTuple):
+    """The times for which a thread has run, and has waited for a core."""
+
+    running_s: float = 0.0
+    queued_s: float = 0.0
+
+
+def _thread_files(pid: int, name: str) -> Iterator[tuple[int, str]]:
+    for thread in os.listdir(f"/proc/{pid}/task"):
+        # The thread may have ended.
+        with contextlib.suppress(OSError), open(f"/proc/{pid}/task/{thread}/{name}", "rb", buffering=0) as file:
+            yield int(thread), file.read(1024).decode()
+
+
+def schedules(pid: int) -> dict[int, Schedule]:
+    """The schedule of each thread by its id. The main thread has the id of the process."""
+    files = _thread_files(pid, "schedstat")
+    return {thread: Schedule(*(int(ns) / 1e9 for ns in text.split()[:2])) for thread, text in files}
+
+
+def has_active_thread(pid: int) -> bool:
+    """True if a thread runs, or waits for a core or the disk."""
+    return any(text.rpartition(") ")[2][0] in "RD" for _, text in _thread_files(pid, "stat"))
 
 
 class Pinger:
-    """A process that sends ApiVersions to one broker, and keeps the longest wait for a response.
-
-    The time in which the loop or this process waited for a core does not count.
-    """
+    """A process that sends ApiVersions to one broker, and keeps the longest silence before a response."""
 
     def __init__(self, port: int) -> None:
         self._port = port
@@ -59,6 +81,7 @@ class Pinger:
     def _run(self) -> None:
         while True:
             with contextlib.suppress(OSError), Client(self._port) as client:
+                client.socket.settimeout(None)
                 pid = self._broker_pid.value
                 while pid:
                     self._ping(client, pid)
@@ -66,10 +89,19 @@ class Pinger:
             time.sleep(PING_INTERVAL_S)
 
     def _ping(self, client: Client, pid: int) -> None:
-        queued_before_s = queued_s(pid) + queued_s(os.getpid())
-        began = time.monotonic()
-        client.ask(ApiVersionsRequest(), 0)
-        waited_s = time.monotonic() - began
-        waited_s -= queued_s(pid) + queued_s(os.getpid()) - queued_before_s
+        client.send(ApiVersionsRequest(), 0)
+        if select.select([client.socket], [], [], LATE_S)[0]:
+            client.receive()
+            return
+        before, began = schedules(pid) | schedules(os.getpid()), time.monotonic()
+        client.receive()
+        waited_s, after = time.monotonic() - began, schedules(pid) | schedules(os.getpid())
+        if pid not in before or pid not in after:
+            raise ProcessLookupError(pid)
+        silent_s = LATE_S + silence_s(
+            waited_s,
+            loop_cpu_s=after[pid].running_s - before[pid].running_s,
+            queued_s=sum(now.queued_s - before.get(thread, Schedule()).queued_s for thread, now in after.items()),
+        )
         with self._longest_s.get_lock():
-            self._longest_s.value = max(self._longest_s.value, waited_s)
+            self._longest_s.value = max(self._longest_s.value, silent_s)

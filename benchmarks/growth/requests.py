@@ -57,7 +57,7 @@ def wait_in_sync(site: Site, count: int) -> None:
             each.leader_id >= 0 and len(each.isr_nodes) == len(each.replica_nodes) for each in found
         )
 
-    wait_for(lambda: all(map(is_in_sync, site.brokers)), "all replicas in sync")
+    site.wait_for(lambda: all(map(is_in_sync, site.brokers)), "all replicas in sync")
 
 
 def create_log(site: Site, name: str, configs: Mapping[str, str] | None = None) -> int:

@@ -6,7 +6,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from benchmarks.growth.meter import Pinger, cpu_of_ended_children_s, cpu_s, queued_s
+from benchmarks.growth.meter import Pinger, cpu_of_ended_children_s, cpu_s, has_active_thread
 from benchmarks.growth.verdict import Cost
 from benchmarks.side_by_side.brokers import Broker, make_broker
 from benchmarks.side_by_side.cluster import KRAFT, Cluster
@@ -16,9 +16,10 @@ from tests.fix_broker import Client
 
 BACK_ENDS = ("standalone", "zookeeper", "kraft")
 PATIENCE_S = 300
-# A broker is idle if it uses less than this share of the time that it could have had in an interval. The interval is
-# longer than the pause between two rounds of its background work.
-IDLE_SHARE, IDLE_INTERVAL_S = 0.2, 0.6
+# A broker is quiet if it has used less than this share of a core in an interval, and all its threads sleep then.
+QUIET_SHARE, QUIET_INTERVAL_S = 0.1, 0.1
+# A broker is idle if it is quiet for longer than the pause between two rounds of its background work.
+IDLE_INTERVAL_S = 0.6
 # An operation that follows the previous one within this time finds the brokers idle.
 STILL_IDLE_S = 0.005
 # With one partition, one coordinator has all groups or all transactions.
@@ -26,6 +27,9 @@ SETTINGS = {
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
     "auto.leader.rebalance.enable": "false",
+    # These timers would fire only in the longer run, and in any of its operations.
+    "log.flush.offset.checkpoint.interval.ms": "3600000",
+    "replica.lag.time.max.ms": "3600000",
     # Kafka's defaults, because the helpers of the tests shorten them.
     "zookeeper.session.timeout.ms": "18000",
     "broker.session.timeout.ms": "9000",
@@ -96,22 +100,24 @@ class Site:
     def _cpu_s(self) -> float:
         return cpu_of_ended_children_s() + sum(cpu_s(broker.pid) for broker in self.brokers.values())
 
-    def _is_busy(self) -> bool:
-        """Watches the brokers for one interval."""
-        before = {broker.pid: (cpu_s(broker.pid), queued_s(broker.pid)) for broker in self.brokers.values()}
-        began = time.monotonic()
-        time.sleep(IDLE_INTERVAL_S)
-        elapsed_s = time.monotonic() - began
-        return any(
-            cpu_s(pid) - used_s > IDLE_SHARE * (elapsed_s - (queued_s(pid) - waited_s))
-            for pid, (used_s, waited_s) in before.items()
-        )
+    def wait_for(self, condition: Callable[[], bool], what: str) -> None:
+        """Checks only while the brokers are quiet. A larger size would otherwise pay for more and larger checks."""
+        wait_for(lambda: self._wait_until_quiet(QUIET_INTERVAL_S) and condition(), what)
+
+    def _wait_until_quiet(self, interval_s: float) -> bool:
+        """False if the brokers stay busy for too long."""
+        deadline = time.monotonic() + PATIENCE_S
+        while time.monotonic() < deadline:
+            before = {broker.pid: cpu_s(broker.pid) for broker in self.brokers.values()}
+            time.sleep(interval_s)
+            has_worked = any(cpu_s(pid) - used_s > QUIET_SHARE * interval_s for pid, used_s in before.items())
+            if not has_worked and not any(map(has_active_thread, before)):
+                return True
+        return False
 
     def _wait_until_idle(self) -> None:
-        deadline = time.monotonic() + PATIENCE_S
-        while self._is_busy():
-            if time.monotonic() > deadline:
-                raise TimeoutError("the brokers do not become idle")
+        if not self._wait_until_quiet(IDLE_INTERVAL_S):
+            raise TimeoutError("the brokers do not become idle")
         self._idle_at = time.monotonic()
 
 

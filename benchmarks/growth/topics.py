@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from benchmarks.growth.requests import TIMEOUT_MS, check, create_topics, partitions_of, wait_in_sync
-from benchmarks.growth.site import Scenario, Site, wait_for
+from benchmarks.growth.site import Scenario, Site
 from kstore.cluster.controller_decisions import PREFERRED
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.errors import NONE, ElectionNotNeededError
@@ -35,7 +35,7 @@ def run_operations(site: Site, names: Sequence[str], partitions_per_topic: int) 
     with site.measure("create"):
         create_topics(site, names, partitions_per_topic)
         wait_in_sync(site, count)
-        wait_for(lambda: replica_count(site) >= count * len(site.brokers), "all logs")
+        site.wait_for(lambda: replica_count(site) >= count * len(site.brokers), "all logs")
     use_records(site)
     describe_and_configure(site, names)
     restart(site, count)
@@ -50,7 +50,7 @@ def run_operations(site: Site, names: Sequence[str], partitions_per_topic: int) 
         wait_in_sync(site, count + len(names))
     with site.measure("delete"):
         check(site.ask_controller(DeleteTopicsRequest(topic_names=list(names), timeout_ms=TIMEOUT_MS), 5).responses)
-        wait_for(lambda: not replica_count(site), "the deletion")
+        site.wait_for(lambda: not replica_count(site), "the deletion")
 
 
 def replica_count(site: Site) -> int:
@@ -155,7 +155,7 @@ def move(site: Site, count: int) -> None:
         with site.measure(operation):
             for topic in site.ask_controller(request, 0).responses:
                 check(topic.partitions)
-            wait_for(lambda replicas=replicas: has_replicas(site, replicas), "the reassignment")
+            site.wait_for(lambda replicas=replicas: has_replicas(site, replicas), "the reassignment")
             wait_in_sync(site, count)
 
 
