@@ -5,7 +5,7 @@ from typing import Any
 
 from benchmarks.growth.requests import TIMEOUT_MS, check, create_topics, partitions_of, wait_in_sync
 from benchmarks.growth.site import Scenario, Site
-from kstore.cluster.controller_decisions import PREFERRED
+from kstore.cluster.controller.controller_decisions import PREFERRED
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.errors import NONE, ElectionNotNeededError
 from kstore.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest as Reassign

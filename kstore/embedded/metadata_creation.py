@@ -6,9 +6,9 @@ that, the directory is a normal log directory.
 
 import os
 
-from kstore.cluster.bootstrap import QuorumVoter
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
-from kstore.cluster.metadata_log import METADATA_PARTITION, MetadataLog
+from kstore.cluster.metadata_log.bootstrap import QuorumVoter
+from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION, MetadataLog
 from kstore.cluster.topic_changes import PartitionBudget, Placement, config_records, partition_record
 from kstore.log.dirs.manager import LogManager
 from kstore.log.dirs.meta_properties import META_PROPERTIES

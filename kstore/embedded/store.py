@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal, NoReturn, cast, overload
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
-from kstore.cluster.metadata_log import MetadataLog, SnapshotWrite
+from kstore.cluster.metadata_log.metadata_log import MetadataLog, SnapshotWrite
 from kstore.cluster.topic_changes import TopicSize, config_records, delete_topics, grow_topic
 from kstore.embedded.closing import Closable, close_all, open_or_undo, take
 from kstore.embedded.descriptors import limit_read_files

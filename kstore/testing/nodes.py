@@ -136,7 +136,7 @@ class Nodes:
 
     def _elect_first_replicas(self, keys: list[TopicPartition] | None) -> None:
         # Imported only in a cluster.
-        from kstore.cluster.controller_decisions import PREFERRED
+        from kstore.cluster.controller.controller_decisions import PREFERRED
 
         controller = self.controller
         controller.host.run(controller.context.backend.elect_leaders(PREFERRED, keys))

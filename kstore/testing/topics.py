@@ -158,7 +158,7 @@ class TopicHelpers:
         `quiet_s` is how long it then waits for a record too many.
         """
         __tracebackhide__ = True
-        from kstore.testing.difference import difference
+        from kstore.testing.comparison.difference import difference
         from kstore.testing.records import as_records
 
         wanted = as_records(expected)

@@ -6,7 +6,7 @@ from typing import Any
 
 from kstore.cli.cluster_client import ClusterClient
 from kstore.cluster.image import ClusterImage
-from kstore.cluster.metadata_follower import MetadataFollower
+from kstore.cluster.metadata_log.metadata_follower import MetadataFollower
 from kstore.cluster.registrations import registrations
 from kstore.model import TopicPartition
 from kstore.steps import finish

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from kstore.cluster.bootstrap import QuorumVoter
 from kstore.cluster.image import ClusterImage
-from kstore.cluster.metadata_log import MetadataLog
+from kstore.cluster.metadata_log.bootstrap import QuorumVoter
+from kstore.cluster.metadata_log.metadata_log import MetadataLog
 from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.protocol.messages.metadata_records import ConfigRecord
 from tests.fix_kafka import StartKafka

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 import kstore
-from kstore.cluster.bootstrap import QuorumVoter
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
-from kstore.cluster.metadata_log import MetadataLog
+from kstore.cluster.metadata_log.bootstrap import QuorumVoter
+from kstore.cluster.metadata_log.metadata_log import MetadataLog
 from kstore.cluster.records import ImageBuilder
 from kstore.cluster.stored_config import exact_value, is_portable, make_portable
 from kstore.cluster.topic_changes import rewritten_configs

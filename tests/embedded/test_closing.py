@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import kstore
-from kstore.cluster.metadata_log import MetadataWrite
+from kstore.cluster.metadata_log.metadata_log import MetadataWrite
 
 
 def open_log(path: Path) -> tuple[kstore.Log, Callable[[], None]]:

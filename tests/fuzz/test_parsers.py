@@ -26,7 +26,7 @@ from kstore._native.compression import compress, decompress
 from kstore._native.log.producers import BatchMetadata
 from kstore.client.connection import ClientConnection
 from kstore.cluster.image import ClusterImage
-from kstore.cluster.quorum_state import read_quorum_state
+from kstore.cluster.metadata_log.quorum_state import read_quorum_state
 from kstore.cluster.records import ImageBuilder
 from kstore.coordinator.group.classic.records import group_record
 from kstore.coordinator.group.config import GroupConfig

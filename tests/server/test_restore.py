@@ -6,7 +6,7 @@ import pytest
 
 import kstore
 from kstore.clock import ManualClock
-from kstore.cluster.metadata_log import MetadataLog
+from kstore.cluster.metadata_log.metadata_log import MetadataLog
 from kstore.errors import KafkaStorageError
 from tests.fix_broker import batch
 from tests.judge.java import wait_until

@@ -6,9 +6,9 @@ import pytest
 from kazoo.client import KazooClient
 
 import kstore
-from kstore.cluster.bootstrap import QuorumVoter
 from kstore.cluster.image import TOPIC_RESOURCE
-from kstore.cluster.metadata_log import MetadataLog
+from kstore.cluster.metadata_log.bootstrap import QuorumVoter
+from kstore.cluster.metadata_log.metadata_log import MetadataLog
 from kstore.cluster.topic_changes import config_records
 from kstore.errors import ConfigError
 from kstore.log.dirs.meta_properties import read_meta_properties

@@ -8,7 +8,7 @@ from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl
 
 from kstore.cli.main import main
-from kstore.cluster.zk.acl_znodes import acls_json
+from kstore.cluster.zk.stores.acl_znodes import acls_json
 from kstore.errors import CorruptMetadataError
 from kstore.replica.partition import BEYOND_LOG_END, DEBUGGING_CONSUMER
 from tests.fix_broker import batch

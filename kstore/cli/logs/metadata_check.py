@@ -11,9 +11,9 @@ from kstore._native.storage.file_records import FileRecords
 from kstore.cli.logs.batches import walk
 from kstore.cli.logs.findings import Findings
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
-from kstore.cluster.metadata_replay import MAX_BATCH_BYTES
+from kstore.cluster.metadata_log.metadata_replay import MAX_BATCH_BYTES
+from kstore.cluster.metadata_log.snapshot import find_snapshots
 from kstore.cluster.records import ImageBuilder
-from kstore.cluster.snapshot import find_snapshots
 from kstore.errors import KafkaError
 from kstore.model import METADATA_TOPIC
 from kstore.protocol.messages.control_records import decode_control_record

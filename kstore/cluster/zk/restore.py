@@ -5,8 +5,8 @@ acknowledged records, and partitions would refuse the markers of transaction coo
 that has fallen behind since. And the next block of producer ids was given out already.
 """
 
+from kstore.cluster.controller.last_replica_standing import RESTORED
 from kstore.cluster.image import PartitionImage
-from kstore.cluster.last_replica_standing import RESTORED
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.session import Session
 from kstore.cluster.zk.store import ClusterStore

@@ -18,8 +18,8 @@ from kazoo.interfaces import IAsyncResult
 from kazoo.protocol.states import KazooState, WatchedEvent
 from kazoo.security import ACL, CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, READ_ACL_UNSAFE
 
-from kstore.cluster.zk.client_options import client_options
-from kstore.cluster.zk.connection_diagnosis import explain_failure, normalize
+from kstore.cluster.zk.connection.client_options import client_options
+from kstore.cluster.zk.connection.connection_diagnosis import explain_failure, normalize
 from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.security import NO_SECURITY, Security, is_open_to_all, is_sensitive
 from kstore.errors import ConfigError, CorruptMetadataError, SessionLostError

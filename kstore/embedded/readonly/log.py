@@ -14,7 +14,7 @@ from typing import NamedTuple, TypeVar
 
 from kstore._native.batches.record import Record
 from kstore._native.storage.file_records import FileSlice
-from kstore.cluster.metadata_log import METADATA_PARTITION
+from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.embedded.closing import Closable
 from kstore.embedded.directories import has_segments
 from kstore.embedded.reading.isolation import FindCommitted, find_visible

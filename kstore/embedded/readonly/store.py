@@ -4,7 +4,7 @@ import os
 from collections.abc import Iterable, Iterator
 from weakref import WeakSet
 
-from kstore.cluster.metadata_log import METADATA_PARTITION
+from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.embedded.closing import Closable
 from kstore.embedded.directories import refuse_partition
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation

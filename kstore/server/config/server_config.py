@@ -515,7 +515,7 @@ class ServerConfig:
         if self.value("zookeeper.metadata.migration.enable"):
             self._fault("zookeeper.metadata.migration.enable", "kstore does not do this yet; leave it out")
         # Imported only in a cluster.
-        from kstore.cluster.zk.connection_diagnosis import addresses, chroot_warning
+        from kstore.cluster.zk.connection.connection_diagnosis import addresses, chroot_warning
         from kstore.server.config.cluster.zookeeper_security import zookeeper_security
 
         try:

@@ -7,7 +7,7 @@ ReplicationControlManager.electLeaders, ElectLeadersRequest.json
 """
 
 from kstore._native.network.connection import Request
-from kstore.cluster.controller_decisions import PREFERRED, UNCLEAN
+from kstore.cluster.controller.controller_decisions import PREFERRED, UNCLEAN
 from kstore.errors import (
     NONE,
     ElectionNotNeededError,

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from kstore.cluster.zk.connection_diagnosis import explain_failure
+from kstore.cluster.zk.connection.connection_diagnosis import explain_failure
 from kstore.cluster.zk.security import NO_SECURITY, Login, Security, Tls, is_open_to_all, is_sensitive
 from kstore.errors import ConfigError
 from kstore.server.config.cluster.zookeeper_security import login_from

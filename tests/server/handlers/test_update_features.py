@@ -3,7 +3,7 @@
 import pytest
 
 from kstore.cluster.image import METADATA_VERSION, TRANSACTION_VERSION
-from kstore.cluster.snapshot import find_snapshots
+from kstore.cluster.metadata_log.snapshot import find_snapshots
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
 from kstore.protocol.messages.metadata_records import FeatureLevelRecord
 from kstore.protocol.messages.update_features import UpdateFeaturesRequest

@@ -9,7 +9,7 @@ from functools import partial
 
 from kstore.client.broker_client import FindSecurity
 from kstore.cluster.image import BrokerEndpoint, ClusterImage
-from kstore.cluster.metadata_follower import Update
+from kstore.cluster.metadata_log.metadata_follower import Update
 from kstore.cluster.registrations import Registration, registrations
 from kstore.error_names import error_name
 from kstore.errors import (

@@ -11,8 +11,8 @@ import logging
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Mapping
 
-from kstore.cluster.metadata_follower import MetadataFollower, Update
-from kstore.cluster.metadata_log import METADATA_PARTITION
+from kstore.cluster.metadata_log.metadata_follower import MetadataFollower, Update
+from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.error_names import error_codes, error_name
 from kstore.errors import BrokerUnreachableError
 from kstore.protocol.api_keys import Api

@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 from kstore.cluster.access.rules import AccessRules
 from kstore.cluster.image import GROUP_VERSION, BrokerEndpoint, BrokerImage, ClusterImage, PartitionImage
-from kstore.cluster.metadata_log import MetadataLog
+from kstore.cluster.metadata_log.metadata_log import MetadataLog
 from kstore.cluster.producer_id_blocks import BLOCK_SIZE, next_block_start
 from kstore.errors import KstoreError
 from kstore.log.dirs.manager import IsStray, LogManager

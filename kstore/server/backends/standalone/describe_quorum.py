@@ -8,7 +8,7 @@ A broker on its own is the only voter of its metadata log, and leads it.
 """
 
 from kstore._native.network.connection import Request
-from kstore.cluster.metadata_log import METADATA_PARTITION, MetadataLog
+from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION, MetadataLog
 from kstore.errors import UnknownTopicOrPartitionError
 from kstore.model import ZERO_UUID
 from kstore.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 
-from kstore.cluster.controller_decisions import PREFERRED
+from kstore.cluster.controller.controller_decisions import PREFERRED
 from kstore.errors import (
     ElectionNotNeededError,
     EligibleLeadersNotAvailableError,

@@ -6,7 +6,7 @@ not have, such as share.version, are not listed, even if a Kafka has finalized t
 """
 
 from kstore.cluster.image import GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION, TRANSACTION_VERSION
-from kstore.cluster.metadata_log import MetadataLog
+from kstore.cluster.metadata_log.metadata_log import MetadataLog
 from kstore.cluster.records import METADATA_VERSION_39
 from kstore.coordinator.transaction.metadata import EPOCH_PER_TRANSACTION
 from kstore.server.metadata.backend import Features, Levels

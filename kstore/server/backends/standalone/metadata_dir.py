@@ -8,11 +8,11 @@ mode is refused, because its topics are stored in ZooKeeper.
 import logging
 import os
 
-from kstore.cluster.bootstrap import QuorumVoter
 from kstore.cluster.image import ClusterImage
-from kstore.cluster.metadata_load import mentions, read_image
-from kstore.cluster.metadata_log import METADATA_PARTITION, MetadataLog
-from kstore.cluster.snapshot import find_snapshots
+from kstore.cluster.metadata_log.bootstrap import QuorumVoter
+from kstore.cluster.metadata_log.metadata_load import mentions, read_image
+from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION, MetadataLog
+from kstore.cluster.metadata_log.snapshot import find_snapshots
 from kstore.errors import ConfigError
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.dirs.manager import IsStray, LogManager

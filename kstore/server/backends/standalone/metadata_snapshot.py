@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 
 from kstore.clock import Clock
-from kstore.cluster.metadata_log import MetadataLog
+from kstore.cluster.metadata_log.metadata_log import MetadataLog
 from kstore.errors import KafkaStorageError
 
 

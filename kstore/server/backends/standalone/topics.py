@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from kstore.clock import Clock
 from kstore.cluster.image import ClusterImage, PartitionImage, TopicImage
 from kstore.cluster.layered import changed_keys
-from kstore.cluster.metadata_log import MetadataLog
+from kstore.cluster.metadata_log.metadata_log import MetadataLog
 from kstore.cluster.standalone_election import LoadedLog, claim_leadership
 from kstore.cluster.topic_changes import (
     PartitionBudget,

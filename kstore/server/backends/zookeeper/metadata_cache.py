@@ -3,7 +3,7 @@
 Kafka: ZkMetadataCache.updateMetadata. These requests have no configurations, so the image keeps its own.
 """
 
-from kstore.cluster.broker_requests import DELETED
+from kstore.cluster.controller.broker_requests import DELETED
 from kstore.cluster.image import PROTOCOLS, BrokerEndpoint, BrokerImage, ClusterImage, PartitionImage, TopicImage
 from kstore.model import ZERO_UUID
 from kstore.protocol.messages.update_metadata import UpdateMetadataRequest

@@ -12,7 +12,7 @@ names another section, `-Dzookeeper.sasl.client=false` none (JaasUtils.java).
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 
-from kstore.cluster.zk.connection_diagnosis import check_files
+from kstore.cluster.zk.connection.connection_diagnosis import check_files
 from kstore.cluster.zk.security import NO_SECURITY, Login, Security, Tls
 from kstore.config_def import KeyValue
 from kstore.errors import ConfigError

@@ -172,7 +172,7 @@ def test_the_voter_has_the_address_of_the_controller_listener(tmp_path: Path) ->
     controller = quorum_voter_of(ServerConfig.from_file(str(file)), 4, bytes(16))
     assert (controller.node_id, controller.listener, controller.host, controller.port) == (4, "CTRL", "c", 2)
     assert quorum_voter_of(config(tmp_path), 1, bytes(16)).port == 9093
-    from kstore.cluster.bootstrap import voter_records
+    from kstore.cluster.metadata_log.bootstrap import voter_records
 
     voters = [decode_control_record(*pair) for pair in voter_records(controller).values()][1]
     assert isinstance(voters, VotersRecord)

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from kstore.client.broker_client import BrokerClient
-from kstore.cluster.broker_requests import BrokerRequest, ControllerResponse
+from kstore.cluster.controller.broker_requests import BrokerRequest, ControllerResponse
 from kstore.cluster.image import BrokerEndpoint, BrokerImage
 from kstore.errors import BrokerUnreachableError, InvalidRequestError
 

@@ -5,10 +5,10 @@ import logging
 from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from kstore.cluster.alter_partition import IsrProposal
-from kstore.cluster.controller_decisions import UNCLEAN, ControllerDecisions, Refusals
+from kstore.cluster.controller.alter_partition import IsrProposal
+from kstore.cluster.controller.controller_decisions import UNCLEAN, ControllerDecisions, Refusals
+from kstore.cluster.controller.plan import Plan
 from kstore.cluster.image import TOPIC_RESOURCE, BrokerImage, PartitionImage, TopicImage
-from kstore.cluster.plan import Plan
 from kstore.cluster.reassignment import is_reassigning
 from kstore.cluster.zk.pipeline import chunks_of, pipelined
 from kstore.cluster.zk.znodes import TopicAssignment

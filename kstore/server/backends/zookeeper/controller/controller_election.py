@@ -9,8 +9,8 @@ from asyncio.tasks import sleep
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from kstore.cluster.broker_requests import BrokerRequest, ControllerResponse
-from kstore.cluster.controller_decisions import ControllerDecisions
+from kstore.cluster.controller.broker_requests import BrokerRequest, ControllerResponse
+from kstore.cluster.controller.controller_decisions import ControllerDecisions
 from kstore.cluster.zk.znodes import ControllerEpoch
 from kstore.errors import NotControllerError
 from kstore.server.backends.zookeeper.controller.controller_api import ControllerApi

@@ -10,11 +10,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from kstore.cluster.broker_requests import BrokerRequest, ControllerResponse
-from kstore.cluster.controller_decisions import ControllerDecisions, log_change
+from kstore.cluster.controller.broker_requests import BrokerRequest, ControllerResponse
+from kstore.cluster.controller.controller_decisions import ControllerDecisions, log_change
+from kstore.cluster.controller.last_replica_standing import LogEndQuery
+from kstore.cluster.controller.plan import Plan
 from kstore.cluster.image import BrokerImage, PartitionImage
-from kstore.cluster.last_replica_standing import LogEndQuery
-from kstore.cluster.plan import Plan
 from kstore.cluster.zk.fencing import ControllerMovedError
 from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.znodes import TopicAssignment

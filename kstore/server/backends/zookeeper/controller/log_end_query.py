@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 
 from kstore.client.broker_client import BrokerClient, FindSecurity
+from kstore.cluster.controller.last_replica_standing import NO_EPOCHS, NO_RECORDS, LogEnd, LogEndQuery
 from kstore.cluster.image import BrokerEndpoint, BrokerImage
-from kstore.cluster.last_replica_standing import NO_EPOCHS, NO_RECORDS, LogEnd, LogEndQuery
 from kstore.errors import (
     NONE,
     BrokerUnreachableError,

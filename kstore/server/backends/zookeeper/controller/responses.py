@@ -7,8 +7,8 @@ import logging
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from kstore.cluster.broker_requests import BrokerRequest, ControllerResponse
-from kstore.cluster.controller_decisions import ControllerDecisions
+from kstore.cluster.controller.broker_requests import BrokerRequest, ControllerResponse
+from kstore.cluster.controller.controller_decisions import ControllerDecisions
 from kstore.cluster.zk.pipeline import chunks_of
 from kstore.cluster.zk.store import TOPICS_DELETED_AT_ONCE
 from kstore.error_names import error_name

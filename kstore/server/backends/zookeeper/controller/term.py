@@ -10,7 +10,7 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 
-from kstore.cluster.controller_decisions import ControllerDecisions
+from kstore.cluster.controller.controller_decisions import ControllerDecisions
 from kstore.cluster.zk.fencing import ControllerMovedError
 from kstore.cluster.zk.znodes import ControllerEpoch
 from kstore.errors import KafkaError, KstoreError, NotControllerError, SessionLostError

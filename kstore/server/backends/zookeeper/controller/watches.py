@@ -9,7 +9,7 @@ import logging
 from collections.abc import Awaitable, Callable, Container, Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from kstore.cluster.controller_decisions import PREFERRED, ControllerDecisions
+from kstore.cluster.controller.controller_decisions import PREFERRED, ControllerDecisions
 from kstore.cluster.image import TopicImage
 from kstore.cluster.reassignment import target_replicas
 from kstore.cluster.zk.znodes import ControllerEpoch, TopicAssignment

@@ -8,7 +8,7 @@ Every topic that this controller makes has an id, so the versions with topic nam
 """
 
 from kstore._native.network.connection import Request
-from kstore.cluster.alter_partition import IsrProposal
+from kstore.cluster.controller.alter_partition import IsrProposal
 from kstore.errors import NONE, KafkaError, UnknownTopicIdError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.alter_partition import AlterPartitionRequest, AlterPartitionResponse

@@ -10,11 +10,11 @@ from unittest.mock import patch
 import pytest
 
 from kstore._native.system_clock import SystemClock
-from kstore.cluster.alter_partition import UNKNOWN_EPOCH, IsrProposal
-from kstore.cluster.broker_requests import BrokerRequest
-from kstore.cluster.controller_decisions import PREFERRED, UNCLEAN
+from kstore.cluster.controller.alter_partition import UNKNOWN_EPOCH, IsrProposal
+from kstore.cluster.controller.broker_requests import BrokerRequest
+from kstore.cluster.controller.controller_decisions import PREFERRED, UNCLEAN
+from kstore.cluster.controller.last_replica_standing import LogEnd, LogEndQuery
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage, PartitionImage, TopicImage
-from kstore.cluster.last_replica_standing import LogEnd, LogEndQuery
 from kstore.cluster.zk.configs import Resource, StoredConfig
 from kstore.cluster.zk.store import assignment_of, new_partition
 from kstore.cluster.zk.znodes import ControllerEpoch, TopicAssignment

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from kstore.cluster.last_replica_standing import NO_EPOCHS, NO_RECORDS, LogEnd, LogEndQuery
+from kstore.cluster.controller.last_replica_standing import NO_EPOCHS, NO_RECORDS, LogEnd, LogEndQuery
 from kstore.errors import NONE, OffsetOutOfRangeError
 from kstore.model import EARLIEST_TIMESTAMP, TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse

@@ -7,7 +7,7 @@ because its broker epoch has changed since, and it may have lost records (rule b
 from collections.abc import Container, Mapping
 from typing import NamedTuple
 
-from kstore.cluster.election import RECOVERED, RECOVERING
+from kstore.cluster.controller.election import RECOVERED, RECOVERING
 from kstore.cluster.image import BrokerImage, PartitionImage
 from kstore.errors import (
     FencedLeaderEpochError,

@@ -6,8 +6,8 @@ kazoo does not report the reason, so each server is tried once more.
 import re
 import socket
 
+from kstore.cluster.zk.connection.tls_context import tls_context
 from kstore.cluster.zk.security import Tls
-from kstore.cluster.zk.tls_context import tls_context
 from kstore.errors import InvalidConfigError
 
 DEFAULT_PORT = 2181

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kstore.cluster.alter_partition import IsrProposal, decide_isr
+from kstore.cluster.controller.alter_partition import IsrProposal, decide_isr
 from kstore.cluster.image import BrokerImage, PartitionImage
 from kstore.errors import (
     FencedLeaderEpochError,

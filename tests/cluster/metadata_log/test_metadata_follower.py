@@ -2,7 +2,7 @@
 
 import pytest
 
-from kstore.cluster.metadata_follower import MetadataFollower
+from kstore.cluster.metadata_log.metadata_follower import MetadataFollower
 from kstore.cluster.records import encode_at_level
 from kstore.errors import CorruptRecordError
 from kstore.protocol.messages import metadata_records as kinds

@@ -8,12 +8,12 @@ import pytest
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.storage.file_records import FileRecords
-from kstore.cluster import metadata_log
-from kstore.cluster.bootstrap import QuorumVoter
 from kstore.cluster.image import ClusterImage
-from kstore.cluster.metadata_log import MetadataLog
-from kstore.cluster.quorum_state import QuorumState, read_quorum_state, write_quorum_state
-from kstore.cluster.snapshot import SnapshotId, find_snapshots
+from kstore.cluster.metadata_log import metadata_log
+from kstore.cluster.metadata_log.bootstrap import QuorumVoter
+from kstore.cluster.metadata_log.metadata_log import MetadataLog
+from kstore.cluster.metadata_log.quorum_state import QuorumState, read_quorum_state, write_quorum_state
+from kstore.cluster.metadata_log.snapshot import SnapshotId, find_snapshots
 from kstore.errors import ConfigError, CorruptRecordError, KafkaStorageError, RecordListTooLargeError
 from kstore.log.partition.leader_epoch import EpochWrite
 from kstore.log.storage.log_dir import LogDir

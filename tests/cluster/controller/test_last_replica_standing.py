@@ -2,8 +2,7 @@
 
 import pytest
 
-from kstore.cluster.image import BrokerImage, PartitionImage
-from kstore.cluster.last_replica_standing import (
+from kstore.cluster.controller.last_replica_standing import (
     IsrIntegrity,
     LogEnd,
     elect_longest,
@@ -13,6 +12,7 @@ from kstore.cluster.last_replica_standing import (
     needs_log_comparison,
     next_incarnations,
 )
+from kstore.cluster.image import BrokerImage, PartitionImage
 
 # Broker 1 was the only ISR member, and led in epoch 4.
 LOST = PartitionImage((1, 2, 3), isr=(1,), leader=-1, leader_epoch=5, partition_epoch=7)

@@ -3,7 +3,7 @@
 import pytest
 from kazoo.hosts import collect_hosts
 
-from kstore.cluster.zk.connection_diagnosis import addresses, chroot_warning, normalize
+from kstore.cluster.zk.connection.connection_diagnosis import addresses, chroot_warning, normalize
 from kstore.errors import InvalidConfigError
 
 

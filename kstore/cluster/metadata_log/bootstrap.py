@@ -9,9 +9,9 @@ import os
 from typing import NamedTuple
 
 from kstore.cluster.image import METADATA_VERSION
-from kstore.cluster.metadata_replay import KRAFT_VERSION, KRAFT_VOTERS, MAX_BATCH_BYTES
+from kstore.cluster.metadata_log.metadata_replay import KRAFT_VERSION, KRAFT_VOTERS, MAX_BATCH_BYTES
+from kstore.cluster.metadata_log.snapshot import read_batches
 from kstore.cluster.records import METADATA_VERSION_39
-from kstore.cluster.snapshot import read_batches
 from kstore.protocol.messages.control_records import (
     KRaftVersionRecord,
     VotersRecord,

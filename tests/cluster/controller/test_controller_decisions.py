@@ -2,13 +2,13 @@
 
 import pytest
 
-from kstore.cluster.alter_partition import IsrProposal
-from kstore.cluster.broker_requests import DELETED
-from kstore.cluster.controller_decisions import PREFERRED, UNCLEAN, ControllerDecisions
+from kstore.cluster.controller.alter_partition import IsrProposal
+from kstore.cluster.controller.broker_requests import DELETED
+from kstore.cluster.controller.controller_decisions import PREFERRED, UNCLEAN, ControllerDecisions
+from kstore.cluster.controller.last_replica_standing import LogEnd, LogEndQuery
+from kstore.cluster.controller.log_end_tracker import MAX_UNANSWERED_QUERIES
+from kstore.cluster.controller.plan import Plan
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, PartitionImage, TopicImage
-from kstore.cluster.last_replica_standing import LogEnd, LogEndQuery
-from kstore.cluster.log_end_tracker import MAX_UNANSWERED_QUERIES
-from kstore.cluster.plan import Plan
 from kstore.cluster.zk.restore import restored_state
 from kstore.errors import (
     ElectionNotNeededError,

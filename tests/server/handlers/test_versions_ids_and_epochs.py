@@ -5,7 +5,7 @@ import struct
 
 import pytest
 
-from kstore.cluster.metadata_log import MetadataLog
+from kstore.cluster.metadata_log.metadata_log import MetadataLog
 from kstore.errors import KafkaStorageError
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kstore.protocol.messages.describe_cluster import DescribeClusterRequest

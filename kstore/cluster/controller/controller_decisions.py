@@ -16,11 +16,16 @@ import logging
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from kstore.cluster.alter_partition import IsrProposal, decide_isr
-from kstore.cluster.broker_requests import BrokerRequest, BrokerRequestBatch
-from kstore.cluster.election import elect_in_sync, elect_preferred, elect_unclean, next_state, remove_follower
-from kstore.cluster.image import BrokerImage, ClusterImage, PartitionImage, TopicImage
-from kstore.cluster.last_replica_standing import (
+from kstore.cluster.controller.alter_partition import IsrProposal, decide_isr
+from kstore.cluster.controller.broker_requests import BrokerRequest, BrokerRequestBatch
+from kstore.cluster.controller.election import (
+    elect_in_sync,
+    elect_preferred,
+    elect_unclean,
+    next_state,
+    remove_follower,
+)
+from kstore.cluster.controller.last_replica_standing import (
     IsrIntegrity,
     LogEnd,
     LogEndQuery,
@@ -32,9 +37,10 @@ from kstore.cluster.last_replica_standing import (
     needs_log_comparison,
     next_incarnations,
 )
-from kstore.cluster.log_end_tracker import LogEndTracker
-from kstore.cluster.plan import Plan, StopReplica
-from kstore.cluster.preferred_leaders import partitions_to_rebalance
+from kstore.cluster.controller.log_end_tracker import LogEndTracker
+from kstore.cluster.controller.plan import Plan, StopReplica
+from kstore.cluster.controller.preferred_leaders import partitions_to_rebalance
+from kstore.cluster.image import BrokerImage, ClusterImage, PartitionImage, TopicImage
 from kstore.cluster.reassignment import (
     check_target,
     complete_reassignment,

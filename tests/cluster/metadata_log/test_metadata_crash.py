@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from kstore.cluster.bootstrap import QuorumVoter
-from kstore.cluster.metadata_log import MetadataLog
-from kstore.cluster.snapshot import find_snapshots
+from kstore.cluster.metadata_log.bootstrap import QuorumVoter
+from kstore.cluster.metadata_log.metadata_log import MetadataLog
+from kstore.cluster.metadata_log.snapshot import find_snapshots
 from kstore.errors import KstoreError
 from tests.judge.home import REPOSITORY
 
@@ -24,8 +24,8 @@ ME = QuorumVoter(1, bytes(range(16)))
 # Creates topics in a loop, with occasional snapshots, and prints the count when each is durable.
 WRITER = """
 import sys
-from kstore.cluster.bootstrap import QuorumVoter
-from kstore.cluster.metadata_log import MetadataLog
+from kstore.cluster.metadata_log.bootstrap import QuorumVoter
+from kstore.cluster.metadata_log.metadata_log import MetadataLog
 from kstore.protocol.messages.metadata_records import ConfigRecord, TopicRecord
 
 voter = QuorumVoter(1, bytes(range(16)))

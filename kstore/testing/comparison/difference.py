@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from itertools import takewhile
 
-from kstore.testing.matchers import filled, fits, has_matcher, pairing, plain, readings
+from kstore.testing.comparison.matchers import filled, fits, has_matcher, pairing, plain, readings
 from kstore.testing.records import TopicRecord, header_pairs, is_json, to_bytes
 
 MAX_LINES = 60

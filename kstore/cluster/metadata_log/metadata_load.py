@@ -11,8 +11,8 @@ from contextlib import closing
 from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, iter_batches
 from kstore._native.storage.file_records import FileRecords
 from kstore.cluster.image import ClusterImage
-from kstore.cluster.metadata_replay import MetadataReplay
-from kstore.cluster.snapshot import find_snapshots, read_batches
+from kstore.cluster.metadata_log.metadata_replay import MetadataReplay
+from kstore.cluster.metadata_log.snapshot import find_snapshots, read_batches
 from kstore.errors import CorruptRecordError
 from kstore.log.partition.partition_log import PartitionLog
 

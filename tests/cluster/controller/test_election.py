@@ -2,7 +2,7 @@
 
 import pytest
 
-from kstore.cluster.election import (
+from kstore.cluster.controller.election import (
     RECOVERING,
     elect_preferred,
     elect_unclean,

@@ -6,8 +6,8 @@ from typing import Any
 
 from kazoo.handlers.threading import SequentialThreadingHandler
 
+from kstore.cluster.zk.connection.tls_context import tls_context
 from kstore.cluster.zk.security import Security, Tls
-from kstore.cluster.zk.tls_context import tls_context
 from kstore.errors import ConfigError
 
 

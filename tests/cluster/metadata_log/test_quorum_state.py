@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from kstore.cluster.quorum_state import QuorumState, read_quorum_state, write_quorum_state
+from kstore.cluster.metadata_log.quorum_state import QuorumState, read_quorum_state, write_quorum_state
 from kstore.errors import ConfigError
 
 # Written by Kafka 3.9.1 with static voters, and by 4.3.0 with voters in the log.

@@ -21,7 +21,7 @@ See rule last-replica-standing. Kafka has this with KRaft only (KIP-966).
 from collections.abc import Container, Mapping
 from typing import NamedTuple
 
-from kstore.cluster.election import elect_in_sync, elect_unclean
+from kstore.cluster.controller.election import elect_in_sync, elect_unclean
 from kstore.cluster.image import BrokerImage, PartitionImage
 
 

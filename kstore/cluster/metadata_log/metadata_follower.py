@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore.cluster.image import ClusterImage
-from kstore.cluster.metadata_replay import MetadataReplay
+from kstore.cluster.metadata_log.metadata_replay import MetadataReplay
 from kstore.errors import CorruptRecordError
 from kstore.model import TopicPartition
 from kstore.steps import Steps

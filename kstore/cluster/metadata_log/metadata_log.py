@@ -14,13 +14,13 @@ import os
 from collections.abc import Sequence
 
 from kstore._native.batches.builder import BatchBuilder
-from kstore.cluster.bootstrap import QuorumVoter, bootstrap_messages, voter_records
 from kstore.cluster.image import ClusterImage
-from kstore.cluster.metadata_load import check_for_damage, load
-from kstore.cluster.metadata_replay import KRAFT_VERSION, MAX_BATCH_BYTES, MetadataReplay
-from kstore.cluster.quorum_state import QuorumState, read_quorum_state, write_quorum_state
+from kstore.cluster.metadata_log.bootstrap import QuorumVoter, bootstrap_messages, voter_records
+from kstore.cluster.metadata_log.metadata_load import check_for_damage, load
+from kstore.cluster.metadata_log.metadata_replay import KRAFT_VERSION, MAX_BATCH_BYTES, MetadataReplay
+from kstore.cluster.metadata_log.quorum_state import QuorumState, read_quorum_state, write_quorum_state
+from kstore.cluster.metadata_log.snapshot import SnapshotId, find_snapshots, remove_unfinished, write_snapshot
 from kstore.cluster.records import ImageBuilder, encode_at_level
-from kstore.cluster.snapshot import SnapshotId, find_snapshots, remove_unfinished, write_snapshot
 from kstore.errors import DiskWaitError, KafkaError, RecordListTooLargeError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.dir_lock import DirLock

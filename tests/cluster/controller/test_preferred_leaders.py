@@ -2,8 +2,8 @@
 
 import pytest
 
+from kstore.cluster.controller.preferred_leaders import partitions_to_rebalance
 from kstore.cluster.image import PartitionImage
-from kstore.cluster.preferred_leaders import partitions_to_rebalance
 from kstore.model import TopicPartition
 
 

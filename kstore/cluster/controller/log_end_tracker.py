@@ -7,8 +7,8 @@ elect uncleanly.
 import logging
 from collections.abc import Collection, Container, Mapping
 
+from kstore.cluster.controller.last_replica_standing import LogEnd
 from kstore.cluster.image import PartitionImage
-from kstore.cluster.last_replica_standing import LogEnd
 from kstore.model import TopicPartition
 
 log = logging.getLogger(__name__)

@@ -1,0 +1,4 @@
+"""Compares the records of a topic with the expected ones.
+
+In dependency order: matchers, difference.
+"""
