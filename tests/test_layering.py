@@ -86,6 +86,8 @@ def listed_order(package: Path) -> list[str]:
 PACKAGES = sorted(source.parent for source in KSTORE.rglob("__init__.py"))
 # These have one module for each API, and no list.
 BY_API = [KSTORE / "protocol" / "messages", KSTORE / "server" / "handlers"]
+# These have more files than a directory should.
+NOT_GROUPED = [KSTORE / "cli", KSTORE / "cli" / "logs", KSTORE / "embedded"]
 # The top-level package lists layers instead.
 ORDERED_PACKAGES = [package for package in PACKAGES if package not in (KSTORE, *BY_API)]
 
@@ -129,8 +131,8 @@ def test_package_order_lists_all_files(package: Path) -> None:
 
 
 @pytest.mark.parametrize("package", PACKAGES, ids=lambda package: module_name(package / "__init__.py"))
-def test_server_and_log_directories_have_at_most_16_files(package: Path) -> None:
-    if package.relative_to(KSTORE).parts[:1] in (("server",), ("log",)) and package.name != "handlers":
+def test_directories_have_at_most_16_files(package: Path) -> None:
+    if package not in (*BY_API, *NOT_GROUPED):
         files = [source.name for source in package.iterdir() if source.suffix == ".py"]
         assert len(files) <= 16, "group the files into packages"
 
