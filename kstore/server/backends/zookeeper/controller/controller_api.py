@@ -2,7 +2,9 @@
 
 import asyncio
 import logging
-from collections.abc import Collection, Iterable, Mapping
+from asyncio.tasks import sleep
+from collections.abc import Collection, Mapping
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from kstore.cluster.controller.alter_partition import IsrProposal
@@ -42,6 +44,8 @@ log = logging.getLogger(__name__)
 BROKERS_TIMEOUT_S = 5
 # Partitions of a reassignment that are decided in one step of the event loop.
 DECISIONS_AT_ONCE = 200
+COMPLETIONS_AT_ONCE = 2000
+COMPLETION_PAUSE_S_PER_PARTITION, MAX_COMPLETION_PAUSE_S = 0.0004, 2
 
 # Partition -> the error of its change, or None if it succeeded.
 Results = dict[TopicPartition, KafkaError | None]
@@ -61,6 +65,9 @@ class ControllerApi:
         self._term = term
         self._executor = executor
         self._watches = watches
+        # Partitions in a reassignment whose ISR has changed.
+        self._to_complete: dict[TopicPartition, None] = {}
+        self._is_completing = False
 
     @property
     def is_active(self) -> bool:
@@ -163,18 +170,35 @@ class ControllerApi:
                 state = decisions.state(key)
                 if state is None or state.isr != writes[key].isr:
                     results[key] = conflict(key)
-            reassigning = [key for key, state in writes.items() if is_reassigning(state)]
-            if reassigning:
+            self._to_complete |= {key: None for key, state in writes.items() if is_reassigning(state)}
+            if self._to_complete and not self._is_completing:
                 # Complete the reassignments in a later event, because that raises the leader epoch, and the leader
                 # first needs this AlterPartition response.
-                self._context.start_task(self._complete_reassignments(reassigning, term=decisions))
+                self._is_completing = True
+                self._context.start_task(self._complete_reassignments())
             return results
 
-    async def _complete_reassignments(self, keys: Iterable[TopicPartition], *, term: ControllerDecisions) -> None:
-        async def complete(decisions: ControllerDecisions) -> None:
-            await self._executor.execute(decisions.complete_reassignments(keys))
+    async def _complete_reassignments(self) -> None:
+        """Each event writes the whole assignment of its topics. So after a large topic, a pause collects more work."""
+        pause_s = 0.0
 
-        await self._term.run(complete, only_for=term)
+        async def complete(decisions: ControllerDecisions) -> None:
+            nonlocal pause_s
+            keys = list(islice(self._to_complete, COMPLETIONS_AT_ONCE))
+            for key in keys:
+                del self._to_complete[key]
+            plan = decisions.complete_reassignments(keys)
+            size = max((len(decisions.image.topics[key.topic].partitions) for key in plan.writes), default=0)
+            pause_s = min(size * COMPLETION_PAUSE_S_PER_PARTITION, MAX_COMPLETION_PAUSE_S)
+            await self._executor.execute(plan)
+
+        try:
+            while self._to_complete and self.is_active and not self._term.is_stopping:
+                await self._term.run(complete)
+                await sleep(pause_s)
+        finally:
+            # A new term checks all reassignments.
+            self._to_complete, self._is_completing = {}, False
 
     def state(self, key: TopicPartition) -> PartitionImage | None:
         return self._term.decisions().state(key) if self.is_active else None

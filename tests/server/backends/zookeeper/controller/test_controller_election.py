@@ -290,6 +290,26 @@ def test_isr_changes_of_all_partitions_cost_no_more_than_their_number(tmp_path: 
     assert counts[1] <= 10 * counts[0]
 
 
+def test_reassignments_that_become_ready_together_share_a_write_of_their_topic(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kstore.server.backends.zookeeper.controller.controller_api.COMPLETIONS_AT_ONCE", 5)
+    monkeypatch.setattr("kstore.server.time_slices.SLICE_S", 60)
+
+    async def story(scene: Scene) -> None:
+        state = PartitionImage((1, 2), isr=(1,), leader=1, leader_epoch=0, partition_epoch=0, adding_replicas=(2,))
+        scene.store.there = {"orders": TopicImage("orders", ID, dict.fromkeys(range(10), state))}
+        scene.store.alive = {id: BrokerImage(id, (), epoch=id) for id in (1, 2)}
+        await scene.controller.check()
+        proposal = IsrProposal(1, leader_epoch=1, partition_epoch=1, isr=dict.fromkeys((1, 2), UNKNOWN_EPOCH))
+        for index in range(10):
+            await scene.controller.api.alter_partitions({TopicPartition("orders", index): proposal}, broker_epoch=1)
+        await scene.at_rest()
+        assert (await scene.controller.api.reassignments(), len(scene.store.assigned)) == ({}, 2)
+
+    played(tmp_path, story, {"auto.leader.rebalance.enable": "false"})
+
+
 def test_reassignment_in_slices_has_the_same_plan(tmp_path: Path) -> None:
     async def story(scene: Scene) -> None:
         size = 2 * DECISIONS_AT_ONCE + 1
