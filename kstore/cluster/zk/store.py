@@ -7,15 +7,14 @@ still has the version that was read (rule compare-and-set).
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping, Sequence
 from itertools import compress
 
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, PartitionImage, TopicImage
 from kstore.cluster.producer_id_blocks import BLOCK_SIZE, next_block_start
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.fencing import fenced_multi
-from kstore.cluster.zk.pipeline import chunks_of, pipelined
+from kstore.cluster.zk.pipeline import CALLS_AT_ONCE, chunks_of, pipelined
 from kstore.cluster.zk.session import Check, Create, Delete, Operation, OperationFailed, Session, SetData, Znode
 from kstore.cluster.zk.znodes import ControllerEpoch, TopicAssignment
 from kstore.errors import ConfigError, CorruptMetadataError, SessionLostError, UnknownTopicOrPartitionError
@@ -23,6 +22,7 @@ from kstore.model import ZERO_UUID, TopicPartition, random_uuid, uuid_to_text
 
 log = logging.getLogger(__name__)
 
+DAMAGED_TOPIC = "topic %s: ignored, its metadata is damaged: %s"
 REGISTER_TRIES = 5
 # Znodes per transaction, because a request may have 1 MB (jute.maxbuffer).
 STATES_AT_ONCE = 50
@@ -198,16 +198,20 @@ class ClusterStore:
         """
         assignments = await self.assignments(names, watcher=watcher)
         keys = [TopicPartition(name, index) for name, found in assignments.items() for index in found.partitions]
-        states = dict(zip(keys, await self.session.get_all([znodes.state(*key) for key in keys]), strict=True))
-        topics = {}
-        for name, assignment in assignments.items():
-            with _skip_if_damaged(name):
-                partitions = {
-                    index: _partition(name, index, assignment, states[TopicPartition(name, index)])
-                    for index in assignment.partitions
-                }
-                topics[name] = TopicImage(name, assignment.topic_id or ZERO_UUID, partitions)
-        return topics
+        partitions: dict[str, dict[int, PartitionImage]] = {name: {} for name in assignments}
+        # States are parsed as they arrive, so that the event loop runs in between.
+        for chunk in chunks_of(keys, CALLS_AT_ONCE):
+            states = await self.session.get_all([znodes.state(*key) for key in chunk])
+            for (name, index), state in zip(chunk, states, strict=True):
+                try:
+                    if name in partitions:
+                        partitions[name][index] = _partition(name, index, assignments[name], state)
+                except CorruptMetadataError as error:
+                    log.error(DAMAGED_TOPIC, name, error)
+                    del partitions[name]
+        return {
+            name: TopicImage(name, assignments[name].topic_id or ZERO_UUID, found) for name, found in partitions.items()
+        }
 
     async def assignments(
         self, names: Sequence[str], *, watcher: Callable[[str], None] | None = None
@@ -216,8 +220,10 @@ class ClusterStore:
         assignments = {}
         for name, znode in zip(names, await self._topic_znodes(names, watcher), strict=True):
             if znode is not None:
-                with _skip_if_damaged(name):
+                try:
                     assignments[name] = znodes.parse_topic(name, znode.data)
+                except CorruptMetadataError as error:
+                    log.error(DAMAGED_TOPIC, name, error)
         return assignments
 
     async def watch_topics(self, names: Sequence[str], watcher: Callable[[str], None]) -> None:
@@ -366,14 +372,6 @@ class ClusterStore:
             block = znodes.producer_ids_json(broker_id, start, start + BLOCK_SIZE - 1)
             if await self.session.set(znodes.PRODUCER_IDS, block, znode.version) is not None:
                 return start
-
-
-@contextmanager
-def _skip_if_damaged(name: str) -> Iterator[None]:
-    try:
-        yield
-    except CorruptMetadataError as error:
-        log.error("topic %s: ignored, its metadata is damaged: %s", name, error)
 
 
 def _partition(name: str, index: int, assignment: TopicAssignment, state: Znode | None) -> PartitionImage:
