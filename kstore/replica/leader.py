@@ -146,7 +146,8 @@ class Leader(LeaderCore):
         if end_offset < self.log.high_watermark or end_offset < self.epoch_start_offset:
             return NO_EFFECTS
         self.isr_state = PendingExpand(state.isr, replica_id)
-        logger.info(
+        # The confirmed change is logged as "ISR changed". One fetch may come here for thousands of partitions.
+        logger.debug(
             "%s: expand ISR, isr=%s joining=%d follower_end=%d high_watermark=%d log_end=%d",
             self.log.topic_partition,
             sorted(state.isr),
