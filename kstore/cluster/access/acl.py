@@ -5,8 +5,8 @@ ANY and MATCH only occur in filters.
 """
 
 from enum import IntEnum
-from functools import lru_cache
-from typing import NamedTuple, Self
+from functools import cached_property, lru_cache
+from typing import NamedTuple, Self, cast
 
 from kstore.errors import InvalidRequestError
 
@@ -20,8 +20,8 @@ class Code(IntEnum):
     def of(cls, number: int) -> Self:
         """The member with this number in the protocol. Raises InvalidRequestError."""
         try:
-            return cls(number)
-        except ValueError:
+            return cast("Self", cls._value2member_map_[number])  # several times as fast as `cls(number)`
+        except KeyError:
             raise InvalidRequestError(f"{number} is no {cls.__name__} of an ACL") from None
 
     @classmethod
@@ -36,7 +36,7 @@ class Code(IntEnum):
                 return member
         raise ValueError(f"{text!r} is not one of {', '.join(member.label for member in cls)}")
 
-    @property
+    @cached_property
     def label(self) -> str:
         """The spelling in znodes and in the log: `DescribeConfigs`."""
         return self.name.title().replace("_", "")

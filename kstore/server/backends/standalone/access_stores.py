@@ -12,6 +12,7 @@ from kstore.protocol.messages.metadata_records import RemoveAccessControlEntryRe
 from kstore.security.scram_credential import ScramCredential
 from kstore.server.access.stores import Failures
 from kstore.server.metadata.catalog import Catalog
+from kstore.server.time_slices import TimeSlices
 
 
 class MetadataAcls:
@@ -35,7 +36,8 @@ class MetadataAcls:
     async def add(self, acls: Collection[Acl]) -> Failures:
         async with self._changing:
             new = {acl: random_uuid() for acl in acls if acl not in self._record_ids}
-            await self._catalog.change(lambda _: [acl_record(record_id, acl) for acl, record_id in new.items()])
+            records = await TimeSlices().map(lambda acl: acl_record(new[acl], acl), new)
+            await self._catalog.change(lambda _: records)
             self._record_ids |= {acl: [record_id] for acl, record_id in new.items()}
             for pattern, added in group_by_pattern(new).items():
                 self.rules.replace(pattern, self.rules.acls_of(pattern) | added)
