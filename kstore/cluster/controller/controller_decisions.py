@@ -494,22 +494,24 @@ class ControllerDecisions:
 
     # --- deletion ---
 
-    def delete_topics(self, names: Iterable[str]) -> list[BrokerRequest]:
+    def delete_topics(self, names: Iterable[str]) -> Steps[list[BrokerRequest]]:
         """Requests that make all brokers forget the topics and delete their replicas, including those of a
         reassignment.
 
         Brokers that are not alive get them after their next registration.
         """
         topics = {name: self.image.topics[name] for name in names if name in self.image.topics}
+        new: dict[str, set[tuple[int, int]]] = {name: set() for name in topics if name not in self.deleting}
+        self.deleting |= new
         requests = self._new_requests()
         for name, topic in topics.items():
-            if name not in self.deleting:
+            if name in new:
                 log.info("topic %s: deletion started", name)
-                self.deleting[name] = set()
             keys = [TopicPartition(name, index) for index in topic.partitions]
             requests.update_metadata(self.image.brokers, keys)
             for key in keys:
                 requests.stop_replica(topic.partitions[key.partition].replicas, key, delete=True)
+                yield
         return requests.build(deleted=topics)
 
     def on_replicas_deleted(self, broker_id: int, keys: Iterable[TopicPartition]) -> list[str]:
@@ -564,7 +566,7 @@ class ControllerDecisions:
         yield from requests.prepare()
         built = requests.build(metadata_first=bool(plan.newly_registered))
         if plan.newly_registered:
-            built += self.delete_topics(self.deleting)
+            built += yield from self.delete_topics(self.deleting)
         return built
 
     def _add_leader_and_isr(

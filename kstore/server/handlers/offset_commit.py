@@ -7,7 +7,6 @@ Kafka: KafkaApis.handleOffsetCommitRequest, OffsetCommitRequest.json
 Version 0, which kept offsets in ZooKeeper, is a commit without a member here, as version 1 is without one.
 """
 
-
 from kstore._native.network.connection import Request
 from kstore.coordinator.group.requests import CommitRequest, OffsetToCommit
 from kstore.coordinator.group.results import ErrorCodes

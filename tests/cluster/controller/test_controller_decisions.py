@@ -180,7 +180,7 @@ def test_controlled_shutdown_stops_followers(controller: ControllerDecisions) ->
 
 
 def test_topic_is_removed_after_its_last_replica(controller: ControllerDecisions) -> None:
-    requests = controller.delete_topics(["orders"])
+    requests = finish(controller.delete_topics(["orders"]))
     metadata = [request.message for request in requests if isinstance(request.message, UpdateMetadataRequest)]
     assert [each.topic_states[0].partition_states[0].leader for each in metadata] == [DELETED] * 3
     assert not controller.on_replicas_deleted(1, [KEY])
@@ -196,7 +196,7 @@ def test_topic_is_removed_after_its_last_replica(controller: ControllerDecisions
 
 def test_deletion_of_many_topics_sends_one_request_of_each_type(controller: ControllerDecisions) -> None:
     apply_writes(controller, finish(controller.on_topics_created(topic(1, 2, name="letters"))))
-    requests = controller.delete_topics(["orders", "letters", "unknown"])
+    requests = finish(controller.delete_topics(["orders", "letters", "unknown"]))
     assert kinds(requests) == [
         *((id, UpdateMetadataRequest) for id in (1, 2, 3)),
         *((id, StopReplicaRequest) for id in (1, 2)),
@@ -466,7 +466,7 @@ def test_new_controller_continues_reassignment() -> None:
 
 def test_deletion_includes_replicas_of_reassignment(controller: ControllerDecisions) -> None:
     apply_writes(controller, controller.alter_reassignments({KEY: (3, 2)})[0])
-    assert stopped(controller.delete_topics(["orders"])) == {1: True, 2: True, 3: True}
+    assert stopped(finish(controller.delete_topics(["orders"]))) == {1: True, 2: True, 3: True}
     _, refusals = controller.alter_reassignments({KEY: None})
     assert isinstance(refusals[KEY], UnknownTopicOrPartitionError)
     _, refusals = controller.elect_leaders(PREFERRED, [KEY])

@@ -109,7 +109,7 @@ class PlanExecutor:
             return []
         decisions = self._term.decisions()
         keys = [TopicPartition(name, index) for name in names for index in decisions.image.topics[name].partitions]
-        responses = self.send(decisions.delete_topics(names))
+        responses = self.send(await in_slices(decisions.delete_topics(names)))
         await self._broker.admin_znodes.remove_reassignment(keys, self._term.controller_epoch)
         return responses
 
