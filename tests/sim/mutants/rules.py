@@ -442,8 +442,8 @@ MUTANTS = (
         "stale-requests/4",
         "a broker that was away when its replica was taken leads on",
         "server.backends.zookeeper.controller_request_handler:ControllerRequestHandler._stop_removed_replicas",
-        "elif state.leader_epoch > held.leader_epoch and context.node_id not in state.replicas:",
-        "elif False:",
+        "state.leader_epoch > held.leader_epoch and context.node_id not in state.replicas",
+        "False",
         ("tests/server/backends/zookeeper/test_controller_request_handler.py",),
     ),
     Mutant(
