@@ -221,8 +221,8 @@ bench-console: $(VENV)/.test ## the console with 10,000 partitions
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/python -m benchmarks.console
 
-# About an hour, on a machine that does nothing else. ONLY="partitions acls" and ON="zookeeper library" select scenarios
-# and back ends. KSTORE=../other runs the brokers of another clone.
+# ONLY="partitions acls" and ON="zookeeper library" select scenarios and back ends. DIR=/some/dir puts the files on a
+# disk. KSTORE=../other runs the brokers of another clone.
 bench-growth: $(VENV)/.test ## fails if a cost grows faster than the work
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/python -m benchmarks.growth $(if $(ONLY),--only $(ONLY)) $(if $(ON),--on $(ON)) $(if $(DIR),--directory $(DIR)) $(if $(KSTORE),--checkout $(KSTORE))
