@@ -13,9 +13,9 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from kazoo.client import KazooClient
 
 from benchmarks.side_by_side.brokers import CHECKOUT, KAFKA_FLAGS, SETTINGS, Broker, environment_of
-from kstore.cli.cluster_client import ClusterClient
-from kstore.cli.elect import ELECT_VERSION, error_codes
-from kstore.cli.errors import CommandError
+from kstore.cli.clients.cluster_client import ClusterClient
+from kstore.cli.commands.topics.elect import ELECT_VERSION, error_codes
+from kstore.cli.terminal.errors import CommandError
 from kstore.protocol.messages.elect_leaders import ElectLeadersRequest
 from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker, ZooKeeper

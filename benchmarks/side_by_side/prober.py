@@ -9,8 +9,8 @@ import time
 from typing import Any
 
 from benchmarks.side_by_side.cluster import Cluster
-from kstore.cli.cluster_client import METADATA_VERSION, BrokerConnection
-from kstore.cli.errors import CommandError
+from kstore.cli.clients.cluster_client import METADATA_VERSION, BrokerConnection
+from kstore.cli.terminal.errors import CommandError
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.protocol.messages.produce import ProduceRequest
 from tests.judge.wire_client import batch

@@ -6,13 +6,20 @@ import sys
 from collections.abc import Sequence
 from typing import TextIO
 
-from kstore.cli import cluster, completion_command, consume, groups, habits, log, produce, quotas, topics, transactions
-from kstore.cli.access import acls, certs, users
-from kstore.cli.arguments import Parser
-from kstore.cli.completion import complete_if_asked
+from kstore.cli.commands import completion, groups, quotas
+from kstore.cli.commands.access import acls, certs, users
+from kstore.cli.commands.cluster import command as cluster
+from kstore.cli.commands.completers import complete_if_asked
+from kstore.cli.commands.consume import command as consume
+from kstore.cli.commands.produce import command as produce
+from kstore.cli.commands.topics import command as topics
+from kstore.cli.commands.transactions import command as transactions
 from kstore.cli.console import command as console
-from kstore.cli.errors import CommandError
-from kstore.cli.output import one_line
+from kstore.cli.logs import command as log
+from kstore.cli.terminal import habits
+from kstore.cli.terminal.arguments import Parser
+from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.output import one_line
 
 GROUPS = (
     topics,
@@ -27,7 +34,7 @@ GROUPS = (
     quotas,
     certs,
     log,
-    completion_command,
+    completion,
 )
 FAILED, USAGE = 1, 2
 SIGNAL_STATUS = 128  # plus the signal's number, like a shell's status of a process that a signal ended

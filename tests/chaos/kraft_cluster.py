@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from kstore.cli.cluster_client import ClusterClient
+from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_log.metadata_follower import MetadataFollower
 from kstore.cluster.registrations import registrations

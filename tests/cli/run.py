@@ -9,9 +9,9 @@ from unittest.mock import patch
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
-from kstore.cli.arguments import Parser
-from kstore.cli.connection import BOOTSTRAP_VARIABLE, CONFIG_VARIABLE
+from kstore.cli.clients.options import BOOTSTRAP_VARIABLE, CONFIG_VARIABLE
 from kstore.cli.main import build_parser, main
+from kstore.cli.terminal.arguments import Parser
 
 
 class Ran(NamedTuple):

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from kstore.cli.cluster_client import ClusterClient
-from kstore.cli.errors import CommandError
+from kstore.cli.clients.cluster_client import ClusterClient
+from kstore.cli.terminal.errors import CommandError
 from kstore.protocol.messages.metadata import MetadataResponse
 
 

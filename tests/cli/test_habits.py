@@ -7,9 +7,9 @@ import time
 import pytest
 from confluent_kafka import Producer, TopicPartition
 
-from kstore.cli.habits import parse
 from kstore.cli.main import build_parser
-from kstore.cli.units import without_units
+from kstore.cli.terminal.habits import parse
+from kstore.cli.terminal.units import without_units
 from kstore.testing import TopicRecord
 from tests.cli.run import commit
 from tests.testing.helpers import member

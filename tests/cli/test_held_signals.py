@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from kstore.cli.held_signals import HeldSignals
+from kstore.cli.terminal.held_signals import HeldSignals
 
 
 @pytest.fixture(autouse=True)

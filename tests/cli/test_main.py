@@ -10,9 +10,9 @@ from importlib.metadata import entry_points
 
 import pytest
 
-from kstore.cli import habits
 from kstore.cli.main import build_parser, main
-from kstore.cli.output import Column, count_text, print_table, size_text, timestamp_text
+from kstore.cli.terminal import habits
+from kstore.cli.terminal.output import Column, count_text, print_table, size_text, timestamp_text
 from tests.cli.run import Kstore
 
 

@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from kstore.cli.placement import Key, Placement, spread
+from kstore.cli.commands.topics.placement import Key, Placement, spread
 
 NO_RACKS: dict[int, str | None] = {}
 

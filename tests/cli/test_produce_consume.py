@@ -14,9 +14,9 @@ import pytest
 from confluent_kafka import Producer
 
 from kstore import Broker, Record
-from kstore.cli.connection import Connection
-from kstore.cli.errors import UsageError
-from kstore.cli.records import parse_record
+from kstore.cli.clients.librdkafka import Connection
+from kstore.cli.commands.produce.records import parse_record
+from kstore.cli.terminal.errors import UsageError
 from tests.cli.run import Kstore
 from tests.judge.kstore import KstoreServer
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kstore.cli.quotas import parse_rate, value_text
+from kstore.cli.commands.quotas import parse_rate, value_text
 from tests.cli.run import Kstore
 from tests.cli.test_completion import completions
 from tests.fix_broker import StartBroker

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from kstore.cli.errors import UsageError
-from kstore.cli.reassign import read_file
+from kstore.cli.commands.topics.reassign import read_file
+from kstore.cli.terminal.errors import UsageError
 
 PLAN = {"version": 1, "partitions": [{"topic": "orders", "partition": 1, "replicas": [2, 1], "log_dirs": ["any"]}]}
 

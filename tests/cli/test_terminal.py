@@ -11,10 +11,10 @@ from contextlib import contextmanager
 
 import pytest
 
-from kstore.cli import progress
+from kstore.cli.clients.pool import Pool
 from kstore.cli.figures.monitor import Monitor
-from kstore.cli.figures.pool import Pool
-from kstore.cli.progress import Progress
+from kstore.cli.terminal import progress
+from kstore.cli.terminal.progress import Progress
 
 
 class Terminal:

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from kstore.cli.cluster_client import ClusterClient
+from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.clock import ManualClock
 from tests.cli.run import Kstore
 from tests.fix_broker import batch, produce_request

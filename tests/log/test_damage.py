@@ -23,7 +23,7 @@ import pytest
 
 from kstore.cli.logs.directory_check import DirectoriesCheck
 from kstore.cli.logs.findings import Findings
-from kstore.cli.progress import Progress
+from kstore.cli.terminal.progress import Progress
 from kstore.errors import ConfigError
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog

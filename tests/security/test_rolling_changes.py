@@ -11,7 +11,7 @@ import pytest
 from confluent_kafka import Consumer, KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from kstore.cli.client_config import ClientProperties
+from kstore.cli.clients.client_config import ClientProperties
 from kstore.cli.main import main
 from tests.docs.test_security import PAGE, blocks
 from tests.judge.java import free_port

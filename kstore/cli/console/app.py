@@ -13,11 +13,11 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 
+from kstore.cli.clients.pool import Pool
 from kstore.cli.console import arguments, browsing, views
 from kstore.cli.console.writes import WRITES
-from kstore.cli.errors import CommandError, UsageError
 from kstore.cli.figures.monitor import MIN_PAUSE_S, Monitor
-from kstore.cli.figures.pool import Pool
+from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.model import JsonObject
 
 log = logging.getLogger(__name__)

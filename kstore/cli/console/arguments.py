@@ -3,8 +3,8 @@
 import argparse
 from typing import TypeVar
 
-from kstore.cli.errors import UsageError
-from kstore.cli.offsets import RequestedOffset, parse_offset
+from kstore.cli.terminal.errors import UsageError
+from kstore.cli.terminal.places import RequestedOffset, parse_offset
 from kstore.model import JsonObject
 
 Value = TypeVar("Value", str, int, bool)

@@ -12,12 +12,12 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from kstore._native.batches.record import Record
+from kstore.cli.clients.pool import Pool
+from kstore.cli.clients.survey import Survey
 from kstore.cli.console import arguments
 from kstore.cli.figures.offsets import READ_COMMITTED, offsets_at, read_bounds
-from kstore.cli.figures.pool import Pool
 from kstore.cli.figures.records import MAX_BYTES, Chunk, fetch, find_place
-from kstore.cli.figures.survey import Survey
-from kstore.cli.offsets import RequestedOffset
+from kstore.cli.terminal.places import RequestedOffset
 from kstore.model import EARLIEST_TIMESTAMP, JsonObject
 
 PAGE = 100

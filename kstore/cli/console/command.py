@@ -2,9 +2,9 @@
 
 import argparse
 
-from kstore.cli.arguments import Commands, add_command
-from kstore.cli.connection import add_connection
-from kstore.cli.errors import CommandError
+from kstore.cli.clients.options import add_connection
+from kstore.cli.terminal.arguments import Commands, add_command
+from kstore.cli.terminal.errors import CommandError
 
 DEFAULT_PORT = 8092
 TOKEN_VARIABLE = "KSTORE_CONSOLE_TOKEN"

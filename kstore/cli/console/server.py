@@ -14,10 +14,10 @@ from urllib.parse import quote
 
 import uvicorn
 
+from kstore.cli.clients.pool import Pool
 from kstore.cli.console.app import Console
 from kstore.cli.console.guard import Guard
-from kstore.cli.errors import CommandError, UsageError
-from kstore.cli.figures.pool import Pool
+from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.text_file import EncodingError, decode_text
 
 MIN_TOKEN_LENGTH = 16

@@ -1,10 +1,10 @@
 """The content of each page, from the monitor's last figures. Only the configuration of a topic needs a request."""
 
-from kstore.cli.errors import CommandError
+from kstore.cli.clients.pool import Pool
+from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.monitor import Figures, Monitor
-from kstore.cli.figures.pool import Pool
-from kstore.cli.figures.survey import Survey
 from kstore.cli.figures.topics import TOPIC_SOURCE, read_configs
+from kstore.cli.terminal.errors import CommandError
 from kstore.model import JsonObject
 
 

@@ -3,16 +3,16 @@
 from collections.abc import Callable
 from typing import NamedTuple
 
+from kstore.cli import changes
+from kstore.cli.clients.pool import Pool
+from kstore.cli.clients.survey import Survey
 from kstore.cli.console import arguments
-from kstore.cli.errors import CommandError
-from kstore.cli.figures import changes
 from kstore.cli.figures.groups import read_groups
 from kstore.cli.figures.offsets import read_bounds, require
-from kstore.cli.figures.pool import Pool
 from kstore.cli.figures.records import find_place
-from kstore.cli.figures.survey import Survey
-from kstore.cli.output import count_text, size_text
-from kstore.cli.units import without_units
+from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.output import count_text, size_text
+from kstore.cli.terminal.units import without_units
 from kstore.model import JsonObject
 
 BROKER_DEFAULT = -1

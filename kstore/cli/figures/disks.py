@@ -2,8 +2,8 @@
 
 from typing import NamedTuple
 
-from kstore.cli.figures.survey import Survey
-from kstore.cli.offsets import Key
+from kstore.cli.clients.survey import Survey
+from kstore.cli.terminal.places import Key
 from kstore.protocol.messages.describe_log_dirs import DescribeLogDirsRequest
 
 VERSIONS = range(1, 5)

@@ -5,9 +5,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from kstore.cli.figures.survey import Survey
+from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.topics import total
-from kstore.cli.offsets import Bounds, Key
+from kstore.cli.terminal.places import Bounds, Key
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.error_names import error_name
 from kstore.errors import InvalidRequestError

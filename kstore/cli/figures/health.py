@@ -3,39 +3,15 @@
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from kstore.cli.clients.partition import OFFLINE, SHORT, UNDER_MIN_ISR, Partition
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
-    from confluent_kafka.admin import TopicMetadata
-
     from kstore.cli.figures.quorum import Quorum
 
 UNDER_REPLICATED, UNAVAILABLE = 3, 4
-OFFLINE, UNDER_MIN_ISR, SHORT = "offline", "under min ISR", "under-replicated"
 # Broker id -> its address and rack.
 Nodes = Mapping[int, tuple[str, str | None]]
-
-
-class Partition(NamedTuple):
-    """The metadata of a partition. `leader` is None if there is none."""
-
-    topic: str
-    number: int
-    leader: int | None
-    replicas: list[int]
-    isr: list[int]
-
-    @property
-    def lacks_replicas(self) -> bool:
-        return self.leader is None or len(self.isr) < len(self.replicas)
-
-    def state(self, min_isr: int) -> str | None:
-        """The problem of the partition, or None. `min_isr` has no effect above the number of replicas."""
-        if self.leader is None:
-            return OFFLINE
-        if len(self.isr) < min(min_isr, len(self.replicas)):
-            return UNDER_MIN_ISR
-        return SHORT if self.lacks_replicas else None
 
 
 class Status(NamedTuple):
@@ -56,14 +32,6 @@ class Status(NamedTuple):
         if not self.failing:
             return UNDER_REPLICATED if self.quorum is not None and self.quorum.leader is None else 0
         return UNAVAILABLE if any(row["state"] != SHORT for row in self.failing) else UNDER_REPLICATED
-
-
-def partitions_of(topic: "TopicMetadata") -> list[Partition]:
-    """From the metadata of librdkafka."""
-    return [
-        Partition(topic.topic, index, each.leader if each.leader >= 0 else None, list(each.replicas), list(each.isrs))
-        for index, each in sorted(topic.partitions.items())
-    ]
 
 
 def status_of(

@@ -4,20 +4,21 @@ import time
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from kstore.cli.errors import CommandError
+from kstore.cli.clients.partition import Partition
+from kstore.cli.clients.pool import Pool
+from kstore.cli.clients.survey import Survey
 from kstore.cli.figures import health
 from kstore.cli.figures.disks import Disks, partition_sizes, read_disks
 from kstore.cli.figures.groups import Group, read_groups
-from kstore.cli.figures.health import Partition, Status
+from kstore.cli.figures.health import Status
 from kstore.cli.figures.history import KEPT_S, History, Series
 from kstore.cli.figures.moves import read_moves
 from kstore.cli.figures.offsets import read_bounds
-from kstore.cli.figures.pool import Pool
 from kstore.cli.figures.quorum import read_quorum
-from kstore.cli.figures.survey import Survey
 from kstore.cli.figures.topics import is_internal, read_configs, topic_row, total
 from kstore.cli.figures.transactions import read_open_transactions
-from kstore.cli.offsets import Bounds, Key
+from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.places import Bounds, Key
 from kstore.model import JsonObject
 
 MIN_PAUSE_S = 2.0

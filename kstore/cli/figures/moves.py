@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable, Mapping
 
+from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.disks import Disks
-from kstore.cli.figures.survey import Survey
-from kstore.cli.offsets import Key
+from kstore.cli.terminal.places import Key
 from kstore.errors import ClusterAuthorizationError
 from kstore.model import JsonObject
 from kstore.protocol.messages.list_partition_reassignments import ListPartitionReassignmentsRequest

@@ -2,10 +2,10 @@
 
 from typing import NamedTuple
 
-from kstore.cli.broker_connection import UnsupportedRequestError
-from kstore.cli.errors import CommandError
-from kstore.cli.figures.pool import Pool, SilenceError
-from kstore.cli.output import Column
+from kstore.cli.clients.broker_connection import UnsupportedRequestError
+from kstore.cli.clients.pool import Pool, SilenceError
+from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.output import Column
 from kstore.errors import ClusterAuthorizationError
 from kstore.model import METADATA_TOPIC, JsonObject
 from kstore.protocol.messages.describe_quorum import DescribeQuorumRequest

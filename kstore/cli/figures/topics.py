@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from kstore.cli.figures.health import Partition
-from kstore.cli.figures.survey import Survey
-from kstore.cli.offsets import Bounds, Key
+from kstore.cli.clients.partition import Partition
+from kstore.cli.clients.survey import Survey
+from kstore.cli.terminal.places import Bounds, Key
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.model import JsonObject
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse

@@ -17,7 +17,7 @@ from kstore.cli.logs.lock_owner import process_using
 from kstore.cli.logs.metadata_check import METADATA_DIR, MetadataCheck, is_compacted
 from kstore.cli.logs.partition_check import PartitionCheck, check_partition
 from kstore.cli.logs.segment_check import Situation
-from kstore.cli.progress import Progress
+from kstore.cli.terminal.progress import Progress
 from kstore.cluster.image import ClusterImage
 from kstore.errors import ConfigError, CorruptRecordError
 from kstore.log.dirs.meta_properties import META_PROPERTIES, MetaProperties, read_meta_properties

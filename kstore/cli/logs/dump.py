@@ -27,7 +27,7 @@ from kstore.cli.logs.rows import (
     record_row,
 )
 from kstore.cli.logs.small_files import OFFSET_ENTRY, ROWS, index_entries
-from kstore.cli.output import encode_json, heading, size_text, timestamp_text
+from kstore.cli.terminal.output import encode_json, heading, size_text, timestamp_text
 from kstore.errors import KafkaError, KstoreError
 from kstore.model import LONG_MAX, METADATA_TOPIC, JsonObject
 

@@ -8,11 +8,11 @@ from contextlib import contextmanager, suppress
 from typing import BinaryIO
 
 from kstore._native.library.piece import Piece
-from kstore.cli.errors import CommandError, UsageError
 from kstore.cli.logs.export_formats import WRITERS
-from kstore.cli.offsets import BEGINNING, END, Bounds, RequestedOffset
-from kstore.cli.output import count_text, one_line
-from kstore.cli.progress import Progress
+from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.terminal.output import count_text, one_line
+from kstore.cli.terminal.places import BEGINNING, END, Bounds, RequestedOffset
+from kstore.cli.terminal.progress import Progress
 from kstore.embedded.directories import has_segments
 from kstore.embedded.reading.scan import Scan
 from kstore.embedded.readonly.log import ReadonlyLog, open_readonly, partitions_in

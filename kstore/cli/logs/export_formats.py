@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from typing import BinaryIO
 
 from kstore._native.batches.record import Record
-from kstore.cli.errors import CommandError
 from kstore.cli.logs.rows import put_bytes
-from kstore.cli.output import encode_json, one_line, timestamp_text
+from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.output import encode_json, one_line, timestamp_text
 from kstore.embedded.reading.scan import Scan
 from kstore.model import JsonObject
 

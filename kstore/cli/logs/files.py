@@ -11,7 +11,7 @@ import os
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from kstore.cli.errors import UsageError
+from kstore.cli.terminal.errors import UsageError
 from kstore.log.dirs.meta_properties import META_PROPERTIES
 from kstore.log.storage.checkpoint_file import (
     HIGH_WATERMARK_CHECKPOINT,

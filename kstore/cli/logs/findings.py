@@ -9,8 +9,8 @@ import io
 from collections import Counter
 from typing import TextIO
 
-from kstore.cli.output import encode_json, one_line
-from kstore.cli.progress import Progress
+from kstore.cli.terminal.output import encode_json, one_line
+from kstore.cli.terminal.progress import Progress
 from kstore.model import JsonObject
 
 DAMAGE = "damage"

@@ -25,7 +25,7 @@ from kstore.cli.logs.files import (
 from kstore.cli.logs.findings import Findings
 from kstore.cli.logs.segment_check import SETTLE_SECONDS, SETTLE_STEP, LogCheck, SegmentCheck, Situation
 from kstore.cli.logs.small_files import read_small_file, txn_index_rows
-from kstore.cli.progress import Progress
+from kstore.cli.terminal.progress import Progress
 from kstore.errors import CorruptRecordError
 from kstore.log.producers.producer_entry import ProducerEntry
 from kstore.log.producers.producer_snapshots import decode_snapshot

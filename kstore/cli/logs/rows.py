@@ -10,7 +10,7 @@ from kstore._native.batches.batch import COMPRESSION_NAMES, RecordBatch
 from kstore._native.batches.record import Record
 from kstore.cli.logs.batches import Damage, OldMessage
 from kstore.cli.logs.decode import Decoded
-from kstore.cli.output import escape, one_line, timestamp_text
+from kstore.cli.terminal.output import escape, one_line, timestamp_text
 from kstore.model import JsonObject
 
 TIMESTAMP_TYPES = ("CreateTime", "LogAppendTime")

@@ -16,8 +16,8 @@ from kstore.cli.logs.files import LogFile
 from kstore.cli.logs.findings import Findings
 from kstore.cli.logs.index_check import IndexCheck, OffsetIndexCheck, TimeIndexCheck
 from kstore.cli.logs.producers_check import ProducersCheck
-from kstore.cli.output import count_text, timestamp_text
-from kstore.cli.progress import Progress
+from kstore.cli.terminal.output import count_text, timestamp_text
+from kstore.cli.terminal.progress import Progress
 from kstore.errors import KafkaError
 
 MAX_DELTA = 2**31 - 1

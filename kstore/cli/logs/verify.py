@@ -4,12 +4,12 @@ import os
 import sys
 from collections.abc import Sequence
 
-from kstore.cli.errors import UsageError
 from kstore.cli.logs.directory_check import DirectoriesCheck, check_one_partition
 from kstore.cli.logs.files import is_log_dir, is_partition_dir
 from kstore.cli.logs.findings import Findings
-from kstore.cli.output import count_text, encode_json, size_text
-from kstore.cli.progress import Progress
+from kstore.cli.terminal.errors import UsageError
+from kstore.cli.terminal.output import count_text, encode_json, size_text
+from kstore.cli.terminal.progress import Progress
 
 COUNTED = (("partitions", "partition"), ("segments", "segment"), ("batches", "batch"), ("records", "record"))
 

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 import pytest
 from confluent_kafka import Producer
 
+from kstore.cli.clients.pool import Pool
 from kstore.cli.console import browsing, writes
 from kstore.cli.console.app import STATIC
-from kstore.cli.errors import CommandError
 from kstore.cli.figures.history import History
 from kstore.cli.figures.monitor import Monitor
-from kstore.cli.figures.pool import Pool
+from kstore.cli.terminal.errors import CommandError
 from tests.cli.run import commit
 from tests.judge.browser import Console, running_console
 from tests.judge.java import free_port, wait_until

@@ -1,0 +1,137 @@
+"""The changes that the console can make, and `kstore topics empty`. All functions raise CommandError."""
+
+import random
+import time
+from collections.abc import Collection, Mapping, Sequence
+
+from kstore._native.batches.builder import BatchBuilder
+from kstore.cli.clients.broker_connection import Address
+from kstore.cli.clients.refusals import raise_if_refused, reason
+from kstore.cli.clients.survey import ByTopic, Survey, by_topic
+from kstore.cli.figures.offsets import read_bounds, require
+from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.places import Key
+from kstore.embedded.partitioner import partition_of
+from kstore.error_names import ERROR_CODES, error_codes
+from kstore.model import JsonObject
+from kstore.protocol.messages.create_topics import CreateTopicsRequest
+from kstore.protocol.messages.delete_records import DeleteRecordsRequest
+from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
+from kstore.protocol.messages.offset_commit import OffsetCommitRequest
+from kstore.protocol.messages.produce import ProduceRequest
+
+PRODUCE_VERSIONS = range(3, 9)
+CREATE_VERSIONS = range(2, 6)
+DELETE_VERSIONS = range(2)
+FIND_VERSIONS = range(3)
+COMMIT_VERSIONS = range(2, 8)
+ALL_REPLICAS = -1
+HAS_MEMBERS = error_codes("UNKNOWN_MEMBER_ID", "ILLEGAL_GENERATION", "REBALANCE_IN_PROGRESS", "STALE_MEMBER_EPOCH")
+
+
+def _timeout_ms(survey: Survey) -> int:
+    """Shorter than that of the socket, so that the broker's own error arrives."""
+    return round(800 * survey.pool.timeout)
+
+
+def produce(
+    survey: Survey,
+    topic: str,
+    partition: int | None,
+    key: bytes | None,
+    value: bytes | None,
+    headers: Sequence[tuple[str, bytes]],
+) -> JsonObject:
+    """A key gets the same partition as from Java's producer."""
+    if partition is None:
+        count = len(survey.chosen(topic, []))
+        partition = random.randrange(count) if key is None else partition_of(key, count)
+    leader = survey.partitions[survey.chosen(topic, [partition])[0]].leader
+    if leader is None:
+        raise CommandError(f"{topic}-{partition} has no leader")
+    builder, kind = BatchBuilder(), ProduceRequest
+    builder.append(round(1000 * time.time()), key, value, headers)
+    data = [kind.PartitionProduceData(index=partition, records=bytes(builder.build()))]
+    request = kind(
+        acks=ALL_REPLICAS,
+        timeout_ms=_timeout_ms(survey),
+        topic_data=[kind.TopicProduceData(name=topic, partition_data=data)],
+    )
+    response = survey.pool.ask(survey.brokers[leader], request, PRODUCE_VERSIONS, may_repeat=False)
+    (result,) = response.responses[0].partition_responses
+    raise_if_refused(result)
+    return {"topic": topic, "partition": partition, "offset": result.base_offset}
+
+
+def create_topic(survey: Survey, name: str, partitions: int, replicas: int, configs: Mapping[str, str]) -> None:
+    """-1 is the broker's default."""
+    if survey.controller_id not in survey.brokers:
+        raise CommandError("the cluster has no controller")
+    kind = CreateTopicsRequest
+    topic = kind.CreatableTopic(
+        name=name,
+        num_partitions=partitions,
+        replication_factor=replicas,
+        configs=[kind.CreatableTopicConfig(name=key, value=value) for key, value in configs.items()],
+    )
+    request = kind(topics=[topic], timeout_ms=_timeout_ms(survey))
+    response = survey.pool.ask(survey.brokers[survey.controller_id], request, CREATE_VERSIONS, may_repeat=False)
+    raise_if_refused(*response.topics)
+
+
+def empty(survey: Survey, keys: Collection[Key]) -> int:
+    """Deletes all records, and returns the number of their offsets. Deletes nothing if a partition has no leader."""
+    bounds = read_bounds(survey, keys)
+    require(keys, bounds)
+
+    def request_for(topics: ByTopic) -> DeleteRecordsRequest:
+        kind = DeleteRecordsRequest
+        asked = [
+            kind.DeleteRecordsTopic(
+                name=name,
+                partitions=[
+                    kind.DeleteRecordsPartition(partition_index=each, offset=bounds[name, each].end_offset)
+                    for each in numbers
+                ],
+            )
+            for name, numbers in topics.items()
+        ]
+        return kind(topics=asked, timeout_ms=_timeout_ms(survey))
+
+    codes = {
+        (topic.name, each.partition_index): each.error_code
+        for response in survey.ask_leaders(keys, request_for, DELETE_VERSIONS)
+        for topic in response.topics
+        for each in topic.partitions
+    }
+    failed = [key for key in keys if codes.get(key) != 0]
+    if not failed:
+        return sum(each.end_offset - each.first_offset for each in bounds.values())
+    (topic, number), code = failed[0], codes.get(failed[0])
+    if code == ERROR_CODES["POLICY_VIOLATION"]:
+        raise CommandError(f"{topic} cannot be emptied while its cleanup.policy is only compact; set compact,delete")
+    cause = "its leader has not responded" if code is None else reason(code, None)
+    raise CommandError(f"{topic}-{number}: {cause}; {len(keys) - len(failed)} of {len(keys)} partitions were emptied")
+
+
+def commit_offsets(survey: Survey, group: str, offsets: Mapping[Key, int]) -> None:
+    found = survey.pool.ask_any(FindCoordinatorRequest(key=group), FIND_VERSIONS)
+    raise_if_refused(found)
+    kind = OffsetCommitRequest
+    topics = [
+        kind.OffsetCommitRequestTopic(
+            name=name,
+            partitions=[
+                kind.OffsetCommitRequestPartition(partition_index=each, committed_offset=offsets[name, each])
+                for each in numbers
+            ],
+        )
+        for name, numbers in by_topic(offsets).items()
+    ]
+    response = survey.pool.ask(Address(found.host, found.port), kind(group_id=group, topics=topics), COMMIT_VERSIONS)
+    for topic in response.topics:
+        for each in topic.partitions:
+            if each.error_code in HAS_MEMBERS:
+                raise CommandError(f"{group} has members: stop them first")
+            if each.error_code:
+                raise CommandError(f"{topic.name}-{each.partition_index}: {reason(each.error_code, None)}")

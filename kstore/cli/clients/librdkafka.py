@@ -1,0 +1,205 @@
+"""Clients of confluent-kafka, and error messages for their errors.
+
+The extra `cli` installs the library. `kstore log` does not need it.
+"""
+
+import argparse
+import re
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from types import ModuleType
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+
+from kstore.cli.clients.options import (
+    bootstrap_of,
+    client_properties,
+    key_values,
+)
+from kstore.cli.clients.refusals import NO_SUCH_TOPIC, no_broker_text, security_hint
+from kstore.cli.terminal.errors import CommandError, UsageError
+
+if TYPE_CHECKING:
+    from confluent_kafka import Consumer, KafkaError, Producer
+    from confluent_kafka.admin import AdminClient, ClusterMetadata
+
+    Client: TypeAlias = AdminClient | Consumer | Producer
+
+# Configuration of librdkafka. A value is text, a number or a callback.
+ClientConfig: TypeAlias = dict[str, Any]
+Made = TypeVar("Made")
+
+RETRY_S = 0.2
+# Errors that end when a partition has a leader again, or a group its coordinator.
+FAILOVER_ERRORS = frozenset(
+    (
+        "_ALL_BROKERS_DOWN",
+        "_TIMED_OUT",
+        "_TIMED_OUT_QUEUE",
+        "_TRANSPORT",
+        "_UNKNOWN_BROKER",
+        "_WAIT_COORD",
+        "BROKER_NOT_AVAILABLE",
+        "COORDINATOR_LOAD_IN_PROGRESS",
+        "COORDINATOR_NOT_AVAILABLE",
+        "FENCED_LEADER_EPOCH",
+        "KAFKA_STORAGE_ERROR",
+        "LEADER_NOT_AVAILABLE",
+        "NOT_COORDINATOR",
+        "NOT_LEADER_FOR_PARTITION",
+        "OFFSET_NOT_AVAILABLE",
+        "REPLICA_NOT_AVAILABLE",
+        "REQUEST_TIMED_OUT",
+        "UNKNOWN_LEADER_EPOCH",
+    )
+)
+# Parts of librdkafka's message around the reason: the address from the command line, and the duration.
+CONNECT_FAILED = re.compile(r"^.*?/bootstrap: |^\S+: (?=Connect)| \(after \d+ms in state \w+.*\)$")
+
+
+def confluent_kafka() -> ModuleType:
+    """The client library. Raises CommandError if it is not installed."""
+    try:
+        import confluent_kafka
+        import confluent_kafka.admin
+    except ImportError as error:
+        raise CommandError(f"this command needs confluent-kafka ({error}): pip install confluent-kafka") from None
+    library: ModuleType = confluent_kafka
+    return library
+
+
+class Connection:
+    """Creates clients for one cluster, and explains their errors."""
+
+    def __init__(self, options: argparse.Namespace) -> None:
+        self.kafka = confluent_kafka()
+        self.timeout: float = options.timeout
+        self.failover_timeout: float = getattr(options, "failover_timeout", 0)
+        self._client_options = key_values(options.client_options, "-X")
+        if (properties := client_properties(options, is_for_librdkafka=True)) is not None:
+            self._client_options = properties.librdkafka_config() | self._client_options
+        self.bootstrap = bootstrap_of(options)
+        self._has_security = self._client_options.get("security.protocol", "plaintext").lower() != "plaintext"
+        self._security_error: str | None = None
+        self.last_error: str | None = None
+        self.is_refused = False
+        self._was_answered = False
+
+    def config(self, extra: ClientConfig | None = None) -> ClientConfig:
+        return {
+            "bootstrap.servers": self.bootstrap,
+            "client.id": "kstore-cli",
+            # Turn off librdkafka's log, because it would print the same errors in other words, and repeatedly.
+            "log_level": 0,
+            "error_cb": self._on_error,
+            **(extra or {}),
+            **self._client_options,
+        }
+
+    def _on_error(self, error: "KafkaError") -> None:
+        kinds = self.kafka.KafkaError
+        if error.code() == kinds._ALL_BROKERS_DOWN:
+            self.is_refused = True
+        elif error.code() in (kinds._TRANSPORT, kinds._RESOLVE, kinds._SSL, kinds._AUTHENTICATION):
+            self.last_error = CONNECT_FAILED.sub("", error.str())
+            if error.code() in (kinds._SSL, kinds._AUTHENTICATION):
+                self._security_error = self.last_error
+
+    def admin(self) -> "AdminClient":
+        return self._make(self.kafka.admin.AdminClient, {})
+
+    def producer(self, config: ClientConfig) -> "Producer":
+        return self._make(self.kafka.Producer, config)
+
+    def consumer(self, config: ClientConfig) -> "Consumer":
+        return self._make(self.kafka.Consumer, config)
+
+    def _make(self, client: Callable[[ClientConfig], Made], config: ClientConfig) -> Made:
+        try:
+            return client(self.config(config))
+        except self.kafka.KafkaException as error:
+            raise UsageError(f"-X: {error.args[0].str()}") from None
+        except (TypeError, ValueError) as error:
+            raise UsageError(f"-X: {error}") from None
+
+    def explain(self, error: "KafkaError") -> str:
+        """A one-line message for an error of the client or the broker."""
+        unreachable = (self.kafka.KafkaError._TRANSPORT, self.kafka.KafkaError._ALL_BROKERS_DOWN)
+        was_refused = self.last_error or self.is_refused
+        if error.code() in unreachable or (error.code() == self.kafka.KafkaError._TIMED_OUT and was_refused):
+            return self.unreachable()
+        if error.code() == self.kafka.KafkaError._TIMED_OUT:
+            return f"{self.bootstrap} did not respond within {self.timeout:g} s: try again, or use a longer --timeout"
+        return str(error.str())
+
+    def unreachable(self) -> str:
+        if self._security_error:
+            return f"{self.bootstrap}: {self._security_error}"
+        return no_broker_text(self.bootstrap, self.last_error, has_security=self._has_security)
+
+    @contextmanager
+    def errors(self, what: str = "") -> Iterator[None]:
+        """Turns client errors into CommandError. `what` is the beginning of the message."""
+        try:
+            yield
+        except self.kafka.KafkaException as error:
+            text = self.explain(error.args[0])
+            raise CommandError(f"{what}: {text}" if what else text) from None
+
+    def is_failover_error(self, error: "KafkaError") -> bool:
+        return error.name() in FAILOVER_ERRORS and self._security_error is None
+
+    def through_failover(self, client: "Client", ask: Callable[[], Made]) -> Made:
+        """Calls `ask` until a new leader answers, for at most `failover_timeout`. Raises CommandError."""
+        deadline = time.monotonic() + self.failover_timeout
+        while True:
+            with self.errors():
+                try:
+                    return ask()
+                except self.kafka.KafkaException as error:
+                    if not self.is_failover_error(error.args[0]) or time.monotonic() >= deadline:
+                        raise
+            time.sleep(RETRY_S)
+            self._is_answered(client)  # renews the client's metadata
+
+    def wait_for_broker(self, client: "Client") -> None:
+        """Waits until a broker answers again, after all were down. Raises CommandError."""
+        deadline = time.monotonic() + self.failover_timeout
+        while not self._is_answered(client):
+            if self._security_error is not None or time.monotonic() >= deadline:
+                raise CommandError(self.unreachable())
+        self.is_refused = False
+
+    def _is_answered(self, client: "Client") -> bool:
+        try:
+            client.list_topics(timeout=min(0.5, self.timeout))
+        except self.kafka.KafkaException:
+            return False
+        return True
+
+    def metadata(self, client: "Client", topic: str | None = None) -> "ClusterMetadata":
+        """The cluster's metadata. Raises CommandError, also if `topic` does not exist."""
+        # Requests all topics, because a request for a single one may create it.
+        deadline, is_first = time.monotonic() + self.timeout, not self._was_answered
+        while True:
+            try:
+                found = client.list_topics(timeout=min(0.5, self.timeout))
+                self._was_answered, self.is_refused = True, False
+                break
+            except self.kafka.KafkaException as error:
+                client.poll(0)  # runs the error callback, which receives the reason
+                if self.is_refused and self._was_answered and self.failover_timeout:
+                    self.wait_for_broker(client)
+                elif self.is_refused or time.monotonic() >= deadline:
+                    raise CommandError(self.explain(error.args[0])) from None
+                elif is_first and not self._has_security and (hint := security_hint(self.bootstrap)):
+                    raise CommandError(hint) from None  # librdkafka may try such a listener until the timeout
+                is_first = False
+        if topic is not None and topic not in found.topics:
+            raise CommandError(f"{topic}: {NO_SUCH_TOPIC}")
+        return found
+
+    def topic_error(self, error: "KafkaError") -> str:
+        if error.code() == self.kafka.KafkaError.UNKNOWN_TOPIC_OR_PART:
+            return NO_SUCH_TOPIC
+        return self.explain(error)

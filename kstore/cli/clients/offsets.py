@@ -1,0 +1,118 @@
+"""The partitions of topics and their offsets, as librdkafka finds them."""
+
+from collections.abc import Collection, Iterable
+from contextlib import closing
+from typing import TYPE_CHECKING
+
+from kstore.cli.clients.librdkafka import Connection
+from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.places import (
+    BEGINNING,
+    Bounds,
+    Key,
+    RequestedOffset,
+    offset_in,
+)
+from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
+
+if TYPE_CHECKING:
+    from confluent_kafka import Consumer
+    from confluent_kafka.admin import AdminClient, ListOffsetsResultInfo, OffsetSpec
+
+    from kstore.cli.clients.librdkafka import Client
+
+
+LEADER_NOT_AVAILABLE = 5
+
+
+def list_offsets(
+    connection: Connection, admin: "AdminClient", asked: "dict[Key, OffsetSpec]"
+) -> "dict[Key, ListOffsetsResultInfo]":
+    """Sends ListOffsets. Returns (topic, partition) -> result for the given OffsetSpec. Raises CommandError."""
+    from concurrent.futures import wait  # it imports logging, which `--help` does not need
+
+    kafka = connection.kafka
+    if not asked:
+        return {}
+    request = {kafka.TopicPartition(topic, partition): spec for (topic, partition), spec in asked.items()}
+    with connection.errors():
+        futures = admin.list_offsets(request, request_timeout=connection.timeout)
+        # If a leader is dead, librdkafka never ends the call, or returns OFFSET_INVALID without an error.
+        done = wait(futures.values(), connection.timeout + 1).done
+        results = {(key.topic, key.partition): future.result() for key, future in futures.items() if future in done}
+    missing = [key for key in asked if key not in results or results[key].offset == kafka.OFFSET_INVALID]
+    if missing:
+        names = ", ".join(f"{topic}-{partition}" for topic, partition in sorted(missing))
+        raise CommandError(f"no leader has sent the offsets of {names}")
+    return results
+
+
+def bounds(connection: Connection, admin: "AdminClient", partitions: Iterable[Key]) -> dict[Key, Bounds]:
+    """First and end offset and leader epoch of each partition."""
+    spec = connection.kafka.admin.OffsetSpec
+    partitions = list(partitions)
+    first = list_offsets(connection, admin, dict.fromkeys(partitions, spec.earliest()))
+    end = list_offsets(connection, admin, dict.fromkeys(partitions, spec.latest()))
+    return {key: Bounds(first[key].offset, end[key].offset, end[key].leader_epoch) for key in partitions}
+
+
+def resolve(
+    connection: Connection, admin: "AdminClient", requested: RequestedOffset, partitions: Iterable[Key]
+) -> dict[Key, int]:
+    """The requested offset in each partition, limited to the partition's offsets."""
+    known = bounds(connection, admin, partitions)
+    at_time = {}
+    if requested.kind == "time":
+        spec = connection.kafka.admin.OffsetSpec.for_timestamp(requested.number)
+        found = list_offsets(connection, admin, dict.fromkeys(known, spec))
+        at_time = {key: each.offset for key, each in found.items()}
+    return {key: offset_in(bound, requested, at_time.get(key, -1)) for key, bound in known.items()}
+
+
+def start_offsets(connection: Connection, requested: RequestedOffset, partitions: Collection[Key]) -> dict[Key, int]:
+    """As `resolve`, but through a failover.
+
+    A consumer asks, because librdkafka's admin client never ends a ListOffsets call whose leader is dead.
+    """
+    # With this isolation level the end of a partition lies behind its open transactions.
+    with closing(connection.consumer({"group.id": "kstore-cli", "isolation.level": "read_uncommitted"})) as consumer:
+        first = offsets_at(connection, consumer, partitions, EARLIEST_TIMESTAMP)
+        if requested.kind == BEGINNING:
+            return first
+        end = offsets_at(connection, consumer, partitions, LATEST_TIMESTAMP)
+        at_time = offsets_at(connection, consumer, partitions, requested.number) if requested.kind == "time" else {}
+    return {key: offset_in(Bounds(first[key], end[key]), requested, at_time.get(key, -1)) for key in partitions}
+
+
+def offsets_at(
+    connection: Connection, consumer: "Consumer", partitions: Collection[Key], timestamp: int
+) -> dict[Key, int]:
+    """The offsets of a time, of EARLIEST_TIMESTAMP or of LATEST_TIMESTAMP, as the consumer sees them."""
+
+    def ask() -> dict[Key, int]:
+        asked = [connection.kafka.TopicPartition(topic, partition, timestamp) for topic, partition in partitions]
+        found = consumer.offsets_for_times(asked, timeout=connection.timeout)
+        for each in found:
+            if each.error is not None:
+                raise connection.kafka.KafkaException(each.error)
+            if timestamp in (EARLIEST_TIMESTAMP, LATEST_TIMESTAMP) and each.offset < 0:
+                # librdkafka has not asked for a partition without a leader.
+                raise connection.kafka.KafkaException(connection.kafka.KafkaError(LEADER_NOT_AVAILABLE))
+        return {(each.topic, each.partition): each.offset for each in found}
+
+    return connection.through_failover(consumer, ask)
+
+
+def partitions_of(connection: Connection, client: "Client", topic: str) -> list[Key]:
+    """All partitions of a topic. Raises CommandError if the topic does not exist."""
+    found = connection.metadata(client, topic).topics[topic]
+    return [(topic, partition) for partition in sorted(found.partitions)]
+
+
+def chosen_partitions(connection: Connection, client: "Client", topic: str, numbers: list[int]) -> list[Key]:
+    """The partitions of `topic` with these numbers, or all. Raises CommandError for missing partitions."""
+    known = partitions_of(connection, client, topic)
+    for number in numbers:
+        if (topic, number) not in known:
+            raise CommandError(f"{topic} has no partition {number}; it has 0 to {len(known) - 1}")
+    return [(topic, number) for number in numbers] if numbers else known

@@ -1,0 +1,113 @@
+"""Connections to the brokers of one cluster, which stay open and may be used by several threads."""
+
+import argparse
+from collections import defaultdict
+from contextlib import suppress
+from typing import TYPE_CHECKING, Self
+
+from kstore.cli.clients.broker_connection import Address, BrokerConnection, parse_addresses
+from kstore.cli.clients.options import bootstrap_of, client_properties, key_values
+from kstore.cli.clients.refusals import no_broker_text
+from kstore.cli.terminal.errors import CommandError
+from kstore.protocol.schema import RequestMessage, ResponseType
+
+if TYPE_CHECKING:
+    from kstore.security.client_security import ClientSecurity
+
+MAX_IDLE = 4
+
+
+class NoResponseError(CommandError):
+    """The broker cannot be reached, or is silent."""
+
+
+class SilenceError(NoResponseError):
+    """The broker has accepted the connection, but has not responded to the request."""
+
+
+class Pool:
+    """`known` has the last address of each broker that was ever in the metadata."""
+
+    def __init__(self, bootstrap: str, timeout: float, security: "ClientSecurity | None" = None) -> None:
+        self.bootstrap = bootstrap
+        self.timeout = timeout
+        self.known: dict[int, Address] = {}
+        self._security = security
+        self._first = parse_addresses(bootstrap)
+        self._idle: defaultdict[Address, list[BrokerConnection]] = defaultdict(list)
+
+    @classmethod
+    def from_options(cls, options: argparse.Namespace) -> Self:
+        """Raises CommandError for settings that only librdkafka can use."""
+        properties = client_properties(options, is_for_librdkafka=False)
+        security = None if properties is None else properties.security
+        own = key_values(getattr(options, "client_options", []), "-X")
+        if "security.protocol" in own:
+            from kstore.cli.clients.client_config import security_of_librdkafka
+
+            security = security_of_librdkafka((properties.librdkafka_config() if properties else {}) | own)
+        return cls(bootstrap_of(options), options.timeout, security)
+
+    def ask(
+        self, address: Address, request: RequestMessage[ResponseType], versions: range, *, may_repeat: bool = True
+    ) -> ResponseType:
+        """Sends the highest of `versions` that the broker has. Raises CommandError.
+
+        The broker may have closed an idle connection, so only a request that `may_repeat` is sent on one.
+        """
+        try:
+            if may_repeat and (link := self._take_idle(address)) is not None:
+                with suppress(OSError):
+                    return self._send(address, link, request, versions)
+            return self._send(address, BrokerConnection(address, self.timeout, self._security), request, versions)
+        except UnicodeError:
+            raise NoResponseError(f"{address.host!r} is not a valid host name") from None
+        except OSError as error:
+            raise NoResponseError(f"{address}: {error.strerror or error}") from None
+
+    def _take_idle(self, address: Address) -> BrokerConnection | None:
+        with suppress(IndexError):
+            return self._idle[address].pop()
+        return None
+
+    def _send(
+        self, address: Address, link: BrokerConnection, request: RequestMessage[ResponseType], versions: range
+    ) -> ResponseType:
+        is_usable = True
+        try:
+            version, is_usable = link.best_version(request, versions), False
+            response, is_usable = link.send(request, version), True
+            return response
+        except TimeoutError:
+            raise SilenceError(f"{address} did not respond within {self.timeout:g} s") from None
+        finally:
+            if is_usable and len(self._idle[address]) < MAX_IDLE:
+                self._idle[address].append(link)
+            else:
+                link.close()
+
+    def ask_any(
+        self, request: RequestMessage[ResponseType], versions: range, final: tuple[type[CommandError], ...] = ()
+    ) -> ResponseType:
+        """Asks the brokers in turn, the last responsive one first. Raises CommandError, at once if it is `final`."""
+        failure: CommandError = NoResponseError("no address is given")
+        for address in dict.fromkeys([*self._first, *self.known.copy().values()]):
+            try:
+                response = self.ask(address, request, versions)
+            except final:
+                raise
+            except CommandError as error:
+                failure = error
+            else:
+                self._first = list(dict.fromkeys([address, *self._first]))
+                return response
+        if self._security is not None and not isinstance(failure, NoResponseError):
+            raise failure
+        if self.known:
+            raise NoResponseError(f"no broker answers ({failure})")
+        raise NoResponseError(no_broker_text(self.bootstrap, str(failure), has_security=self._security is not None))
+
+    def close(self) -> None:
+        for address in list(self._idle):
+            while (link := self._take_idle(address)) is not None:
+                link.close()

@@ -1,0 +1,60 @@
+"""The messages for a request that a broker has refused or not answered."""
+
+from typing import Protocol
+
+from kstore import errors
+from kstore.cli.terminal.errors import CommandError
+from kstore.error_names import error_name
+
+NO_SUCH_TOPIC = "there is no such topic; `kstore topics list` shows all topics"
+UNKNOWN_TOPIC = errors.UnknownTopicOrPartitionError.code
+NOT_CONTROLLER = errors.NotControllerError.code
+# Messages for error codes without one in the response (Errors.java).
+REASONS = {
+    UNKNOWN_TOPIC: "there is no such partition",
+    errors.RequestTimedOutError.code: "no result within --timeout; the change may still happen",
+    errors.InvalidTopicError.code: "invalid topic name",
+    errors.TopicAuthorizationError.code: "not authorized",
+    errors.ClusterAuthorizationError.code: "not authorized",
+    errors.InvalidReplicaAssignmentError.code: "invalid replica assignment",
+    NOT_CONTROLLER: "the broker is not the controller",
+    errors.ReassignmentInProgressError.code: "a reassignment is in progress",
+    errors.PreferredLeaderNotAvailableError.code: "its preferred replica is not live or not in sync",
+    errors.EligibleLeadersNotAvailableError.code: "no live replica may become the leader",
+    errors.ElectionNotNeededError.code: "no election is needed",
+    errors.NoReassignmentInProgressError.code: "no reassignment is in progress",
+}
+
+
+def reason(code: int, message: str | None) -> str:
+    known = REASONS.get(code)
+    if known and message and message.lower().rstrip(".") != known:
+        return f"{known} ({message})"
+    return known or message or error_name(code)
+
+
+class HasError(Protocol):
+    @property
+    def error_code(self) -> int: ...
+    @property
+    def error_message(self) -> str | None: ...
+
+
+def raise_if_refused(*results: HasError) -> None:
+    """Raises CommandError for the first of these parts of a response that has an error."""
+    for result in results:
+        if result.error_code:
+            raise CommandError(reason(result.error_code, result.error_message))
+
+
+def security_hint(bootstrap: str) -> str | None:
+    from kstore.cli.clients.diagnosis import missing_security
+
+    return missing_security(bootstrap)
+
+
+def no_broker_text(bootstrap: str, reason: str | None, *, has_security: bool) -> str:
+    if not has_security and (hint := security_hint(bootstrap)):
+        return hint
+    detail = f" ({reason})" if reason else ""
+    return f"no broker answers at {bootstrap}{detail}: start one there, or give another address with --bootstrap-server"

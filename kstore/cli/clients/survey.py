@@ -1,0 +1,139 @@
+"""One look at a cluster: its metadata, and requests to all brokers that a figure needs, at the same time."""
+
+import argparse
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager
+from typing import TypeAlias
+
+from kstore.cli.clients.broker_connection import Address, UnsupportedRequestError
+from kstore.cli.clients.options import DEFAULT_TIMEOUT
+from kstore.cli.clients.partition import Partition
+from kstore.cli.clients.pool import NoResponseError, Pool
+from kstore.cli.clients.refusals import NO_SUCH_TOPIC, UNKNOWN_TOPIC, reason
+from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.output import warn
+from kstore.cli.terminal.places import Key
+from kstore.protocol.messages.metadata import MetadataRequest
+from kstore.protocol.schema import RequestMessage, ResponseType
+
+# Topic -> numbers of partitions.
+ByTopic: TypeAlias = dict[str, list[int]]
+
+METADATA_VERSIONS = range(4, 10)
+MAX_THREADS = 8
+# A list does not wait long for one silent broker, unless --timeout says so.
+OPTIONAL_TIMEOUT_S = 3
+
+
+def by_topic(keys: Iterable[Key]) -> ByTopic:
+    found: ByTopic = {}
+    for topic, number in keys:
+        found.setdefault(topic, []).append(number)
+    return found
+
+
+class Survey:
+    """`notices` say why figures are missing. A broker in `silent` has not responded, and is not asked again."""
+
+    def __init__(self, pool: Pool, topics: Sequence[str] | None = None) -> None:
+        """Reads the metadata of these topics, or of all. Raises CommandError, also for a missing topic."""
+        wanted = None if topics is None else [MetadataRequest.MetadataRequestTopic(name=name) for name in topics]
+        metadata = pool.ask_any(MetadataRequest(topics=wanted, allow_auto_topic_creation=False), METADATA_VERSIONS)
+        self.pool = pool
+        self.cluster_id = metadata.cluster_id or ""
+        self.controller_id = metadata.controller_id
+        self.brokers = {each.node_id: Address(each.host, each.port) for each in metadata.brokers}
+        self.racks = {each.node_id: each.rack for each in metadata.brokers}
+        pool.known.update(self.brokers)
+        self.silent: dict[int, str] = {}
+        self.notices: set[str] = set()
+        self.has_all_groups = True
+        self.topics: dict[str, list[Partition]] = {}
+        for topic in metadata.topics:
+            name, code = topic.name or "", topic.error_code
+            if topics is not None and code and not topic.partitions:
+                raise CommandError(f"{name}: {NO_SUCH_TOPIC if code == UNKNOWN_TOPIC else reason(code, None)}")
+            self.topics[name] = sorted(
+                Partition(
+                    name,
+                    each.partition_index,
+                    each.leader_id if each.leader_id in self.brokers else None,
+                    each.replica_nodes,
+                    each.isr_nodes,
+                )
+                for each in topic.partitions
+            )
+        self.partitions = {(name, each.number): each for name in sorted(self.topics) for each in self.topics[name]}
+
+    def chosen(self, topic: str, numbers: Sequence[int]) -> list[Key]:
+        """These partitions of a topic, or all. Raises CommandError."""
+        if topic not in self.topics:
+            raise CommandError(f"{topic}: {NO_SUCH_TOPIC}")
+        for number in numbers:
+            if (topic, number) not in self.partitions:
+                raise CommandError(f"{topic} has no partition {number}; it has 0 to {len(self.topics[topic]) - 1}")
+        return [(topic, number) for number in numbers or [each.number for each in self.topics[topic]]]
+
+    def ask_each(
+        self, requests: Mapping[int, RequestMessage[ResponseType]], versions: range
+    ) -> dict[int, ResponseType]:
+        """Broker id -> its response, if there is one."""
+
+        def ask(broker: int) -> ResponseType | None:
+            try:
+                return self.pool.ask(self.brokers[broker], requests[broker], versions)
+            except NoResponseError as error:
+                self.silent[broker] = str(error)
+                self.notices.add(f"broker {broker} is in the cluster, but sends no figures: {error}")
+            except UnsupportedRequestError:
+                pass  # an old broker has no such figure
+            except CommandError as error:
+                self.notices.add(str(error))
+            return None
+
+        brokers = [each for each in requests if each in self.brokers and each not in self.silent]
+        if len(brokers) > 1:
+            with ThreadPoolExecutor(MAX_THREADS) as threads:
+                responses = list(threads.map(ask, brokers))
+        else:
+            responses = list(map(ask, brokers))
+        return {broker: each for broker, each in zip(brokers, responses, strict=True) if each is not None}
+
+    def ask_all(self, request: RequestMessage[ResponseType], versions: range) -> dict[int, ResponseType]:
+        return self.ask_each(dict.fromkeys(self.brokers, request), versions)
+
+    def ask_one(self, request: RequestMessage[ResponseType], versions: range) -> ResponseType | None:
+        """Asks the controller, or another broker if that one is silent."""
+        for broker in sorted(self.brokers, key=lambda each: each != self.controller_id):
+            response = self.ask_each({broker: request}, versions).get(broker)
+            if broker not in self.silent:
+                return response
+        return None
+
+    def ask_leaders(
+        self, keys: Iterable[Key], request_for: Callable[[ByTopic], RequestMessage[ResponseType]], versions: range
+    ) -> list[ResponseType]:
+        """Leaves out partitions without a leader."""
+        led: dict[int, list[Key]] = {}
+        for key in keys:
+            if key in self.partitions and (leader := self.partitions[key].leader) is not None:
+                led.setdefault(leader, []).append(key)
+        return list(self.ask_each({id: request_for(by_topic(own)) for id, own in led.items()}, versions).values())
+
+
+@contextmanager
+def optional_survey(options: argparse.Namespace, what: str) -> Iterator[Survey | None]:
+    """For columns that a list can do without. The reasons for missing values go to standard error."""
+    with ExitStack() as stack:
+        try:
+            pool = stack.enter_context(closing(Pool.from_options(options)))
+            if pool.timeout is DEFAULT_TIMEOUT:  # by identity, because --timeout 10 is equal to it
+                pool.timeout = OPTIONAL_TIMEOUT_S
+            survey = Survey(pool)
+        except CommandError as error:
+            warn(f"{what} are unknown: {error}")
+            survey = None
+        yield survey
+        for notice in sorted(survey.notices if survey else ()):
+            warn(notice)

@@ -1,0 +1,4 @@
+"""One module or package for each command that talks to a cluster.
+
+In dependency order: completers, completion, access, topics, cluster, produce, consume, groups, transactions, quotas.
+"""

@@ -1,0 +1,55 @@
+"""`kstore cluster close-zookeeper`: gives existing znodes the ACLs that `zookeeper.set.acl` gives to new ones."""
+
+import argparse
+import sys
+
+from kstore.cli.terminal.arguments import Commands, add_command
+from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.terminal.output import count_text, one_line
+from kstore.errors import ConfigError
+
+TIMEOUT_S = 30.0
+SHOWN_REFUSALS = 10
+
+DESCRIPTION = """\
+Afterwards only the brokers may change the cluster's znodes and read their secrets. All brokers must already run with
+zookeeper.set.acl=true. The command uses the certificate in the file, and the login in KAFKA_OPTS, as a broker does.
+"""
+
+
+def add_close_zookeeper(group: Commands) -> None:
+    parser = add_command(
+        group,
+        "close-zookeeper",
+        run,
+        summary="protect the znodes that are older than zookeeper.set.acl",
+        description=DESCRIPTION,
+        examples="kstore cluster close-zookeeper --server-config /etc/kstore/server.properties",
+    )
+    parser.add_argument("--server-config", required=True, metavar="FILE", help="the server.properties of a broker")
+
+
+def run(options: argparse.Namespace) -> int:
+    from kstore.cli.clients.zookeeper import in_session
+    from kstore.cluster.zk.open_znodes import close_znodes
+    from kstore.server.config.server_config import ServerConfig
+
+    try:
+        config = ServerConfig.from_file(options.server_config)
+    except ConfigError as error:
+        raise UsageError(str(error)) from None
+    if not config.zookeeper_connect or not config.zookeeper_security.set_acl:
+        raise UsageError(f"{options.server_config} needs zookeeper.connect and zookeeper.set.acl=true")
+    closing = in_session(
+        close_znodes,
+        config.zookeeper_connect,
+        TIMEOUT_S,
+        security=config.zookeeper_security,
+        source="zookeeper.connect",
+    )
+    print(f"closed {count_text(closing.were_open, 'open znode')} of {closing.total}")
+    for refusal in closing.refusals[:SHOWN_REFUSALS]:
+        print(f"kstore: {one_line(refusal)}", file=sys.stderr)
+    if closing.refusals:
+        raise CommandError(f"not changed, and not searched for children: {count_text(len(closing.refusals), 'znode')}")
+    return 0

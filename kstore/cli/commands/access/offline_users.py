@@ -1,0 +1,60 @@
+"""Stores a user without a running broker. A broker that demands a login needs its first user before it starts."""
+
+import argparse
+import sys
+from contextlib import ExitStack
+
+from kstore._native.system_clock import SystemClock
+from kstore.cli.clients.zookeeper import in_session
+from kstore.cli.terminal.errors import CommandError
+from kstore.cluster.access.records import credential_records
+from kstore.cluster.access.users import CredentialChanges
+from kstore.cluster.zk.session import Session
+from kstore.cluster.zk.stores.user_znodes import UserZnodes
+from kstore.errors import DirectoryInUseError, KstoreError
+from kstore.server.app import open_logs
+from kstore.server.backends.standalone.metadata_dir import open_metadata
+from kstore.server.config.server_config import ServerConfig
+
+
+def store_user(options: argparse.Namespace, changes: CredentialChanges) -> None:
+    """Writes a user's credentials to ZooKeeper or to the metadata log. Raises CommandError."""
+
+    async def write_znode(session: Session) -> None:
+        # Create /config first, because as an implicit parent it would get the stricter ACL of the users.
+        await session.create("/config")
+        await UserZnodes(session).change(options.name, changes)
+
+    try:
+        if options.zookeeper is not None:
+            in_session(write_znode, options.zookeeper, options.timeout, makes_chroot=True)
+            print("kstore: this znode has no ACL; with zookeeper.set.acl use --server-config", file=sys.stderr)
+        elif options.data_dir is not None:
+            write_record(ServerConfig.from_arguments(options.data_dir, 0), options.name, changes)
+        elif connect := (config := ServerConfig.from_file(options.server_config)).zookeeper_connect:
+            security, source = config.zookeeper_security, "zookeeper.connect"
+            in_session(write_znode, connect, options.timeout, security=security, makes_chroot=True, source=source)
+        elif config.controllers is not None:
+            raise CommandError(
+                "the KRaft controllers keep the users: use --bootstrap-server, or kafka-storage.sh format --add-scram"
+                " on the controllers"
+            )
+        else:
+            write_record(config, options.name, changes)
+    except DirectoryInUseError as error:
+        raise CommandError(f"{error}; add the user through the running broker, with --bootstrap-server") from None
+    except KstoreError as error:
+        raise CommandError(str(error)) from None
+
+
+def write_record(config: ServerConfig, user: str, changes: CredentialChanges) -> None:
+    """Writes a user's credentials to the metadata log. Opens only the metadata log, and no partition."""
+    now_ms = SystemClock().now_ms()
+    with ExitStack() as opened:
+        logs = open_logs(config)
+        opened.callback(logs.close_handles)
+        metadata = open_metadata(config, logs, now_ms=now_ms)
+        opened.callback(metadata.close, now_ms=now_ms)
+        written = metadata.append(credential_records(metadata.image, user, changes), now_ms=now_ms)
+        written.run()
+        metadata.complete(written, now_ms=now_ms)

@@ -1,0 +1,4 @@
+"""`kstore cluster`: the state of a cluster, and its ZooKeeper.
+
+In dependency order: after_restore, command.
+"""

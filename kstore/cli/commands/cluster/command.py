@@ -1,0 +1,227 @@
+"""`kstore cluster`: the brokers of a cluster, and partitions without a leader or with missing replicas.
+
+Exit status: 0 all replicas are in sync; 3 some partitions are under-replicated; 4 some partitions refuse producers with
+acks=all, or all clients; 1 no broker responds.
+"""
+
+import argparse
+import sys
+import time
+from collections.abc import Sequence
+from contextlib import closing
+from typing import TYPE_CHECKING, NoReturn
+
+from kstore.cli.clients.librdkafka import Connection
+from kstore.cli.clients.options import add_connection
+from kstore.cli.clients.partition import partitions_of
+from kstore.cli.commands.access.close_zookeeper import add_close_zookeeper
+from kstore.cli.commands.cluster.after_restore import add_after_restore
+from kstore.cli.figures.health import Status, as_json, status_of, summary, with_quorum
+from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
+from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, size_text
+
+if TYPE_CHECKING:
+    from confluent_kafka.admin import AdminClient
+
+    from kstore.cli.figures.monitor import Figures
+    from kstore.cli.figures.quorum import Quorum
+
+POLL_S = 0.2
+CLEAR_SCREEN = "\x1b[H\x1b[2J"
+# So many partitions with a problem fit on the screen of --watch.
+WATCHED_PARTITIONS = 10
+
+BROKER_COLUMNS = (
+    Column("BROKER", "broker", right=True),
+    Column("ADDRESS", "address"),
+    Column("RACK", "rack"),
+    Column("CONTROLS", "controls"),
+    Column("LEADS", "leads", right=True),
+    Column("PREFERRED", "preferred", right=True),
+    Column("REPLICAS", "replicas", right=True),
+    Column("OUT OF SYNC", "out_of_sync", right=True),
+)
+SIZE_COLUMNS = (
+    Column("SIZE", "size", right=True, text=size_text),
+    Column("DISK FREE", "free", right=True, text=size_text),
+)
+EPOCH_COLUMN = Column("EPOCH", "epoch", right=True)
+PARTITION_COLUMNS = (
+    Column("TOPIC", "topic"),
+    Column("PARTITION", "partition", right=True),
+    Column("STATE", "state"),
+    Column("LEADER", "leader", right=True),
+    Column("REPLICAS", "replicas"),
+    Column("ISR", "isr"),
+    Column("MIN ISR", "min_isr", right=True),
+)
+
+EXAMPLES = """
+kstore cluster status
+kstore cluster status --watch
+kstore cluster status --wait 120 && echo the next broker may be restarted
+kstore cluster status --zookeeper 127.0.0.1:2181/kafka
+kstore cluster status --json | jq '.partitions[] | select(.state == "offline")'
+"""
+
+
+def add_commands(commands: Commands) -> None:
+    group = add_group(commands, "cluster", "show the state of a cluster; close or restore its ZooKeeper")
+    status = add_command(
+        group,
+        "status",
+        run_status,
+        summary="brokers, controller, and partitions without a leader or with replicas out of sync",
+        description=(
+            "Exit status: 0 every partition has a leader and all its replicas are in sync; 3 some are under-replicated;"
+            "\n4 some are offline or under min.insync.replicas; 1 no broker responds."
+        ),
+        examples=EXAMPLES,
+    )
+    status.add_argument(
+        "--wait", type=float, default=0, metavar="S", help="wait up to S seconds until all replicas are in sync"
+    )
+    status.add_argument(
+        "--watch", action="store_true", help="repeat until Ctrl-C, with records per second, lag and disk use"
+    )
+    status.add_argument(
+        "--zookeeper", metavar="HOST:PORT[/PATH]", help="also show broker epochs, which are only in ZooKeeper"
+    )
+    add_json(status)
+    add_connection(status)
+    add_close_zookeeper(group)
+    add_after_restore(group)
+
+
+def run_status(options: argparse.Namespace) -> int:
+    if options.watch:
+        return watch(options)
+    connection = Connection(options)
+    admin = connection.admin()
+    deadline = time.monotonic() + options.wait
+    while True:
+        status = with_quorum(read_status(connection, admin), quorum_of(options))
+        if status.exit_status == 0 or time.monotonic() >= deadline:
+            break
+        time.sleep(POLL_S)
+    epochs = None if options.zookeeper is None else broker_epochs(options.zookeeper, options.timeout)
+    if epochs is not None:
+        for row in status.brokers:
+            row["epoch"] = epochs.get(row["broker"])
+    if options.json:
+        print_json(as_json(status))
+    else:
+        print_status(status, () if epochs is None else (EPOCH_COLUMN,))
+    return status.exit_status
+
+
+def quorum_of(options: argparse.Namespace) -> "Quorum | None":
+    from kstore.cli.clients.pool import Pool
+    from kstore.cli.figures.quorum import read_quorum
+
+    try:
+        with closing(Pool.from_options(options)) as pool:
+            return read_quorum(pool)
+    except CommandError:
+        return None  # -X may have settings that only librdkafka can use
+
+
+def broker_epochs(connect: str, timeout: float) -> dict[int, int]:
+    """Only ZooKeeper has them, because no response to a client contains them. Raises CommandError."""
+    from kstore.cli.clients.zookeeper import in_session
+    from kstore.cluster.zk.store import ClusterStore
+
+    brokers = in_session(lambda session: ClusterStore(session).brokers(), connect, timeout)
+    return {broker.id: broker.epoch for broker in brokers.values()}
+
+
+def read_status(connection: Connection, admin: "AdminClient") -> Status:
+    metadata = connection.metadata(admin)
+    with connection.errors():
+        described = admin.describe_cluster(request_timeout=connection.timeout).result()
+    partitions = [each for _, topic in sorted(metadata.topics.items()) for each in partitions_of(topic)]
+    # Fetch min.insync.replicas only for topics that lack replicas, because it matters for no others.
+    min_isr = min_isr_of(
+        connection, admin, sorted({partition.topic for partition in partitions if partition.lacks_replicas})
+    )
+    nodes = {node.id: (f"{node.host}:{node.port}", node.rack) for node in described.nodes}
+    return status_of(described.cluster_id, nodes, metadata.controller_id, partitions, min_isr)
+
+
+def min_isr_of(connection: Connection, admin: "AdminClient", topics: Sequence[str]) -> dict[str, int]:
+    if not topics:
+        return {}
+    kinds = connection.kafka.admin
+    resources = {kinds.ConfigResource(kinds.ConfigResource.Type.TOPIC, topic): topic for topic in topics}
+    futures = admin.describe_configs(list(resources), request_timeout=connection.timeout)
+    found = {}
+    for resource, future in futures.items():
+        topic = resources[resource]
+        try:
+            found[topic] = int(future.result()["min.insync.replicas"].value)
+        except connection.kafka.KafkaException as error:
+            # Ignore a topic that was deleted in the meantime. The next status does not list it.
+            if error.args[0].code() != connection.kafka.KafkaError.UNKNOWN_TOPIC_OR_PART:
+                with connection.errors(topic):
+                    raise
+    return found
+
+
+def print_status(status: Status, more_columns: Sequence[Column], most: int | None = None) -> None:
+    node = "broker" if status.quorum is None else "node"
+    controller = "no controller" if status.controller is None else f"{node} {status.controller} controls"
+    print(f"{heading(f'cluster {status.cluster_id}', sys.stdout)}: {controller}")
+    if status.quorum is not None and status.quorum.voters:
+        from kstore.cli.figures.quorum import COLUMNS
+
+        print_table(COLUMNS, status.quorum.voters)
+    rows = [
+        row
+        | {"address": row["address"] if row["alive"] else "not there", "controls": "yes" if row["controls"] else None}
+        for row in status.brokers
+    ]
+    print_table((*BROKER_COLUMNS, *more_columns), rows)
+    found = summary(status)
+    state = (
+        f"{found['offline']} offline, {found['under_min_isr']} under min.insync.replicas,"
+        f" {found['under_replicated']} under-replicated, {found['not_preferred']} not led by the preferred replica"
+    )
+    print(f"{count_text(status.partition_count, 'partition')}: {state}")
+    if status.failing:
+        print_table(PARTITION_COLUMNS, status.failing[:most])
+    if most is not None and len(status.failing) > most:
+        print(f"and {len(status.failing) - most} more")
+
+
+def watch(options: argparse.Namespace) -> NoReturn:
+    """Goes on while no broker answers. A terminal is redrawn, and a pipe gets one status after the other."""
+    from kstore.cli.clients.pool import Pool
+    from kstore.cli.figures.monitor import Monitor
+
+    if options.wait or options.zookeeper:
+        raise UsageError("--watch cannot be used with --wait or --zookeeper")
+    with closing(Pool.from_options(options)) as pool:
+        monitor = Monitor(pool)
+        while True:
+            pause_s = monitor.refresh()
+            figures = None if monitor.error else monitor.figures
+            if options.json:
+                print_json({"error": monitor.error} if figures is None else figures.overview())
+            else:
+                print(CLEAR_SCREEN if sys.stdout.isatty() else "", end=time.strftime("%X\n"))
+                if figures is None:
+                    print(one_line(monitor.error or ""))
+                else:
+                    print_figures(figures)
+            sys.stdout.flush()
+            time.sleep(pause_s)
+
+
+def print_figures(figures: "Figures") -> None:
+    print_status(figures.status, SIZE_COLUMNS, WATCHED_PARTITIONS)
+    rate, lag = ("-" if value is None else f"{value:,.0f}" for value in (figures.rate, figures.lag))
+    groups, moves = count_text(len(figures.groups or ()), "group"), count_text(len(figures.moves), "move")
+    print(f"{rate} records/s, lag {lag} in {groups}, {moves} in progress")
+    for notice in figures.notices:
+        print(one_line(notice))

@@ -1,0 +1,371 @@
+"""`kstore groups`: consumer groups of a running broker, their members and committed offsets."""
+
+import argparse
+import sys
+import time
+from collections.abc import Callable
+from contextlib import closing
+from enum import Enum
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
+
+from kstore.cli.clients.librdkafka import RETRY_S, Connection
+from kstore.cli.clients.offsets import bounds, chosen_partitions, resolve
+from kstore.cli.clients.options import add_connection
+from kstore.cli.clients.reader import READER_CONFIG, Reader
+from kstore.cli.commands.completers import complete_groups
+from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
+from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
+from kstore.cli.terminal.output import Column, count_text, heading, print_json, print_table
+from kstore.cli.terminal.places import parse_offset, parse_topic
+from kstore.model import JsonObject
+
+if TYPE_CHECKING:
+    from confluent_kafka import KafkaError
+    from confluent_kafka.admin import AdminClient, ConsumerGroupDescription, ConsumerGroupListing, MemberDescription
+
+Value = TypeVar("Value")
+
+LIST_COLUMNS = (
+    Column("GROUP", "group"),
+    Column("STATE", "state"),
+    Column("TYPE", "type"),
+    Column("MEMBERS", "members", right=True),
+    Column("LAG", "lag", right=True),
+    Column("NO COMMIT", "uncommitted", right=True),
+)
+OFFSET_COLUMNS = (
+    Column("TOPIC", "topic"),
+    Column("PARTITION", "partition", right=True),
+    Column("COMMITTED", "committed", right=True),
+    Column("END OFFSET", "end_offset", right=True),
+    Column("LAG", "lag", right=True),
+    Column("MEMBER", "member"),
+    Column("HOST", "host"),
+)
+MEMBER_COLUMNS = (
+    Column("MEMBER", "member"),
+    Column("INSTANCE", "instance"),
+    Column("CLIENT", "client"),
+    Column("HOST", "host"),
+    Column("PARTITIONS", "partitions"),
+)
+PLAN_COLUMNS = (
+    Column("TOPIC", "topic"),
+    Column("PARTITION", "partition", right=True),
+    Column("COMMITTED", "committed", right=True),
+    Column("NEW", "new", right=True),
+)
+
+RESET_EXAMPLES = """
+kstore groups reset-offsets billing --topic orders --to beginning             shows what would change
+kstore groups reset-offsets billing --topic orders --to beginning --execute   does it
+kstore groups reset-offsets billing --topic orders:0,3 --to 2024-05-01T12:00Z --execute
+kstore groups reset-offsets billing --all-topics --by -100 --execute          read the last hundred again
+"""
+
+
+def add_commands(commands: Commands) -> None:
+    group = add_group(commands, "groups", "list, describe and delete consumer groups, reset their offsets")
+    examples = "kstore groups list\nkstore groups list --json"
+    listing = add_command(
+        group,
+        "list",
+        run_list,
+        summary="the groups with their members and total lag",
+        description="A partition without a commit counts with all its records. NO COMMIT is their number.",
+        examples=examples,
+    )
+    add_json(listing)
+    describe = add_command(
+        group,
+        "describe",
+        run_describe,
+        summary="committed offsets with their lag, or the members",
+        examples="kstore groups describe billing\nkstore groups describe billing --members\n"
+        "kstore groups describe billing --json | jq '[.offsets[].lag] | add'",
+    )
+    add_groups(describe)
+    describe.add_argument("--members", action="store_true", help="the members instead of the offsets")
+    add_json(describe)
+    reset = add_command(
+        group,
+        "reset-offsets",
+        run_reset,
+        summary="move the committed offsets of a group that has no members",
+        description=(
+            "Shows the new offsets of a group, and with --execute commits them. The group must have no members. A group"
+            "\nthat does not exist is created."
+        ),
+        examples=RESET_EXAMPLES,
+    )
+    reset.add_argument("group", metavar="GROUP").completer = complete_groups  # type: ignore[attr-defined]
+    reset.add_argument("--topic", action="append", default=[], metavar="TOPIC[:PARTITIONS]", help="repeatable")
+    reset.add_argument("--all-topics", action="store_true", help="all topics with committed offsets of the group")
+    reset.add_argument("--to", type=parse_offset, metavar="WHERE", help="beginning, end, an offset, -N, or a time")
+    reset.add_argument("--by", type=int, metavar="N", help="add N to the committed offsets (-N: back)")
+    reset.add_argument("--execute", action="store_true", help="commit the offsets; without it they are only shown")
+    add_json(reset)
+    summary = "delete groups that have no members"
+    delete = add_command(group, "delete", run_delete, summary=summary, examples="kstore groups delete billing")
+    add_groups(delete)
+    add_json(delete)
+    for parser in group.choices.values():
+        add_connection(parser)
+
+
+def add_groups(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("groups", metavar="GROUP", nargs="+").completer = complete_groups  # type: ignore[attr-defined]
+
+
+def connect(options: argparse.Namespace) -> "tuple[Connection, AdminClient]":
+    """A connected client, so that an unreachable broker is reported at once."""
+    connection = Connection(options)
+    admin = connection.admin()
+    connection.metadata(admin)
+    return connection, admin
+
+
+def state_name(state: Enum) -> str:
+    """A state with the name that Kafka's tools use: PREPARING_REBALANCING becomes PreparingRebalancing."""
+    name = getattr(state, "name", None) or str(state)
+    return "".join(word.capitalize() for word in name.split("_"))
+
+
+def group_state(group: "ConsumerGroupDescription | ConsumerGroupListing") -> str:
+    """librdkafka has no names for the states Assigning and Reconciling of the consumer protocol."""
+    state = state_name(group.state)
+    return "Rebalancing" if state == "Unknown" and state_name(group.type) == "Consumer" else state
+
+
+# --- list, describe ---
+
+
+def run_list(options: argparse.Namespace) -> int:
+    """librdkafka reads the list, because -X may have a login that only it knows."""
+    from kstore.cli.clients.survey import optional_survey
+    from kstore.cli.figures.groups import read_groups
+    from kstore.cli.figures.offsets import read_bounds
+
+    connection, admin = connect(options)
+    with connection.errors():
+        found = admin.list_consumer_groups(request_timeout=connection.timeout).result()
+    if found.errors:
+        raise CommandError(connection.explain(found.errors[0].args[0]))
+    figures: dict[str, JsonObject] = {}
+    with optional_survey(options, "members and lags") as survey:
+        if survey is not None:
+            groups = read_groups(survey)
+            offsets = read_bounds(survey, {key for each in groups.values() for key in each.partitions})
+            figures = {name: each.row(offsets) for name, each in groups.items()}
+    unknown = dict.fromkeys(column.key for column in LIST_COLUMNS)
+    rows = [
+        figures.get(group.group_id, unknown)
+        | {"group": group.group_id, "state": group_state(group), "type": state_name(group.type)}
+        for group in sorted(found.valid, key=lambda group: group.group_id)
+    ]
+    print_table(LIST_COLUMNS, rows, as_json=options.json)
+    return 0
+
+
+def run_describe(options: argparse.Namespace) -> int:
+    connection, admin = connect(options)
+    for number, name in enumerate(options.groups):
+        group = describe(connection, admin, name)
+        members = [member_row(member) for member in group.members]
+        offsets = [] if options.members and not options.json else offset_rows(connection, admin, name, group)
+        state = group_state(group)
+        if state == "Dead" and not offsets:
+            raise CommandError(f"{name}: there is no such group; `kstore groups list` shows all groups")
+        if options.json:
+            assignor = group.partition_assignor or None
+            row = {"group": name, "state": state, "assignor": assignor, "members": members, "offsets": offsets}
+            print_json(row)
+            continue
+        if number:
+            print()
+        counted = count_text(len(members), "member")
+        print(f"{heading(name, sys.stdout)}: {state}, {counted}")
+        if options.members:
+            print_table(MEMBER_COLUMNS, members)
+        else:
+            print_table(OFFSET_COLUMNS, offsets)
+    return 0
+
+
+def at_coordinator(connection: Connection, group: str, ask: Callable[[], Value]) -> Value:
+    """Repeats the request while the coordinator is being elected or loaded. Raises CommandError."""
+    deadline = time.monotonic() + connection.timeout
+    with connection.errors(group):
+        while True:
+            try:
+                return ask()
+            except connection.kafka.KafkaException as error:
+                if not connection.is_failover_error(error.args[0]) or time.monotonic() >= deadline:
+                    raise
+            time.sleep(RETRY_S)
+
+
+def describe(connection: Connection, admin: "AdminClient", name: str) -> "ConsumerGroupDescription":
+    def ask() -> "ConsumerGroupDescription":
+        return admin.describe_consumer_groups([name], request_timeout=connection.timeout)[name].result()
+
+    return at_coordinator(connection, name, ask)
+
+
+def member_row(member: "MemberDescription") -> JsonObject:
+    assigned = member.assignment.topic_partitions if member.assignment else []
+    return {
+        "member": member.member_id,
+        "instance": member.group_instance_id,
+        "client": member.client_id,
+        "host": member.host,
+        "partitions": sorted(f"{found.topic}-{found.partition}" for found in assigned),
+    }
+
+
+def committed_offsets(connection: Connection, admin: "AdminClient", group: str) -> dict[tuple[str, int], int]:
+    """A consumer asks, because librdkafka's admin client crashes if the coordinator moves during the request."""
+    topics = connection.metadata(admin).topics
+    asked = [connection.kafka.TopicPartition(name, number) for name in topics for number in topics[name].partitions]
+    # With read_committed it would wait for open transactions that have offsets of the group.
+    config = {"group.id": group, "enable.auto.commit": False, "isolation.level": "read_uncommitted"}
+    with closing(connection.consumer(config)) as consumer:
+        found = (
+            at_coordinator(connection, group, lambda: consumer.committed(asked, connection.timeout)) if asked else []
+        )
+    for one in found:
+        if one.error is not None and one.error.code() != connection.kafka.KafkaError.UNKNOWN_TOPIC_OR_PART:
+            raise CommandError(f"{group}: the offset of {one.topic}-{one.partition}: {connection.explain(one.error)}")
+    return {(one.topic, one.partition): one.offset for one in found if one.offset >= 0}
+
+
+def offset_rows(
+    connection: Connection, admin: "AdminClient", name: str, group: "ConsumerGroupDescription"
+) -> list[JsonObject]:
+    """One row for each partition that has a committed offset or a member."""
+    committed = committed_offsets(connection, admin, name)
+    owners = {
+        (found.topic, found.partition): member
+        for member in group.members
+        for found in (member.assignment.topic_partitions if member.assignment else [])
+    }
+    partitions = sorted(committed.keys() | owners.keys())
+    known = connection.metadata(admin).topics
+    there = [(topic, number) for topic, number in partitions if topic in known and number in known[topic].partitions]
+    ends = bounds(connection, admin, there)
+    rows = []
+    for topic, number in partitions:
+        key = (topic, number)
+        offset, end, owner = committed.get(key), ends.get(key), owners.get(key)
+        rows.append(
+            {
+                "topic": topic,
+                "partition": number,
+                "committed": offset,
+                "end_offset": end and end.end_offset,
+                "lag": None if end is None or offset is None else end.lag(offset),
+                "member": owner and owner.member_id,
+                "host": owner and owner.host,
+            }
+        )
+    return rows
+
+
+# --- reset-offsets ---
+
+
+class Move(NamedTuple):
+    topic: str
+    partition: int
+    committed: int | None
+    new: int
+
+
+def run_reset(options: argparse.Namespace) -> int:
+    if (options.to is None) == (options.by is None):
+        raise UsageError("give either --to or --by")
+    if bool(options.topic) == options.all_topics:
+        raise UsageError("give either --topic or --all-topics")
+    connection, admin = connect(options)
+    committed = committed_offsets(connection, admin, options.group)
+    partitions = sorted(committed)
+    if options.topic:
+        partitions = [
+            found for text in options.topic for found in chosen_partitions(connection, admin, *parse_topic(text))
+        ]
+    if not partitions:
+        raise CommandError(f"{options.group} has committed no offsets; name a topic with --topic")
+    moves = plan(connection, admin, options, partitions, committed)
+    if options.execute:
+        execute(connection, admin, options.group, moves)
+    rows = [move._asdict() | {"executed": options.execute} for move in moves]
+    print_table(PLAN_COLUMNS, rows, as_json=options.json)
+    if not options.execute and not options.json:
+        print("nothing was changed: add --execute to do so", file=sys.stderr)
+    return 0
+
+
+def plan(
+    connection: Connection,
+    admin: "AdminClient",
+    options: argparse.Namespace,
+    partitions: list[tuple[str, int]],
+    committed: dict[tuple[str, int], int],
+) -> list[Move]:
+    if options.to is not None and options.to.counts_from_end:
+        with closing(connection.consumer(READER_CONFIG)) as consumer:
+            new = Reader(connection, consumer).offsets_of_last(-options.to.number, partitions)
+    elif options.to is not None:
+        new = resolve(connection, admin, options.to, partitions)
+    else:
+        known = bounds(connection, admin, partitions)
+        new = {key: bound.within(committed.get(key, bound.first_offset) + options.by) for key, bound in known.items()}
+    return [Move(*key, committed.get(key), new[key]) for key in partitions]
+
+
+def execute(connection: Connection, admin: "AdminClient", group: str, moves: list[Move]) -> None:
+    kafka = connection.kafka
+    members = describe(connection, admin, group).members
+    if members:
+        has = count_text(len(members), "member")
+        raise CommandError(f"{group} has {has}: stop them first, because offsets can only be reset for an empty group")
+    offsets = [kafka.TopicPartition(move.topic, move.partition, move.new) for move in moves]
+    request = [kafka.ConsumerGroupTopicPartitions(group, offsets)]
+
+    def commit() -> None:
+        futures = admin.alter_consumer_group_offsets(request, request_timeout=connection.timeout)
+        for found in futures[group].result().topic_partitions:
+            if found.error is not None and connection.is_failover_error(found.error):
+                raise kafka.KafkaException(found.error)
+            if found.error is not None:
+                raise CommandError(f"{group}: {found.topic}-{found.partition}: {found.error.str()}")
+
+    at_coordinator(connection, group, commit)
+
+
+# --- delete ---
+
+
+def run_delete(options: argparse.Namespace) -> int:
+    connection, admin = connect(options)
+    status = 0
+    for group, future in admin.delete_consumer_groups(options.groups, request_timeout=connection.timeout).items():
+        try:
+            future.result()
+        except connection.kafka.KafkaException as error:
+            status = FAILED
+            print(f"kstore: {group}: {group_error(connection, error.args[0])}", file=sys.stderr)
+            continue
+        if options.json:
+            print_json({"group": group, "result": "deleted"})
+        else:
+            print(f"deleted {group}")
+    return status
+
+
+def group_error(connection: Connection, error: "KafkaError") -> str:
+    if error.code() == connection.kafka.KafkaError.NON_EMPTY_GROUP:
+        return "has members: stop them first"
+    if error.code() == connection.kafka.KafkaError.GROUP_ID_NOT_FOUND:
+        return "there is no such group; `kstore groups list` shows all groups"
+    return connection.explain(error)

@@ -1,0 +1,4 @@
+"""`kstore produce`: reads records from files, and sends them.
+
+In dependency order: records, command.
+"""

@@ -1,0 +1,144 @@
+"""Records as JSON. `kstore consume --json` prints them and `kstore produce --json` reads them.
+
+    {"topic": "orders", "partition": 0, "offset": 5, "timestamp": 1700000000000, "key": "k", "value": "text",
+     "headers": [{"key": "h", "value": "1"}]}
+
+Bytes that are not UTF-8 are in `key_base64` and `value_base64`, also in headers. null is null. A key or value
+that is other JSON than a string is written as that JSON. The output of `kcat -J` is read too.
+"""
+
+import binascii
+import json
+from base64 import b64decode
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from kstore.cli.terminal.errors import UsageError
+from kstore.model import LONG_MAX, JsonObject
+
+FIELDS = {"topic", "partition", "offset", "timestamp", "timestamp_type", "headers"}
+LAST_PARTITION, LAST_TIMESTAMP = 2**31 - 1, LONG_MAX
+BYTES = {"key", "value", "key_base64", "value_base64"}
+HEADER_FIELDS = {"key", "value", "value_base64"}
+# The fields of `kcat -J` -> ours.
+KCAT_FIELDS = {"payload": "value", "ts": "timestamp", "tstype": "timestamp_type", "broker": None}
+# A timestamp in this range is in 1970 as milliseconds, and between 2001 and 2286 as seconds.
+SECONDS = range(10**9, 10**10)
+
+
+class Fraction(str):
+    """A number of the input with its own digits, which a float could change."""
+
+
+class RecordToSend(NamedTuple):
+    key: bytes | None
+    value: bytes | None
+    headers: list[tuple[str, bytes | None]]
+    partition: int | None = None
+    timestamp: int | None = None
+    # Remarks on a line that is valid, but probably not meant so.
+    warnings: tuple[str, ...] = ()
+
+
+def parse_record(line: str, where: str) -> RecordToSend:
+    """Parses a record to produce. `topic`, `offset` and `timestamp_type` are ignored. Raises UsageError that begins
+    with `where`."""
+    try:
+        row = json.loads(line, parse_float=Fraction)
+        if not isinstance(row, dict):
+            raise ValueError('a record must be an object such as {"key": "k", "value": "v"}')
+        if "payload" in row:
+            row = of_kcat(row)
+        for name in row:
+            if name not in FIELDS | BYTES:
+                raise ValueError(f"'{name}' is not a field of a record: {', '.join(sorted(FIELDS | BYTES))}")
+        headers = row.get("headers") or []
+        if not isinstance(headers, list):
+            raise ValueError("headers must be a list of objects")
+        return RecordToSend(
+            parse_bytes(row, "key"),
+            parse_bytes(row, "value"),
+            [(parse_name(header), parse_bytes(header, "value")) for header in headers],
+            parse_number(row, "partition", LAST_PARTITION),
+            parse_number(row, "timestamp", LAST_TIMESTAMP),
+            tuple(warnings_of(row)),
+        )
+    except UnicodeEncodeError as error:
+        raise UsageError(f"{where}: {error.object!r} is not valid UTF-8 text") from None
+    except RecursionError:
+        raise UsageError(f"{where}: is nested too deeply") from None
+    except json.JSONDecodeError as error:
+        is_part = line.lstrip()[:1] in ("[", "{") and not line.rstrip().endswith(("]", "}"))
+        hint = "; put each record on its own line, without a list" if is_part else ""
+        raise UsageError(f"{where}: {error}{hint}") from None
+    except ValueError as error:
+        raise UsageError(f"{where}: {error}") from None
+
+
+def of_kcat(row: JsonObject) -> JsonObject:
+    """kcat prints headers as one list of names and values, or in old versions as an object."""
+    if "value" in row:
+        raise ValueError("give value or payload, not both")
+    own = {name: value for field, value in row.items() if (name := KCAT_FIELDS.get(field, field))}
+    headers = own.get("headers")
+    if isinstance(headers, list) and headers and isinstance(headers[0], str):
+        if len(headers) % 2:
+            raise ValueError("the headers of kcat must have a value for each name")
+        own["headers"] = [{"key": key, "value": value} for key, value in zip(headers[::2], headers[1::2], strict=True)]
+    elif isinstance(headers, dict):
+        own["headers"] = [{"key": key, "value": value} for key, value in headers.items()]
+    if own.get("timestamp") == -1:
+        del own["timestamp"]
+    return own
+
+
+def warnings_of(row: JsonObject) -> Iterator[str]:
+    if "value" not in row and "value_base64" not in row:
+        yield 'a record without "value" is a tombstone, which deletes its key in a compacted topic'
+    if (timestamp := row.get("timestamp")) == 0:
+        yield "timestamp 0 is replaced by the present time, because librdkafka takes it for none"
+    elif timestamp is not None and timestamp in SECONDS:
+        yield "the timestamp looks like seconds; as milliseconds it is in 1970, so retention may delete the record"
+
+
+def json_text(value: object) -> str:
+    """Compact JSON, with the digits of the input."""
+    if isinstance(value, dict):
+        return "{" + ",".join(f"{json_text(key)}:{json_text(each)}" for key, each in value.items()) + "}"
+    if isinstance(value, list):
+        return "[" + ",".join(map(json_text, value)) + "]"
+    return value if isinstance(value, Fraction) else json.dumps(value, ensure_ascii=False)
+
+
+def parse_name(header: object) -> str:
+    if not isinstance(header, dict) or not isinstance(header.get("key"), str):
+        raise ValueError('a header must be an object such as {"key": "h", "value": "1"}')
+    if unknown := header.keys() - HEADER_FIELDS:
+        raise ValueError(f"'{min(unknown)}' is not a field of a header: {', '.join(sorted(HEADER_FIELDS))}")
+    name: str = header["key"]
+    name.encode()  # refuse invalid UTF-8 here, because it crashes the client library
+    return name
+
+
+def parse_bytes(row: JsonObject, name: str) -> bytes | None:
+    encoded = row.get(f"{name}_base64")
+    text = row.get(name)
+    if encoded is not None:
+        if text is not None:
+            raise ValueError(f"give {name} or {name}_base64, not both")
+        try:
+            return b64decode(encoded, validate=True)
+        except (binascii.Error, TypeError, ValueError) as error:
+            raise ValueError(f"{name}_base64: {error}") from None
+    if text is None:
+        return None
+    return (text if isinstance(text, str) else json_text(text)).encode()
+
+
+def parse_number(row: JsonObject, name: str, last: int) -> int | None:
+    value = row.get(name)
+    if value is None:
+        return None
+    if not isinstance(value, int) or isinstance(value, bool) or not 0 <= value <= last:
+        raise ValueError(f"{name} must be a number from 0 to {last}")
+    return value

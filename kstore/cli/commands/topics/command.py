@@ -1,0 +1,332 @@
+"""`kstore topics`: the topics of a running broker."""
+
+import argparse
+import sys
+from collections.abc import Callable, Mapping
+from contextlib import closing
+from typing import TYPE_CHECKING
+
+from kstore.cli.clients.librdkafka import Connection
+from kstore.cli.clients.offsets import bounds
+from kstore.cli.clients.options import TopicOrClientConfig, add_connection, key_values
+from kstore.cli.commands.completers import add_topic
+from kstore.cli.commands.topics.elect import add_elect
+from kstore.cli.commands.topics.reassign import add_reassign
+from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
+from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
+from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, size_text
+from kstore.cli.terminal.places import parse_topic
+from kstore.cli.terminal.units import without_units
+
+if TYPE_CHECKING:
+    from concurrent.futures import Future
+
+    from confluent_kafka.admin import AdminClient
+
+LIST_COLUMNS = (
+    Column("TOPIC", "topic"),
+    Column("PARTITIONS", "partitions", right=True),
+    Column("REPLICAS", "replicas", right=True),
+    Column("RECORDS", "records", right=True),
+    Column("SIZE", "size", right=True, text=size_text),
+)
+PARTITION_COLUMNS = (
+    Column("PARTITION", "partition", right=True),
+    Column("LEADER", "leader", right=True),
+    Column("EPOCH", "leader_epoch", right=True),
+    Column("REPLICAS", "replicas"),
+    Column("ISR", "isr"),
+    Column("FIRST OFFSET", "first_offset", right=True),
+    Column("END OFFSET", "end_offset", right=True),
+)
+
+CREATE_EXAMPLES = """
+kstore topics create orders --partitions 6
+kstore topics create events audit -p 12 -r 3 -c retention.ms=7d -c segment.bytes=100MiB
+kstore topics create orders --if-not-exists
+"""
+ALTER_EXAMPLES = """
+kstore topics alter orders --partitions 12
+kstore topics alter orders --config retention.ms=3600000 --delete-config compression.type
+"""
+
+
+def add_commands(commands: Commands) -> None:
+    group = add_group(
+        commands, "topics", "list, describe, create, alter, empty and delete topics; elect leaders, move replicas"
+    )
+    listing = add_command(
+        group,
+        "list",
+        run_list,
+        summary="list topics with their partitions, records and size",
+        examples="kstore topics list\nkstore topics list --internal --json -b broker:9092",
+    )
+    listing.add_argument("--internal", action="store_true", help="also list internal topics such as __consumer_offsets")
+    add_json(listing)
+    describe = add_command(
+        group,
+        "describe",
+        run_describe,
+        summary="show partitions with leaders and offsets, and the configuration",
+        examples="kstore topics describe orders\nkstore topics describe orders --json | jq '.partitions[].end_offset'",
+    )
+    add_topic(describe, nargs="+")
+    add_json(describe)
+    add_changes(group)
+    for parser in group.choices.values():
+        add_connection(parser)
+    add_elect(group)
+    add_reassign(group)
+
+
+def add_changes(group: Commands) -> None:
+    create = add_command(group, "create", run_create, summary="create topics", examples=CREATE_EXAMPLES)
+    create.add_argument("topics", nargs="+", metavar="TOPIC")
+    create.add_argument(
+        "-p", "--partitions", type=integer(1, 2**31 - 1), metavar="N", help="default: the broker's configuration"
+    )
+    create.add_argument(
+        "-r",
+        "--replicas",
+        "--replication-factor",
+        type=integer(1, 2**15 - 1),
+        metavar="N",
+        help="default: the broker's configuration",
+    )
+    create.add_argument(
+        "-c",
+        "--config",
+        action=TopicOrClientConfig,
+        default=[],
+        metavar="KEY=VALUE",
+        help="configuration of the topic, also with a unit such as 7d or 1GiB; repeatable",
+    )
+    create.add_argument("--if-not-exists", action="store_true", help="an existing topic is no error")
+    add_json(create)
+    alter = add_command(
+        group, "alter", run_alter, summary="add partitions, change the configuration", examples=ALTER_EXAMPLES
+    )
+    add_topic(alter)
+    alter.add_argument(
+        "-p", "--partitions", type=integer(1, 2**31 - 1), metavar="N", help="the new number of partitions"
+    )
+    alter.add_argument(
+        "-c", "--config", action=TopicOrClientConfig, default=[], metavar="KEY=VALUE", help="set this key; repeatable"
+    )
+    alter.add_argument(
+        "--delete-config", action="append", default=[], metavar="KEY", help="reset this key to its default"
+    )
+    add_json(alter)
+    delete = add_command(
+        group,
+        "delete",
+        run_delete,
+        summary="delete topics with all their records",
+        examples="kstore topics delete orders\nkstore topics delete orders events --if-exists",
+    )
+    add_topic(delete, nargs="+")
+    delete.add_argument("--if-exists", action="store_true", help="a missing topic is no error")
+    add_json(delete)
+    empty = add_command(
+        group,
+        "empty",
+        run_empty,
+        summary="delete all records of topics, and keep their configuration and offsets",
+        examples="kstore topics empty orders\nkstore topics empty orders:0,3",
+    )
+    add_topic(empty, nargs="+")
+    add_json(empty)
+
+
+# --- list, describe ---
+
+
+def run_list(options: argparse.Namespace) -> int:
+    """librdkafka reads the list, because -X may have a login that only it knows."""
+    from kstore.cli.clients.partition import partitions_of
+    from kstore.cli.clients.survey import optional_survey
+    from kstore.cli.figures.disks import partition_sizes, read_disks
+    from kstore.cli.figures.offsets import read_bounds
+    from kstore.cli.figures.topics import is_internal, topic_row
+
+    connection = Connection(options)
+    found = connection.metadata(connection.admin()).topics
+    topics = {name: partitions_of(found[name]) for name in sorted(found) if options.internal or not is_internal(name)}
+    offsets, sizes = {}, {}
+    with optional_survey(options, "records and sizes") as survey:
+        if survey is not None:
+            offsets = read_bounds(survey, [key for key in survey.partitions if key[0] in topics])
+            sizes = partition_sizes(read_disks(survey))
+    print_table(LIST_COLUMNS, [topic_row(*each, offsets, sizes) for each in topics.items()], as_json=options.json)
+    return 0
+
+
+def run_describe(options: argparse.Namespace) -> int:
+    from kstore.cli.figures.topics import is_internal
+
+    connection = Connection(options)
+    admin = connection.admin()
+    for number, name in enumerate(options.topics):
+        topic = connection.metadata(admin, name).topics[name]
+        configs = own_configs(connection, admin, name)
+        led = [(name, index) for index, partition in sorted(topic.partitions.items()) if partition.leader >= 0]
+        offsets = bounds(connection, admin, led)
+        partitions = []
+        for index, partition in sorted(topic.partitions.items()):
+            known = offsets.get((name, index))
+            partitions.append(
+                {
+                    "partition": index,
+                    "leader": partition.leader,
+                    "leader_epoch": known and known.leader_epoch,
+                    "replicas": list(partition.replicas),
+                    "isr": list(partition.isrs),
+                    "first_offset": known and known.first_offset,
+                    "end_offset": known and known.end_offset,
+                }
+            )
+        if options.json:
+            row = {"topic": name, "internal": is_internal(name), "configs": configs, "partitions": partitions}
+            print_json(row)
+            continue
+        if number:
+            print()
+        print(heading(name, sys.stdout))
+        for key, value in configs.items():
+            print(one_line(f"{key}={value}"))
+        print_table(PARTITION_COLUMNS, partitions)
+    return 0
+
+
+def own_configs(connection: Connection, admin: "AdminClient", topic: str) -> dict[str, str]:
+    """The configuration of the topic itself, without inherited values."""
+    kinds = connection.kafka.admin
+    resource = kinds.ConfigResource(kinds.ConfigResource.Type.TOPIC, topic)
+    with connection.errors(topic):
+        future = admin.describe_configs([resource], request_timeout=connection.timeout)[resource]
+        entries = future.result()
+    own = kinds.ConfigSource.DYNAMIC_TOPIC_CONFIG.value
+    return {name: entry.value for name, entry in sorted(entries.items()) if entry.source == own}
+
+
+# --- create, alter, empty, delete ---
+
+
+def run_create(options: argparse.Namespace) -> int:
+    connection = Connection(options)
+    configs = without_units(key_values(options.config, "--config"))
+    topics = [
+        connection.kafka.admin.NewTopic(name, options.partitions or -1, options.replicas or -1, config=configs)
+        for name in options.topics
+    ]
+    admin = connected_admin(connection)
+    with connection.errors():
+        futures = admin.create_topics(topics, request_timeout=connection.timeout, operation_timeout=connection.timeout)
+    exists = connection.kafka.KafkaError.TOPIC_ALREADY_EXISTS if options.if_not_exists else None
+    return print_results(connection, futures, "created", tolerated=exists, was="exists", as_json=options.json)
+
+
+def run_delete(options: argparse.Namespace) -> int:
+    connection = Connection(options)
+    admin = connected_admin(connection)
+    with connection.errors():
+        futures = admin.delete_topics(
+            options.topics, request_timeout=connection.timeout, operation_timeout=connection.timeout
+        )
+    missing = connection.kafka.KafkaError.UNKNOWN_TOPIC_OR_PART if options.if_exists else None
+    return print_results(connection, futures, "deleted", tolerated=missing, was="missing", as_json=options.json)
+
+
+def run_empty(options: argparse.Namespace) -> int:
+    from kstore.cli.changes import empty
+    from kstore.cli.clients.pool import Pool
+    from kstore.cli.clients.survey import Survey
+
+    wanted = list(map(parse_topic, options.topics))
+    with closing(Pool.from_options(options)) as pool:
+        survey = Survey(pool, [topic for topic, _ in wanted])
+        chosen = [survey.chosen(*each) for each in wanted]
+        for name, keys in zip(options.topics, chosen, strict=True):
+            count = empty(survey, keys)
+            if options.json:
+                print_json({"topic": name, "result": "emptied", "offsets": count})
+            else:
+                print(f"emptied {name}: {count_text(count, 'offset')} deleted")
+    return 0
+
+
+def connected_admin(connection: Connection) -> "AdminClient":
+    """A connected client, because a request to an unreachable broker would wait for the whole timeout."""
+    admin = connection.admin()
+    connection.metadata(admin)
+    return admin
+
+
+def print_results(
+    connection: Connection,
+    futures: "dict[str, Future[None]]",
+    done: str,
+    *,
+    tolerated: int | None,
+    was: str,
+    as_json: bool,
+) -> int:
+    """Prints the result for each topic. The exit status is 1 if one was refused."""
+    status = 0
+    for topic, future in futures.items():
+        result = done
+        try:
+            future.result()
+        except connection.kafka.KafkaException as error:
+            if tolerated is None or error.args[0].code() != tolerated:
+                # Report the error and go on, so that the results of the other topics are printed too.
+                status = FAILED
+                print(f"kstore: {topic}: {connection.topic_error(error.args[0])}", file=sys.stderr)
+                continue
+            result = was
+        if as_json:
+            print_json({"topic": topic, "result": result})
+        else:
+            print(f"{result} {topic}")
+    return status
+
+
+def run_alter(options: argparse.Namespace) -> int:
+    configs = without_units(key_values(options.config, "--config"))
+    if not configs and not options.delete_config and options.partitions is None:
+        raise UsageError("nothing to alter: give --partitions, --config or --delete-config")
+    connection = Connection(options)
+    admin = connection.admin()
+    connection.metadata(admin, options.topic)
+    if options.partitions is not None:
+        new = connection.kafka.admin.NewPartitions(options.topic, options.partitions)
+        wait(connection, options.topic, lambda: admin.create_partitions([new], request_timeout=connection.timeout))
+    if configs or options.delete_config:
+        alter_configs(connection, admin, options.topic, configs, options.delete_config)
+    if options.json:
+        print_json({"topic": options.topic, "result": "altered"})
+    else:
+        print(f"altered {options.topic}")
+    return 0
+
+
+def alter_configs(
+    connection: Connection, admin: "AdminClient", topic: str, values: dict[str, str], removed: list[str]
+) -> None:
+    kinds = connection.kafka.admin
+    operations = kinds.AlterConfigOpType
+    entries = [kinds.ConfigEntry(key, value, incremental_operation=operations.SET) for key, value in values.items()] + [
+        kinds.ConfigEntry(key, None, incremental_operation=operations.DELETE) for key in removed
+    ]
+    resource = kinds.ConfigResource(kinds.ConfigResource.Type.TOPIC, topic, incremental_configs=entries)
+    wait(connection, topic, lambda: admin.incremental_alter_configs([resource], request_timeout=connection.timeout))
+
+
+def wait(connection: Connection, topic: str, request: "Callable[[], Mapping[object, Future[object]]]") -> None:
+    """Sends a request for one topic and waits for the result. Raises CommandError."""
+    try:
+        for future in request().values():
+            future.result()
+    except connection.kafka.KafkaException as error:
+        raise CommandError(f"{topic}: {connection.topic_error(error.args[0])}") from None

@@ -1,0 +1,109 @@
+"""`kstore topics elect`: preferred and unclean leader elections (KIP-183, KIP-460)."""
+
+import argparse
+import sys
+
+from kstore.cli.clients.cluster_client import ClusterClient
+from kstore.cli.clients.options import add_connection
+from kstore.cli.clients.refusals import reason
+from kstore.cli.terminal.arguments import Commands, add_command, add_json
+from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
+from kstore.cli.terminal.output import print_json
+from kstore.cli.terminal.places import parse_topic
+from kstore.protocol.messages.elect_leaders import ElectLeadersResponse
+from kstore.protocol.messages.metadata import MetadataResponse
+
+ELECT_VERSION = 2
+KINDS = {"preferred": 0, "unclean": 1}
+NOT_NEEDED = 84
+
+EXAMPLES = """
+kstore topics elect preferred                    all partitions without their preferred leader
+kstore topics elect preferred orders events:0,3
+kstore topics elect unclean orders:4             a replica out of sync, if no other is live: RECORDS ARE LOST
+"""
+
+
+def add_elect(group: Commands) -> None:
+    elect = add_command(
+        group,
+        "elect",
+        run_elect,
+        summary="elect preferred leaders, or any live replica",
+        description=(
+            "preferred: the first replica of a partition becomes the leader, if it is live and in sync.\n"
+            "unclean: a live replica that is not in sync becomes the leader of a partition without one. Records that"
+            "\nonly the other replicas have are lost."
+        ),
+        examples=EXAMPLES,
+    )
+    elect.add_argument("kind", choices=tuple(KINDS))
+    elect.add_argument("topics", nargs="*", metavar="TOPIC[:PARTITIONS]", help="all, if none is given (preferred only)")
+    add_json(elect)
+    add_connection(elect, client_options=False)
+
+
+def named_partitions(
+    client: ClusterClient, words: list[str]
+) -> dict[str, dict[int, MetadataResponse.MetadataResponsePartition]]:
+    """The partitions in `TOPIC` or `TOPIC:0,3` arguments: topic -> partition -> metadata. Raises CommandError."""
+    asked: dict[str, set[int]] = {}
+    for topic, numbers in map(parse_topic, words):
+        asked.setdefault(topic, set()).update(numbers or [-1])
+    found: dict[str, dict[int, MetadataResponse.MetadataResponsePartition]] = {}
+    for described in client.metadata(list(asked)).topics:
+        topic, known = described.name or "", {each.partition_index: each for each in described.partitions}
+        numbers = sorted(known) if -1 in asked[topic] else sorted(asked[topic])
+        for number in numbers:
+            if number not in known:
+                raise CommandError(f"{topic} has no partition {number}; it has 0 to {len(known) - 1}")
+        found[topic] = {number: known[number] for number in numbers}
+    return found
+
+
+def run_elect(options: argparse.Namespace) -> int:
+    from kstore.protocol.messages.elect_leaders import ElectLeadersRequest
+
+    if options.kind == "unclean" and not options.topics:
+        raise UsageError("an unclean election loses records: name the partitions")
+    with ClusterClient.from_options(options) as client:
+        wanted = None
+        if options.topics:
+            wanted = [
+                ElectLeadersRequest.TopicPartitions(topic=topic, partitions=list(partitions))
+                for topic, partitions in named_partitions(client, options.topics).items()
+            ]
+        request = ElectLeadersRequest(
+            election_type=KINDS[options.kind], topic_partitions=wanted, timeout_ms=client.timeout_ms
+        )
+        answer = client.send_to_controller(request, ELECT_VERSION, codes=error_codes)
+    if answer.error_code:
+        raise CommandError(reason(answer.error_code, None))
+    return print_results(answer, as_json=options.json)
+
+
+def error_codes(answer: ElectLeadersResponse) -> list[int]:
+    results = [each.error_code for topic in answer.replica_election_results for each in topic.partition_result]
+    return [answer.error_code, *results]
+
+
+def print_results(answer: ElectLeadersResponse, *, as_json: bool) -> int:
+    status = 0
+    results = sorted(
+        (topic.topic, each.partition_id, each.error_code, each.error_message)
+        for topic in answer.replica_election_results
+        for each in topic.partition_result
+    )
+    for topic, partition, code, message in results:
+        if code not in (0, NOT_NEEDED):
+            status = FAILED
+            print(f"kstore: {topic}-{partition}: {reason(code, message)}", file=sys.stderr)
+            continue
+        result = "not needed" if code else "elected"
+        if as_json:
+            print_json({"topic": topic, "partition": partition, "result": result})
+        else:
+            print(f"{result} {topic}-{partition}")
+    if not results and not as_json:
+        print("nothing to do: every partition is led by its preferred replica")
+    return status

@@ -1,0 +1,90 @@
+"""Requests of the command line to transaction coordinators."""
+
+import time
+from collections.abc import Callable, Iterator
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from kstore.cli.terminal.errors import CommandError
+from kstore.model import JsonObject
+
+if TYPE_CHECKING:
+    from kstore.cli.clients.cluster_client import ClusterClient
+    from kstore.protocol.schema import RequestMessage, ResponseType
+
+TRANSACTION = 1
+CONCURRENT_TRANSACTIONS = 51
+RETRIED = frozenset({14, 15, 16, CONCURRENT_TRANSACTIONS})  # the coordinator is being loaded, elected or moved
+RETRY_S = 0.1
+
+
+def check(code: int, what: str) -> None:
+    if code:
+        from kstore.error_names import error_name
+
+        raise CommandError(f"{what}: {error_name(code)}")
+
+
+def time_text(timestamp_ms: int) -> str | None:
+    if timestamp_ms < 0:
+        return None
+    return datetime.fromtimestamp(timestamp_ms / 1000, UTC).isoformat(timespec="seconds").replace("+00:00", "Z")
+
+
+def listed(client: "ClusterClient", states: list[str]) -> Iterator[JsonObject]:
+    from kstore.protocol.messages.list_transactions import ListTransactionsRequest
+
+    for broker in client.metadata([]).brokers:
+        answer = client.send_to(broker, ListTransactionsRequest(state_filters=states), 0)
+        check(answer.error_code, f"broker {broker.node_id}")
+        if answer.unknown_state_filters:
+            raise CommandError(f"--state: there is no state {answer.unknown_state_filters[0]!r}")
+        for found in answer.transaction_states:
+            yield {
+                "transactional_id": found.transactional_id,
+                "state": found.transaction_state,
+                "producer_id": found.producer_id,
+                "coordinator": broker.node_id,
+            }
+
+
+def describe(client: "ClusterClient", transactional_id: str) -> JsonObject:
+    from kstore.protocol.messages.describe_transactions import DescribeTransactionsRequest
+
+    request = DescribeTransactionsRequest(transactional_ids=[transactional_id])
+    answer = ask_coordinator(client, transactional_id, request, 0, lambda found: found.transaction_states[0].error_code)
+    (found,) = answer.transaction_states
+    return {
+        "transactional_id": transactional_id,
+        "state": found.transaction_state,
+        "producer_id": found.producer_id,
+        "producer_epoch": found.producer_epoch,
+        "timeout_ms": found.transaction_timeout_ms,
+        "started": time_text(found.transaction_start_time_ms),
+        "partitions": [f"{topic.topic}-{index}" for topic in found.topics for index in topic.partitions],
+    }
+
+
+def ask_coordinator(
+    client: "ClusterClient",
+    transactional_id: str,
+    request: "RequestMessage[ResponseType]",
+    version: int,
+    code_of: "Callable[[ResponseType], int]",
+) -> "ResponseType":
+    """The response of the coordinator. Repeats the request while the coordinator is not ready, or the last transaction
+    is being ended. Raises CommandError."""
+    from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
+
+    deadline = time.monotonic() + client.timeout_ms / 1000
+    while True:
+        found = client.send(FindCoordinatorRequest(key=transactional_id, key_type=TRANSACTION), 1)
+        code = found.error_code
+        if not code:
+            answer = client.send_to(found, request, version)
+            code = code_of(answer)
+            if not code:
+                return answer
+        if code not in RETRIED or time.monotonic() > deadline:
+            check(code, transactional_id)
+        time.sleep(RETRY_S)

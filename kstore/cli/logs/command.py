@@ -1,0 +1,160 @@
+"""`kstore log`: shows, checks and exports the files of log directories. Needs no broker and changes nothing."""
+
+import argparse
+import sys
+
+from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
+from kstore.cli.terminal.errors import FAILED, UsageError
+from kstore.cli.terminal.places import parse_offset
+from kstore.model import LONG_MAX
+
+KINDS = ("log", "index", "timeindex", "txnindex", "snapshot", "checkpoint", "epochs", "offsets", "properties")
+
+DUMP_EXAMPLES = """
+kstore log dump data/orders-0                               all files of a partition, batch by batch
+kstore log dump data/orders-0 --records --offsets 100:120   some of its records
+kstore log dump data --only epochs,snapshot                 two kinds of files of all partitions
+kstore log dump data/__consumer_offsets-* --records         committed offsets and groups, decoded
+kstore log dump data --json | jq 'select(.type == "batch" and .producer_id >= 0)'
+"""
+
+VERIFY_EXAMPLES = """
+kstore log verify /var/lib/kstore                   a log directory
+kstore log verify /disk1/kafka /disk2/kafka         all directories of one broker
+kstore log verify data/orders-0 && echo sound       one partition, in a script
+kstore log verify data --json | jq 'select(.severity == "damage")'
+"""
+
+EXPORT_EXAMPLES = """
+kstore log export data --topic orders -o orders.parquet           a topic, for DuckDB, Polars or pandas
+kstore log export data/orders-0 --from -1000 -o last.csv          the last 1000 offsets, for a spreadsheet
+kstore log export data --topic orders --from 2026-05-01 | jq .value
+"""
+
+
+def add_commands(commands: Commands) -> None:
+    group = add_group(commands, "log", "read log directories of kstore and of Kafka, without a broker")
+    dump = add_command(
+        group,
+        "dump",
+        run_dump,
+        summary="show batches, records, indexes, epochs, snapshots, checkpoints",
+        description=(
+            "Shows the content of a log directory, of a partition or of a single file. Changes nothing, and works"
+            " beside a running broker.\nExit status: 0 no damage; 1 some files are damaged; 2 a path cannot be read."
+        ),
+        examples=DUMP_EXAMPLES,
+    )
+    dump.add_argument("paths", nargs="+", metavar="PATH", help="a log directory, a partition's directory, or a file")
+    dump.add_argument(
+        "--records", action="store_true", help="also show records, and decode those of Kafka's internal topics"
+    )
+    dump.add_argument("--raw", action="store_true", help="do not decode records")
+    dump.add_argument("--full", action="store_true", help="complete keys and values, not only 100 characters")
+    dump.add_argument(
+        "--offsets", metavar="FROM:TO", type=offset_range, help="only batches and records with these offsets"
+    )
+    dump.add_argument("--only", metavar="KINDS", type=kinds, help=f"only files of these kinds: {','.join(KINDS)}")
+    add_json(dump)
+    verify = add_command(
+        group,
+        "verify",
+        run_verify,
+        summary="find damage in log directories",
+        description=(
+            "Checks a whole log directory or partition: CRCs, offsets, epochs, sequences, indexes, snapshots,"
+            "\ncheckpoints, left-over files. Changes nothing, and works beside a running broker."
+            "\nExit status: 0 no damage, but maybe notices; 1 damage was found; 2 a path cannot be read."
+        ),
+        examples=VERIFY_EXAMPLES,
+    )
+    verify.add_argument("paths", nargs="+", metavar="DIR", help="a log directory, or a partition's directory")
+    verify.add_argument("--strict", action="store_true", help="exit status 1 also for notices")
+    verify.add_argument("--quiet", action="store_true", help="print only findings, without progress and summary")
+    add_json(verify)
+    add_export(group)
+
+
+def add_export(group: Commands) -> None:
+    export = add_command(
+        group,
+        "export",
+        run_export,
+        summary="write the records of a topic as Parquet, CSV or JSON Lines",
+        description="Writes the committed records of a topic to a file. It works beside a running broker.",
+        examples=EXPORT_EXAMPLES,
+    )
+    export.add_argument("path", metavar="PATH", help="a log directory, or a partition's directory")
+    export.add_argument("--topic", help="necessary if the directory has several")
+    export.add_argument(
+        "-p", "--partition", type=integer(0), action="append", metavar="N", help="only this partition; may be repeated"
+    )
+    export.add_argument(
+        "--from",
+        dest="start",
+        type=parse_offset,
+        default="beginning",
+        metavar="PLACE",
+        help="an offset, -N for the last N offsets of each partition, or a time (UTC unless it has a zone)",
+    )
+    export.add_argument("--until", type=parse_offset, default="end", metavar="PLACE", help="the same, exclusive")
+    export.add_argument("--uncommitted", action="store_true", help="also records of open and aborted transactions")
+    export.add_argument("-o", "--output", metavar="FILE", help="instead of standard output; its suffix is the format")
+    export.add_argument("--format", choices=("parquet", "csv", "jsonl"), help="on standard output jsonl by default")
+
+
+def offset_range(text: str) -> tuple[int, int]:
+    first, colon, last = text.partition(":")
+    try:
+        wanted = int(first or 0), int(last) if last else (LONG_MAX if colon else int(first))
+    except ValueError:
+        raise argparse.ArgumentTypeError(f"'{text}' is no range of offsets such as 100:120, 100: or 100") from None
+    return wanted
+
+
+def kinds(text: str) -> tuple[str, ...]:
+    wanted = tuple(text.split(","))
+    for kind in wanted:
+        if kind not in KINDS:
+            raise argparse.ArgumentTypeError(f"'{kind}' is none of {','.join(KINDS)}")
+    return wanted
+
+
+def run_dump(options: argparse.Namespace) -> int:
+    from kstore.cli.logs.dump import Dump, DumpOptions
+    from kstore.cli.logs.files import find_files
+
+    first_offset, last_offset = options.offsets or (0, LONG_MAX)
+    dump = Dump(
+        sys.stdout,
+        DumpOptions(options.json, options.records, options.full, not options.raw, first_offset, last_offset),
+    )
+    try:
+        for path in options.paths:
+            for file in find_files(path):
+                if options.only is None or file.kind in options.only:
+                    dump.file(file)
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        raise UsageError(f"{error.filename or path}: {error.strerror or error}") from error
+    return FAILED if dump.damaged else 0
+
+
+def run_verify(options: argparse.Namespace) -> int:
+    from kstore.cli.logs.verify import verify
+
+    try:
+        findings = verify(options.paths, as_json=options.json, quiet=options.quiet)
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        raise UsageError(f"{error.filename or 'reading'}: {error.strerror or error}") from error
+    return FAILED if findings.damage or (options.strict and findings.notices) else 0
+
+
+def run_export(options: argparse.Namespace) -> int:
+    from kstore.cli.logs.export import export
+
+    export(options)
+    return 0

@@ -1,0 +1,92 @@
+"""Partitions and places in them, as a command line names them.
+
+beginning, end        the first offset, and the one after the last record
+120                   an offset
+-10                   the tenth record from the end
+-1h                   the first record of the last hour; also s, m, d and w
+2024-05-01T12:00Z     the first record of that time or later; UTC if there is no zone
+"""
+
+import argparse
+import time
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, NamedTuple
+
+from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.units import duration_ms_of
+
+if TYPE_CHECKING:
+    pass
+
+# A topic and the number of a partition.
+Key = tuple[str, int]
+BEGINNING = "beginning"
+END = "end"
+NAMES = {"beginning": BEGINNING, "earliest": BEGINNING, "end": END, "latest": END}
+
+
+class RequestedOffset(NamedTuple):
+    """An offset specification. `kind` is BEGINNING, END, "offset" or "time" (milliseconds)."""
+
+    kind: str
+    number: int = 0
+
+    @property
+    def counts_from_end(self) -> bool:
+        return self.kind == "offset" and self.number < 0
+
+
+def parse_offset(text: str) -> RequestedOffset:
+    """Parses an offset argument, such as the value of `--from`."""
+    if text in NAMES:
+        return RequestedOffset(NAMES[text])
+    try:
+        return RequestedOffset("offset", int(text))
+    except ValueError:
+        pass
+    if text.startswith("-") and (duration_ms := duration_ms_of(text[1:])) is not None:
+        return RequestedOffset("time", max(0, round(1000 * time.time()) - duration_ms))
+    try:
+        moment = datetime.fromisoformat(text)
+    except ValueError:
+        raise argparse.ArgumentTypeError(
+            f"'{text}' is neither beginning, end, an offset, nor a time such as -1h or 2024-05-01T12:00:00Z"
+        ) from None
+    if moment.tzinfo is None:
+        moment = moment.replace(tzinfo=UTC)
+    return RequestedOffset("time", max(0, round(moment.timestamp() * 1000)))
+
+
+class Bounds(NamedTuple):
+    """The offsets that a partition has. `leader_epoch` is the leader's epoch, or None if it is unknown."""
+
+    first_offset: int
+    end_offset: int
+    leader_epoch: int | None = None
+
+    def within(self, offset: int) -> int:
+        return min(max(offset, self.first_offset), self.end_offset)
+
+    def lag(self, committed: int | None) -> int:
+        """The offsets that a group has not read. Deleted records do not count."""
+        return self.end_offset - self.within(committed or 0)
+
+
+def offset_in(bound: Bounds, requested: RequestedOffset, offset_at_time: int) -> int:
+    if requested.kind == BEGINNING:
+        return bound.first_offset
+    if requested.kind == END:
+        return bound.end_offset
+    if requested.kind == "time":
+        # Without a record of that time or later, this is the end offset.
+        return bound.within(offset_at_time) if offset_at_time >= 0 else bound.end_offset
+    return bound.within(requested.number + (bound.end_offset if requested.number < 0 else 0))
+
+
+def parse_topic(text: str) -> tuple[str, list[int]]:
+    """Parses a topic argument: `orders`, or `orders:0,3` for some of its partitions. Raises CommandError."""
+    topic, colon, numbers = text.partition(":")
+    try:
+        return topic, [int(number) for number in numbers.split(",")] if colon else []
+    except ValueError:
+        raise CommandError(f"{text}: give TOPIC or TOPIC:PARTITION,PARTITION") from None
