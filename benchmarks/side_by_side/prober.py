@@ -9,7 +9,8 @@ import time
 from typing import Any
 
 from benchmarks.side_by_side.cluster import Cluster
-from kstore.cli.clients.cluster_client import METADATA_VERSION, BrokerConnection
+from kstore.cli.clients.broker_connection import BrokerConnection
+from kstore.cli.clients.pool import METADATA_VERSIONS
 from kstore.cli.terminal.errors import CommandError
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.protocol.messages.produce import ProduceRequest
@@ -73,7 +74,7 @@ class Prober:
             if number == self.away:
                 continue
             try:
-                (topic,) = self._link(number).send(request, METADATA_VERSION).topics
+                (topic,) = self._link(number).send(request, METADATA_VERSIONS[-1]).topics
             except GONE:
                 self._forget(number)
                 continue

@@ -6,11 +6,12 @@ from collections.abc import Collection, Mapping, Sequence
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore.cli.clients.broker_connection import Address
+from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.refusals import raise_if_refused, reason
-from kstore.cli.clients.survey import ByTopic, Survey, by_topic
+from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.offsets import read_bounds, require
 from kstore.cli.terminal.errors import CommandError
-from kstore.cli.terminal.places import Key
+from kstore.cli.terminal.places import ByTopic, Key, by_topic
 from kstore.embedded.partitioner import partition_of
 from kstore.error_names import ERROR_CODES, error_codes
 from kstore.model import JsonObject
@@ -27,11 +28,6 @@ FIND_VERSIONS = range(3)
 COMMIT_VERSIONS = range(2, 8)
 ALL_REPLICAS = -1
 HAS_MEMBERS = error_codes("UNKNOWN_MEMBER_ID", "ILLEGAL_GENERATION", "REBALANCE_IN_PROGRESS", "STALE_MEMBER_EPOCH")
-
-
-def _timeout_ms(survey: Survey) -> int:
-    """Shorter than that of the socket, so that the broker's own error arrives."""
-    return round(800 * survey.pool.timeout)
 
 
 def produce(
@@ -54,7 +50,7 @@ def produce(
     data = [kind.PartitionProduceData(index=partition, records=bytes(builder.build()))]
     request = kind(
         acks=ALL_REPLICAS,
-        timeout_ms=_timeout_ms(survey),
+        timeout_ms=survey.pool.timeout_ms,
         topic_data=[kind.TopicProduceData(name=topic, partition_data=data)],
     )
     response = survey.pool.ask(survey.brokers[leader], request, PRODUCE_VERSIONS, may_repeat=False)
@@ -63,10 +59,8 @@ def produce(
     return {"topic": topic, "partition": partition, "offset": result.base_offset}
 
 
-def create_topic(survey: Survey, name: str, partitions: int, replicas: int, configs: Mapping[str, str]) -> None:
+def create_topic(pool: Pool, name: str, partitions: int, replicas: int, configs: Mapping[str, str]) -> None:
     """-1 is the broker's default."""
-    if survey.controller_id not in survey.brokers:
-        raise CommandError("the cluster has no controller")
     kind = CreateTopicsRequest
     topic = kind.CreatableTopic(
         name=name,
@@ -74,8 +68,8 @@ def create_topic(survey: Survey, name: str, partitions: int, replicas: int, conf
         replication_factor=replicas,
         configs=[kind.CreatableTopicConfig(name=key, value=value) for key, value in configs.items()],
     )
-    request = kind(topics=[topic], timeout_ms=_timeout_ms(survey))
-    response = survey.pool.ask(survey.brokers[survey.controller_id], request, CREATE_VERSIONS, may_repeat=False)
+    request = kind(topics=[topic], timeout_ms=pool.timeout_ms)
+    response = pool.ask_controller(request, CREATE_VERSIONS, codes=lambda found: [found.topics[0].error_code])
     raise_if_refused(*response.topics)
 
 
@@ -96,7 +90,7 @@ def empty(survey: Survey, keys: Collection[Key]) -> int:
             )
             for name, numbers in topics.items()
         ]
-        return kind(topics=asked, timeout_ms=_timeout_ms(survey))
+        return kind(topics=asked, timeout_ms=survey.pool.timeout_ms)
 
     codes = {
         (topic.name, each.partition_index): each.error_code

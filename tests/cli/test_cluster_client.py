@@ -1,7 +1,5 @@
 """Responses of brokers to the requests of ClusterClient."""
 
-from types import SimpleNamespace
-
 import pytest
 
 from kstore.cli.clients.cluster_client import ClusterClient
@@ -10,10 +8,8 @@ from kstore.protocol.messages.metadata import MetadataResponse
 
 
 def client_with_metadata(*topics: MetadataResponse.MetadataResponseTopic) -> ClusterClient:
-    client = object.__new__(ClusterClient)
-    client._bootstrap = "h:1"
-    answer = MetadataResponse(topics=list(topics))
-    client._broker = SimpleNamespace(send=lambda request, version: answer)  # type: ignore[assignment]
+    client = ClusterClient("h:1", 1)
+    client.ask_any = lambda request, versions: MetadataResponse(topics=list(topics))  # type: ignore[method-assign]
     return client
 
 

@@ -11,6 +11,7 @@ from kstore.cli.terminal.places import (
     Bounds,
     Key,
     RequestedOffset,
+    choose_partitions,
     offset_in,
 )
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
@@ -103,16 +104,6 @@ def offsets_at(
     return connection.through_failover(consumer, ask)
 
 
-def partitions_of(connection: Connection, client: "Client", topic: str) -> list[Key]:
-    """All partitions of a topic. Raises CommandError if the topic does not exist."""
-    found = connection.metadata(client, topic).topics[topic]
-    return [(topic, partition) for partition in sorted(found.partitions)]
-
-
 def chosen_partitions(connection: Connection, client: "Client", topic: str, numbers: list[int]) -> list[Key]:
     """The partitions of `topic` with these numbers, or all. Raises CommandError for missing partitions."""
-    known = partitions_of(connection, client, topic)
-    for number in numbers:
-        if (topic, number) not in known:
-            raise CommandError(f"{topic} has no partition {number}; it has 0 to {len(known) - 1}")
-    return [(topic, number) for number in numbers] if numbers else known
+    return choose_partitions(topic, len(connection.metadata(client, topic).topics[topic].partitions), numbers)

@@ -1,20 +1,25 @@
 """Connections to the brokers of one cluster, which stay open and may be used by several threads."""
 
 import argparse
+import time
 from collections import defaultdict
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Self
 
 from kstore.cli.clients.broker_connection import Address, BrokerConnection, parse_addresses
 from kstore.cli.clients.options import bootstrap_of, client_properties, key_values
-from kstore.cli.clients.refusals import no_broker_text
+from kstore.cli.clients.refusals import NO_SUCH_TOPIC, NOT_CONTROLLER, UNKNOWN_TOPIC, no_broker_text, reason
 from kstore.cli.terminal.errors import CommandError
+from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from kstore.protocol.schema import RequestMessage, ResponseType
 
 if TYPE_CHECKING:
     from kstore.security.client_security import ClientSecurity
 
 MAX_IDLE = 4
+METADATA_VERSIONS = range(4, 10)
+RETRY_S = 0.1
 
 
 class NoResponseError(CommandError):
@@ -47,6 +52,11 @@ class Pool:
 
             security = security_of_librdkafka((properties.librdkafka_config() if properties else {}) | own)
         return cls(bootstrap_of(options), options.timeout, security)
+
+    @property
+    def timeout_ms(self) -> int:
+        """For a request. It is shorter than the timeout of the socket, so that the broker's own error arrives."""
+        return round(1000 * max(0.8 * self.timeout, self.timeout - 1))
 
     def ask(
         self, address: Address, request: RequestMessage[ResponseType], versions: range, *, may_repeat: bool = True
@@ -106,6 +116,40 @@ class Pool:
         if self.known:
             raise NoResponseError(f"no broker answers ({failure})")
         raise NoResponseError(no_broker_text(self.bootstrap, str(failure), has_security=self._security is not None))
+
+    def metadata(self, topics: Sequence[str] | None = None) -> MetadataResponse:
+        """The metadata of these topics, or of all. Raises CommandError, also if one of `topics` is missing."""
+        wanted = None if topics is None else [MetadataRequest.MetadataRequestTopic(name=name) for name in topics]
+        response = self.ask_any(MetadataRequest(topics=wanted, allow_auto_topic_creation=False), METADATA_VERSIONS)
+        self.known.update({each.node_id: Address(each.host, each.port) for each in response.brokers})
+        for topic in response.topics if topics else ():
+            if (code := topic.error_code) and not topic.partitions:
+                raise CommandError(f"{topic.name}: {NO_SUCH_TOPIC if code == UNKNOWN_TOPIC else reason(code, None)}")
+        return response
+
+    def ask_controller(
+        self, request: RequestMessage[ResponseType], versions: range, *, codes: Callable[[ResponseType], Sequence[int]]
+    ) -> ResponseType:
+        """Retries while the controller changes. `codes` returns the error codes in a response. Raises CommandError."""
+        deadline = time.monotonic() + self.timeout
+        while True:
+            metadata, failure = self.metadata([]), "the cluster has no controller: is ZooKeeper running?"
+            if any(each.node_id == metadata.controller_id for each in metadata.brokers):
+                try:
+                    response = self.ask(self.known[metadata.controller_id], request, versions, may_repeat=False)
+                    if NOT_CONTROLLER not in codes(response) or time.monotonic() > deadline:
+                        return response
+                except NoResponseError as error:
+                    failure = f"the controller {error}"
+            if time.monotonic() > deadline:
+                raise CommandError(failure)
+            time.sleep(RETRY_S)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        self.close()
 
     def close(self) -> None:
         for address in list(self._idle):

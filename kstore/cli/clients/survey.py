@@ -3,34 +3,21 @@
 import argparse
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
-from typing import TypeAlias
+from contextlib import ExitStack, contextmanager
 
 from kstore.cli.clients.broker_connection import Address, UnsupportedRequestError
 from kstore.cli.clients.options import DEFAULT_TIMEOUT
 from kstore.cli.clients.partition import Partition
 from kstore.cli.clients.pool import NoResponseError, Pool
-from kstore.cli.clients.refusals import NO_SUCH_TOPIC, UNKNOWN_TOPIC, reason
+from kstore.cli.clients.refusals import NO_SUCH_TOPIC
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import warn
-from kstore.cli.terminal.places import Key
-from kstore.protocol.messages.metadata import MetadataRequest
+from kstore.cli.terminal.places import ByTopic, Key, by_topic, choose_partitions
 from kstore.protocol.schema import RequestMessage, ResponseType
 
-# Topic -> numbers of partitions.
-ByTopic: TypeAlias = dict[str, list[int]]
-
-METADATA_VERSIONS = range(4, 10)
 MAX_THREADS = 8
 # A list does not wait long for one silent broker, unless --timeout says so.
 OPTIONAL_TIMEOUT_S = 3
-
-
-def by_topic(keys: Iterable[Key]) -> ByTopic:
-    found: ByTopic = {}
-    for topic, number in keys:
-        found.setdefault(topic, []).append(number)
-    return found
 
 
 class Survey:
@@ -38,22 +25,18 @@ class Survey:
 
     def __init__(self, pool: Pool, topics: Sequence[str] | None = None) -> None:
         """Reads the metadata of these topics, or of all. Raises CommandError, also for a missing topic."""
-        wanted = None if topics is None else [MetadataRequest.MetadataRequestTopic(name=name) for name in topics]
-        metadata = pool.ask_any(MetadataRequest(topics=wanted, allow_auto_topic_creation=False), METADATA_VERSIONS)
+        metadata = pool.metadata(topics)
         self.pool = pool
         self.cluster_id = metadata.cluster_id or ""
         self.controller_id = metadata.controller_id
         self.brokers = {each.node_id: Address(each.host, each.port) for each in metadata.brokers}
         self.racks = {each.node_id: each.rack for each in metadata.brokers}
-        pool.known.update(self.brokers)
         self.silent: dict[int, str] = {}
         self.notices: set[str] = set()
         self.has_all_groups = True
         self.topics: dict[str, list[Partition]] = {}
         for topic in metadata.topics:
-            name, code = topic.name or "", topic.error_code
-            if topics is not None and code and not topic.partitions:
-                raise CommandError(f"{name}: {NO_SUCH_TOPIC if code == UNKNOWN_TOPIC else reason(code, None)}")
+            name = topic.name or ""
             self.topics[name] = sorted(
                 Partition(
                     name,
@@ -70,10 +53,7 @@ class Survey:
         """These partitions of a topic, or all. Raises CommandError."""
         if topic not in self.topics:
             raise CommandError(f"{topic}: {NO_SUCH_TOPIC}")
-        for number in numbers:
-            if (topic, number) not in self.partitions:
-                raise CommandError(f"{topic} has no partition {number}; it has 0 to {len(self.topics[topic]) - 1}")
-        return [(topic, number) for number in numbers or [each.number for each in self.topics[topic]]]
+        return choose_partitions(topic, len(self.topics[topic]), numbers)
 
     def ask_each(
         self, requests: Mapping[int, RequestMessage[ResponseType]], versions: range
@@ -127,7 +107,7 @@ def optional_survey(options: argparse.Namespace, what: str) -> Iterator[Survey |
     """For columns that a list can do without. The reasons for missing values go to standard error."""
     with ExitStack() as stack:
         try:
-            pool = stack.enter_context(closing(Pool.from_options(options)))
+            pool = stack.enter_context(Pool.from_options(options))
             if pool.timeout is DEFAULT_TIMEOUT:  # by identity, because --timeout 10 is equal to it
                 pool.timeout = OPTIONAL_TIMEOUT_S
             survey = Survey(pool)

@@ -8,7 +8,6 @@ import secrets
 import socket
 import sys
 import threading
-from contextlib import closing
 from pathlib import Path
 from urllib.parse import quote
 
@@ -25,7 +24,7 @@ MIN_TOKEN_LENGTH = 16
 
 def serve(options: argparse.Namespace, default_port: int, token_variable: str) -> None:
     own_token = read_token(options.token_file, token_variable)
-    with closing(Pool.from_options(options)) as pool, listen(options.listen, default_port) as listener:
+    with Pool.from_options(options) as pool, listen(options.listen, default_port) as listener:
         host, port = listener.getsockname()[:2]
         address = ipaddress.ip_address(host)
         # A further name means that a proxy passes on the requests of other machines.

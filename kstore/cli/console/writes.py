@@ -48,7 +48,7 @@ def create(pool: Pool, body: JsonObject) -> Plan:
     partitions, replicas = arguments.count(body, "partitions", 2**31 - 1), arguments.count(body, "replicas", 2**15 - 1)
 
     def carry_out() -> str:
-        changes.create_topic(Survey(pool, []), topic, partitions or BROKER_DEFAULT, replicas or BROKER_DEFAULT, configs)
+        changes.create_topic(pool, topic, partitions or BROKER_DEFAULT, replicas or BROKER_DEFAULT, configs)
         return f"Created {topic}."
 
     sizes = [

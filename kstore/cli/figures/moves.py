@@ -2,32 +2,59 @@
 
 from collections.abc import Iterable, Mapping
 
+from kstore.cli.clients.pool import Pool
+from kstore.cli.clients.refusals import raise_if_refused
 from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.disks import Disks
 from kstore.cli.terminal.places import Key
 from kstore.errors import ClusterAuthorizationError
 from kstore.model import JsonObject
-from kstore.protocol.messages.list_partition_reassignments import ListPartitionReassignmentsRequest
+from kstore.protocol.messages.list_partition_reassignments import (
+    ListPartitionReassignmentsRequest,
+    ListPartitionReassignmentsResponse,
+)
 
 VERSIONS = range(1)
 
 
+def list_moves(pool: Pool) -> list[JsonObject]:
+    """Waits for a controller. Raises CommandError."""
+    response = pool.ask_controller(_request(pool), VERSIONS, codes=lambda found: [found.error_code])
+    raise_if_refused(response)
+    return _rows(response)
+
+
 def read_moves(survey: Survey, disks: Mapping[int, Disks]) -> list[JsonObject]:
-    request = ListPartitionReassignmentsRequest(timeout_ms=round(1000 * survey.pool.timeout), topics=None)
-    response = survey.ask_one(request, VERSIONS)
-    if response is not None and response.error_code == ClusterAuthorizationError.code:
+    """The moves with their progress. It does not wait, because the other figures need no controller."""
+    response = survey.ask_one(_request(survey.pool), VERSIONS)
+    if response is None:
+        return []
+    if response.error_code == ClusterAuthorizationError.code:
         survey.notices.add("moves are unknown without the right Describe on the cluster")
-    return [
+    rows = _rows(response)
+    for row in rows:
+        del row["replicas"]
+        row |= copy_progress((row["topic"], row["partition"]), row["adding"], disks)
+    return rows
+
+
+def _request(pool: Pool) -> ListPartitionReassignmentsRequest:
+    return ListPartitionReassignmentsRequest(timeout_ms=pool.timeout_ms, topics=None)
+
+
+def _rows(response: ListPartitionReassignmentsResponse) -> list[JsonObject]:
+    rows: list[JsonObject] = [
         {
             "topic": topic.name,
             "partition": each.partition_index,
+            "replicas": each.replicas,
             "adding": each.adding_replicas,
             "removing": each.removing_replicas,
-            **copy_progress((topic.name, each.partition_index), each.adding_replicas, disks),
         }
-        for topic in (response.topics if response else ())
+        for topic in response.topics
         for each in topic.partitions
     ]
+    return sorted(rows, key=lambda row: (row["topic"], row["partition"]))
 
 
 def copy_progress(key: Key, adding: Iterable[int], disks: Mapping[int, Disks]) -> dict[str, int]:

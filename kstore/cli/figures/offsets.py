@@ -2,9 +2,9 @@
 
 from collections.abc import Collection, Iterable
 
-from kstore.cli.clients.survey import ByTopic, Survey
+from kstore.cli.clients.survey import Survey
 from kstore.cli.terminal.errors import CommandError
-from kstore.cli.terminal.places import Bounds, Key, RequestedOffset, offset_in
+from kstore.cli.terminal.places import Bounds, ByTopic, Key, RequestedOffset, offset_in
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 

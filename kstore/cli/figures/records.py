@@ -8,10 +8,10 @@ from functools import partial
 from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.record import ABORT_MARKER, Record
 from kstore.cli.clients.last_records import offsets_of_last
-from kstore.cli.clients.survey import ByTopic, Survey
+from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.offsets import READ_COMMITTED, resolve
 from kstore.cli.terminal.errors import CommandError
-from kstore.cli.terminal.places import Bounds, Key, RequestedOffset
+from kstore.cli.terminal.places import Bounds, ByTopic, Key, RequestedOffset
 from kstore.error_names import error_codes, error_name
 from kstore.errors import KstoreError, OffsetOutOfRangeError
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse

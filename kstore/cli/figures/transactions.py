@@ -2,9 +2,9 @@
 
 from collections.abc import Mapping
 
-from kstore.cli.clients.survey import ByTopic, Survey
+from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.offsets import READ_COMMITTED, offsets_at
-from kstore.cli.terminal.places import Bounds, Key
+from kstore.cli.terminal.places import Bounds, ByTopic, Key
 from kstore.model import LATEST_TIMESTAMP, JsonObject
 from kstore.protocol.messages.describe_producers import DescribeProducersRequest
 from kstore.protocol.messages.describe_transactions import DescribeTransactionsRequest

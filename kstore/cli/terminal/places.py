@@ -9,17 +9,17 @@ beginning, end        the first offset, and the one after the last record
 
 import argparse
 import time
+from collections.abc import Collection, Iterable
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.units import duration_ms_of
 
-if TYPE_CHECKING:
-    pass
-
 # A topic and the number of a partition.
 Key = tuple[str, int]
+# Topic -> numbers of partitions.
+ByTopic = dict[str, list[int]]
 BEGINNING = "beginning"
 END = "end"
 NAMES = {"beginning": BEGINNING, "earliest": BEGINNING, "end": END, "latest": END}
@@ -90,3 +90,18 @@ def parse_topic(text: str) -> tuple[str, list[int]]:
         return topic, [int(number) for number in numbers.split(",")] if colon else []
     except ValueError:
         raise CommandError(f"{text}: give TOPIC or TOPIC:PARTITION,PARTITION") from None
+
+
+def choose_partitions(topic: str, count: int, numbers: Collection[int]) -> list[Key]:
+    """These partitions of a topic that has `count`, or all. Raises CommandError."""
+    for number in numbers:
+        if not 0 <= number < count:
+            raise CommandError(f"{topic} has no partition {number}; it has 0 to {count - 1}")
+    return [(topic, number) for number in numbers or range(count)]
+
+
+def by_topic(keys: Iterable[Key]) -> ByTopic:
+    found: ByTopic = {}
+    for topic, number in keys:
+        found.setdefault(topic, []).append(number)
+    return found

@@ -8,7 +8,6 @@ import argparse
 import sys
 import time
 from collections.abc import Sequence
-from contextlib import closing
 from typing import TYPE_CHECKING, NoReturn
 
 from kstore.cli.clients.librdkafka import Connection
@@ -121,7 +120,7 @@ def quorum_of(options: argparse.Namespace) -> "Quorum | None":
     from kstore.cli.figures.quorum import read_quorum
 
     try:
-        with closing(Pool.from_options(options)) as pool:
+        with Pool.from_options(options) as pool:
             return read_quorum(pool)
     except CommandError:
         return None  # -X may have settings that only librdkafka can use
@@ -201,7 +200,7 @@ def watch(options: argparse.Namespace) -> NoReturn:
 
     if options.wait or options.zookeeper:
         raise UsageError("--watch cannot be used with --wait or --zookeeper")
-    with closing(Pool.from_options(options)) as pool:
+    with Pool.from_options(options) as pool:
         monitor = Monitor(pool)
         while True:
             pause_s = monitor.refresh()

@@ -3,7 +3,6 @@
 import argparse
 import sys
 from collections.abc import Callable, Mapping
-from contextlib import closing
 from typing import TYPE_CHECKING
 
 from kstore.cli.clients.librdkafka import Connection
@@ -244,7 +243,7 @@ def run_empty(options: argparse.Namespace) -> int:
     from kstore.cli.clients.survey import Survey
 
     wanted = list(map(parse_topic, options.topics))
-    with closing(Pool.from_options(options)) as pool:
+    with Pool.from_options(options) as pool:
         survey = Survey(pool, [topic for topic, _ in wanted])
         chosen = [survey.chosen(*each) for each in wanted]
         for name, keys in zip(options.topics, chosen, strict=True):

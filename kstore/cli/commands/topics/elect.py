@@ -5,17 +5,18 @@ import sys
 
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.options import add_connection
+from kstore.cli.clients.partition import Partition
 from kstore.cli.clients.refusals import reason
 from kstore.cli.terminal.arguments import Commands, add_command, add_json
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.output import print_json
-from kstore.cli.terminal.places import parse_topic
+from kstore.cli.terminal.places import Key, by_topic, parse_topic
+from kstore.errors import ElectionNotNeededError
 from kstore.protocol.messages.elect_leaders import ElectLeadersResponse
-from kstore.protocol.messages.metadata import MetadataResponse
 
 ELECT_VERSION = 2
 KINDS = {"preferred": 0, "unclean": 1}
-NOT_NEEDED = 84
+NOT_NEEDED = ElectionNotNeededError.code
 
 EXAMPLES = """
 kstore topics elect preferred                    all partitions without their preferred leader
@@ -43,22 +44,13 @@ def add_elect(group: Commands) -> None:
     add_connection(elect, client_options=False)
 
 
-def named_partitions(
-    client: ClusterClient, words: list[str]
-) -> dict[str, dict[int, MetadataResponse.MetadataResponsePartition]]:
-    """The partitions in `TOPIC` or `TOPIC:0,3` arguments: topic -> partition -> metadata. Raises CommandError."""
-    asked: dict[str, set[int]] = {}
-    for topic, numbers in map(parse_topic, words):
-        asked.setdefault(topic, set()).update(numbers or [-1])
-    found: dict[str, dict[int, MetadataResponse.MetadataResponsePartition]] = {}
-    for described in client.metadata(list(asked)).topics:
-        topic, known = described.name or "", {each.partition_index: each for each in described.partitions}
-        numbers = sorted(known) if -1 in asked[topic] else sorted(asked[topic])
-        for number in numbers:
-            if number not in known:
-                raise CommandError(f"{topic} has no partition {number}; it has 0 to {len(known) - 1}")
-        found[topic] = {number: known[number] for number in numbers}
-    return found
+def named_partitions(client: ClusterClient, words: list[str]) -> dict[Key, Partition]:
+    """The partitions in `TOPIC` or `TOPIC:0,3` arguments. Raises CommandError."""
+    from kstore.cli.clients.survey import Survey
+
+    named = list(map(parse_topic, words))
+    survey = Survey(client, sorted({topic for topic, _ in named}))
+    return {key: survey.partitions[key] for key in sorted(key for each in named for key in survey.chosen(*each))}
 
 
 def run_elect(options: argparse.Namespace) -> int:
@@ -70,8 +62,8 @@ def run_elect(options: argparse.Namespace) -> int:
         wanted = None
         if options.topics:
             wanted = [
-                ElectLeadersRequest.TopicPartitions(topic=topic, partitions=list(partitions))
-                for topic, partitions in named_partitions(client, options.topics).items()
+                ElectLeadersRequest.TopicPartitions(topic=topic, partitions=partitions)
+                for topic, partitions in by_topic(named_partitions(client, options.topics)).items()
             ]
         request = ElectLeadersRequest(
             election_type=KINDS[options.kind], topic_partitions=wanted, timeout_ms=client.timeout_ms

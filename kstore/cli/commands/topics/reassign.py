@@ -4,8 +4,8 @@ import argparse
 import json
 import sys
 import time
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -17,14 +17,15 @@ from kstore.cli.commands.topics.placement import Key, Placement, spread
 from kstore.cli.terminal.arguments import Commands, add_command, add_json, integer
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.output import Column, count_text, print_table, warn
-from kstore.cli.terminal.places import parse_topic
+from kstore.cli.terminal.places import by_topic, parse_topic
 from kstore.cli.terminal.progress import Progress
 from kstore.cli.terminal.units import parse_rate
+from kstore.errors import NoReassignmentInProgressError
 from kstore.model import JsonObject
 from kstore.text_file import EncodingError, decode_text
 
 VERSION = 0
-NO_REASSIGNMENT = 85
+NO_REASSIGNMENT = NoReassignmentInProgressError.code
 POLL_S = 0.2
 MEASURED_POLL_S = 1.0
 
@@ -198,11 +199,7 @@ def plan(client: ClusterClient, options: argparse.Namespace) -> tuple[Mapping[Ke
     """Returns the current and the new replicas of the partitions to reassign. Raises CommandError, UsageError."""
     wanted = read_file(options.file) if options.file else None
     words = options.topics if wanted is None else [f"{topic}:{number}" for topic, number in wanted]
-    current = {
-        (topic, number): list(partition.replica_nodes)
-        for topic, partitions in named_partitions(client, words).items()
-        for number, partition in partitions.items()
-    }
+    current = {key: each.replicas for key, each in named_partitions(client, words).items()}
     if wanted is not None:
         return current, wanted
     if options.replicas:
@@ -293,43 +290,16 @@ def cancel(client: ClusterClient, options: argparse.Namespace) -> int:
 
 def selected_partitions(client: ClusterClient, words: list[str]) -> list[Key] | None:
     """The partitions from the command line, or None for all."""
-    if not words:
-        return None
-    return [(topic, number) for topic, found in named_partitions(client, words).items() for number in found]
+    return list(named_partitions(client, words)) if words else None
 
 
-def list_reassignments(client: ClusterClient, keys: Sequence[Key] | None) -> list[JsonObject]:
-    from kstore.protocol.messages.list_partition_reassignments import ListPartitionReassignmentsRequest as Request
+def list_reassignments(client: ClusterClient, keys: Collection[Key] | None) -> list[JsonObject]:
+    from kstore.cli.figures.moves import list_moves
 
-    topics: dict[str, list[int]] = {}
-    for topic, number in keys or ():
-        topics.setdefault(topic, []).append(number)
-    wanted = [
-        Request.ListPartitionReassignmentsTopics(name=name, partition_indexes=parts) for name, parts in topics.items()
-    ]
-    request = Request(timeout_ms=client.timeout_ms, topics=None if keys is None else wanted)
-    answer = client.send_to_controller(request, VERSION, codes=lambda answer: [answer.error_code])
-    if answer.error_code:
-        raise CommandError(reason(answer.error_code, answer.error_message))
-    names = [topic.name for topic in answer.topics]
-    in_sync = {
-        (topic.name, each.partition_index): list(each.isr_nodes)
-        for topic in (client.metadata(names).topics if names else [])
-        for each in topic.partitions
-    }
-    rows = [
-        {
-            "topic": topic.name,
-            "partition": each.partition_index,
-            "replicas": list(each.replicas),
-            "adding": list(each.adding_replicas),
-            "removing": list(each.removing_replicas),
-            "isr": in_sync.get((topic.name, each.partition_index)),
-        }
-        for topic in answer.topics
-        for each in topic.partitions
-    ]
-    return sorted(rows, key=lambda row: (row["topic"], row["partition"]))
+    moves = {(row["topic"], row["partition"]): row for row in list_moves(client)}
+    chosen = sorted(moves if keys is None else moves.keys() & keys)
+    partitions = named_partitions(client, list(by_topic(chosen))) if chosen else {}
+    return [moves[key] | {"isr": partitions[key].isr if key in partitions else None} for key in chosen]
 
 
 def wait(client: ClusterClient, options: argparse.Namespace, keys: Sequence[Key]) -> None:
@@ -344,7 +314,7 @@ def wait(client: ClusterClient, options: argparse.Namespace, keys: Sequence[Key]
             most = max(most, len(rows))
             if progress.is_enabled:
                 with suppress(CommandError):  # missing sizes must not end the wait
-                    measure(options, rows, sizes, progress)
+                    measure(client, rows, sizes, progress)
                 progress.advance(0, f"{most - len(rows)} of {count_text(most, 'partition')} moved")
             time.sleep(MEASURED_POLL_S if progress.is_enabled else POLL_S)
     except KeyboardInterrupt as interrupt:
@@ -354,15 +324,13 @@ def wait(client: ClusterClient, options: argparse.Namespace, keys: Sequence[Key]
         progress.clear()
 
 
-def measure(options: argparse.Namespace, rows: Sequence[JsonObject], sizes: dict[Key, int], progress: Progress) -> None:
+def measure(client: ClusterClient, rows: Sequence[JsonObject], sizes: dict[Key, int], progress: Progress) -> None:
     """Sets the bytes of `progress`. `sizes` remembers the bytes to copy, also those of completed moves."""
-    from kstore.cli.clients.pool import Pool
     from kstore.cli.clients.survey import Survey
     from kstore.cli.figures.disks import read_disks
     from kstore.cli.figures.moves import copy_progress
 
-    with closing(Pool.from_options(options)) as pool:
-        disks = read_disks(Survey(pool, []))
+    disks = read_disks(Survey(client, []))
     missing = 0
     for row in rows:
         key = (row["topic"], row["partition"])

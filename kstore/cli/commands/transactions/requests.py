@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from kstore.cli.terminal.errors import CommandError
+from kstore.error_names import error_codes, error_name
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
@@ -13,15 +14,14 @@ if TYPE_CHECKING:
     from kstore.protocol.schema import RequestMessage, ResponseType
 
 TRANSACTION = 1
-CONCURRENT_TRANSACTIONS = 51
-RETRIED = frozenset({14, 15, 16, CONCURRENT_TRANSACTIONS})  # the coordinator is being loaded, elected or moved
+RETRIED = error_codes(
+    "COORDINATOR_LOAD_IN_PROGRESS", "COORDINATOR_NOT_AVAILABLE", "NOT_COORDINATOR", "CONCURRENT_TRANSACTIONS"
+)
 RETRY_S = 0.1
 
 
 def check(code: int, what: str) -> None:
     if code:
-        from kstore.error_names import error_name
-
         raise CommandError(f"{what}: {error_name(code)}")
 
 
@@ -76,7 +76,7 @@ def ask_coordinator(
     is being ended. Raises CommandError."""
     from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
 
-    deadline = time.monotonic() + client.timeout_ms / 1000
+    deadline = time.monotonic() + client.timeout
     while True:
         found = client.send(FindCoordinatorRequest(key=transactional_id, key_type=TRANSACTION), 1)
         code = found.error_code
