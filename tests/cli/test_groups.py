@@ -89,6 +89,8 @@ def test_groups_are_listed(kstore: Kstore, bootstrap: str, filled: str, group: s
     figures = {"state": "Empty", "type": "Classic", "members": 0, "lag": 19, "uncommitted": 1}
     assert {"group": group, **figures} in [row | {"type": row["type"].replace("Unknown", "Classic")} for row in rows]
     assert group in kstore("groups", "list", "-b", bootstrap).out
+    (described,) = kstore("groups", "describe", group, "--json", "-b", bootstrap).rows
+    assert [(each["committed"], each["lag"]) for each in described["offsets"]] == [(1, 9), (None, 10)]
 
 
 @pytest.mark.parametrize(
@@ -124,7 +126,7 @@ def test_offsets_are_reset(
 def test_reset_offsets_creates_a_group(kstore: Kstore, bootstrap: str, filled: str, group: str) -> None:
     ran = kstore("groups", "reset-offsets", group, "--topic", f"{filled}:1", "--to", "5", "--execute", "-b", bootstrap)
     assert ran.status == 0
-    assert committed(kstore, bootstrap, group) == {(filled, 1): 5}
+    assert committed(kstore, bootstrap, group) == {(filled, 0): None, (filled, 1): 5}
 
 
 def test_group_with_members_is_neither_reset_nor_deleted(

@@ -11,12 +11,13 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 from kstore.cli.clients.librdkafka import RETRY_S, Connection
 from kstore.cli.clients.offsets import bounds, chosen_partitions, resolve
 from kstore.cli.clients.options import add_connection
+from kstore.cli.clients.partition import partitions_of
 from kstore.cli.clients.reader import READER_CONFIG, Reader
 from kstore.cli.commands.completers import complete_groups
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.output import Column, count_text, heading, print_json, print_table
-from kstore.cli.terminal.places import parse_offset, parse_topic
+from kstore.cli.terminal.places import Key, parse_offset, parse_topic
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
@@ -212,18 +213,21 @@ def describe(connection: Connection, admin: "AdminClient", name: str) -> "Consum
     return at_coordinator(connection, name, ask)
 
 
+def assigned_to(member: "MemberDescription") -> list[Key]:
+    return [(each.topic, each.partition) for each in (member.assignment.topic_partitions if member.assignment else [])]
+
+
 def member_row(member: "MemberDescription") -> JsonObject:
-    assigned = member.assignment.topic_partitions if member.assignment else []
     return {
         "member": member.member_id,
         "instance": member.group_instance_id,
         "client": member.client_id,
         "host": member.host,
-        "partitions": sorted(f"{found.topic}-{found.partition}" for found in assigned),
+        "partitions": sorted(f"{topic}-{number}" for topic, number in assigned_to(member)),
     }
 
 
-def committed_offsets(connection: Connection, admin: "AdminClient", group: str) -> dict[tuple[str, int], int]:
+def committed_offsets(connection: Connection, admin: "AdminClient", group: str) -> dict[Key, int]:
     """A consumer asks, because librdkafka's admin client crashes if the coordinator moves during the request."""
     topics = connection.metadata(admin).topics
     asked = [connection.kafka.TopicPartition(name, number) for name in topics for number in topics[name].partitions]
@@ -242,33 +246,16 @@ def committed_offsets(connection: Connection, admin: "AdminClient", group: str) 
 def offset_rows(
     connection: Connection, admin: "AdminClient", name: str, group: "ConsumerGroupDescription"
 ) -> list[JsonObject]:
-    """One row for each partition that has a committed offset or a member."""
+    """The rows whose sum `groups list` and the console show."""
+    from kstore.cli.figures.groups import Group, Member
+
+    members = [Member(each.member_id, each.client_id, each.host, assigned_to(each)) for each in group.members]
     committed = committed_offsets(connection, admin, name)
-    owners = {
-        (found.topic, found.partition): member
-        for member in group.members
-        for found in (member.assignment.topic_partitions if member.assignment else [])
-    }
-    partitions = sorted(committed.keys() | owners.keys())
-    known = connection.metadata(admin).topics
-    there = [(topic, number) for topic, number in partitions if topic in known and number in known[topic].partitions]
-    ends = bounds(connection, admin, there)
-    rows = []
-    for topic, number in partitions:
-        key = (topic, number)
-        offset, end, owner = committed.get(key), ends.get(key), owners.get(key)
-        rows.append(
-            {
-                "topic": topic,
-                "partition": number,
-                "committed": offset,
-                "end_offset": end and end.end_offset,
-                "lag": None if end is None or offset is None else end.lag(offset),
-                "member": owner and owner.member_id,
-                "host": owner and owner.host,
-            }
-        )
-    return rows
+    figures = Group(name, group.coordinator.id, group_state(group), state_name(group.type), members, committed)
+    topics = {topic: partitions_of(each) for topic, each in connection.metadata(admin).topics.items()}
+    figures.find_partitions(topics)
+    led = [(topic, number) for topic, number in figures.partitions if topics[topic][number].leader is not None]
+    return figures.partition_rows(bounds(connection, admin, led))
 
 
 # --- reset-offsets ---
@@ -309,8 +296,8 @@ def plan(
     connection: Connection,
     admin: "AdminClient",
     options: argparse.Namespace,
-    partitions: list[tuple[str, int]],
-    committed: dict[tuple[str, int], int],
+    partitions: list[Key],
+    committed: dict[Key, int],
 ) -> list[Move]:
     if options.to is not None and options.to.counts_from_end:
         with closing(connection.consumer(READER_CONFIG)) as consumer:

@@ -3,7 +3,7 @@
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.monitor import Figures, Monitor
-from kstore.cli.figures.topics import TOPIC_SOURCE, read_configs
+from kstore.cli.figures.topics import TOPIC_SOURCE, partition_row, read_configs
 from kstore.cli.terminal.errors import CommandError
 from kstore.model import JsonObject
 
@@ -29,13 +29,10 @@ def topics(_monitor: Monitor, figures: Figures, _name: str) -> JsonObject:
 def topic(monitor: Monitor, figures: Figures, name: str) -> JsonObject:
     if name not in figures.topics:
         raise NotFoundError(f"There is no topic {name}.")
-    rows = []
-    for each in figures.partitions[name]:
-        key = (name, each.number)
-        bounds = figures.bounds.get(key)
-        offsets = {"first_offset": bounds and bounds.first_offset, "end_offset": bounds and bounds.end_offset}
-        state = {"partition": each.number, "leader": each.leader, "replicas": each.replicas, "isr": each.isr}
-        rows.append(state | offsets | {"size": figures.sizes.get(key)})
+    rows = [
+        partition_row(each, figures.bounds) | {"size": figures.sizes.get((name, each.number))}
+        for each in figures.partitions[name]
+    ]
     readers = [group.name for group in figures.groups.values() if any(key[0] == name for key in group.partitions)]
     return figures.topics[name] | {"rows": rows, "groups": readers, "history": monitor.history.points(("rate", name))}
 

@@ -1,10 +1,11 @@
 """Consumer groups with their members, committed offsets and lag."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from kstore.cli.clients.partition import Partition
 from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.topics import total
 from kstore.cli.terminal.places import Bounds, Key
@@ -44,6 +45,11 @@ class Group:
     # The partitions of all topics that the group has a commit or an assignment in.
     partitions: list[Key] = field(default_factory=list)
 
+    def find_partitions(self, topics: Mapping[str, Sequence[Partition]]) -> None:
+        keys = [*(self.committed or ()), *(key for member in self.members or () for key in member.partitions)]
+        names = sorted({topic for topic, _ in keys})
+        self.partitions = [(name, each.number) for name in names for each in topics.get(name, ())]
+
     def lag_of(self, key: Key, bounds: Mapping[Key, Bounds]) -> int | None:
         return None if self.committed is None or key not in bounds else bounds[key].lag(self.committed.get(key))
 
@@ -69,6 +75,7 @@ class Group:
                 "end_offset": bounds[key].end_offset if key in bounds else None,
                 "lag": self.lag_of(key, bounds),
                 "member": owners[key].id if key in owners else None,
+                "host": owners[key].host if key in owners else None,
             }
             for key in self.partitions
         ]
@@ -92,9 +99,7 @@ def read_groups(survey: Survey) -> dict[str, Group]:
     _describe_consumer(survey, groups)
     _read_commits(survey, groups)
     for group in groups.values():
-        keys = [*(group.committed or ()), *(key for member in group.members or () for key in member.partitions)]
-        topics = sorted({topic for topic, _ in keys})
-        group.partitions = [(topic, each.number) for topic in topics for each in survey.topics.get(topic, ())]
+        group.find_partitions(survey.topics)
     return dict(sorted(groups.items()))
 
 

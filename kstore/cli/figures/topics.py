@@ -39,6 +39,20 @@ def topic_row(
     }
 
 
+def partition_row(partition: Partition, bounds: Mapping[Key, Bounds]) -> JsonObject:
+    """The leader is -1 if there is none, as in Kafka's tools."""
+    known = bounds.get((partition.topic, partition.number))
+    return {
+        "partition": partition.number,
+        "leader": -1 if partition.leader is None else partition.leader,
+        "leader_epoch": known and known.leader_epoch,
+        "replicas": partition.replicas,
+        "isr": partition.isr,
+        "first_offset": known and known.first_offset,
+        "end_offset": known and known.end_offset,
+    }
+
+
 def read_configs(
     survey: Survey, topics: Sequence[str], keys: list[str] | None = None
 ) -> dict[str, list["DescribeConfigsResponse.DescribeConfigsResourceResult"]]:

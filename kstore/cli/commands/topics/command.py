@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.offsets import bounds
 from kstore.cli.clients.options import TopicOrClientConfig, add_connection, key_values
+from kstore.cli.clients.partition import partitions_of
 from kstore.cli.commands.completers import add_topic
 from kstore.cli.commands.topics.elect import add_elect
 from kstore.cli.commands.topics.reassign import add_reassign
@@ -143,7 +144,6 @@ def add_changes(group: Commands) -> None:
 
 def run_list(options: argparse.Namespace) -> int:
     """librdkafka reads the list, because -X may have a login that only it knows."""
-    from kstore.cli.clients.partition import partitions_of
     from kstore.cli.clients.survey import optional_survey
     from kstore.cli.figures.disks import partition_sizes, read_disks
     from kstore.cli.figures.offsets import read_bounds
@@ -162,29 +162,15 @@ def run_list(options: argparse.Namespace) -> int:
 
 
 def run_describe(options: argparse.Namespace) -> int:
-    from kstore.cli.figures.topics import is_internal
+    from kstore.cli.figures.topics import is_internal, partition_row
 
     connection = Connection(options)
     admin = connection.admin()
     for number, name in enumerate(options.topics):
-        topic = connection.metadata(admin, name).topics[name]
+        found = partitions_of(connection.metadata(admin, name).topics[name])
         configs = own_configs(connection, admin, name)
-        led = [(name, index) for index, partition in sorted(topic.partitions.items()) if partition.leader >= 0]
-        offsets = bounds(connection, admin, led)
-        partitions = []
-        for index, partition in sorted(topic.partitions.items()):
-            known = offsets.get((name, index))
-            partitions.append(
-                {
-                    "partition": index,
-                    "leader": partition.leader,
-                    "leader_epoch": known and known.leader_epoch,
-                    "replicas": list(partition.replicas),
-                    "isr": list(partition.isrs),
-                    "first_offset": known and known.first_offset,
-                    "end_offset": known and known.end_offset,
-                }
-            )
+        offsets = bounds(connection, admin, [(name, each.number) for each in found if each.leader is not None])
+        partitions = [partition_row(each, offsets) for each in found]
         if options.json:
             row = {"topic": name, "internal": is_internal(name), "configs": configs, "partitions": partitions}
             print_json(row)

@@ -25,7 +25,7 @@ const TOPICS = [
 
 const PARTITIONS = [
   PARTITION,
-  { title: "Leader", key: "leader", cell: (row) => row.leader ?? html`<${Badge} tone="bad">offline<//>` },
+  { title: "Leader", key: "leader", cell: (row) => (row.leader < 0 ? html`<${Badge} tone="bad">offline<//>` : row.leader) },
   REPLICAS,
   numeric("First offset", "first_offset"),
   numeric("End offset", "end_offset"),
