@@ -13,6 +13,7 @@ from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize, delete_topics
 from kstore.embedded.broker_host import BrokerHost
 from kstore.embedded.closing import Closable, close_all, open_or_undo, take
+from kstore.embedded.home import expand_home
 from kstore.embedded.log import Log, OpenLogs
 from kstore.embedded.memory_directory import discard, memory_directory, remove_with
 from kstore.embedded.options import OptionValue, codec, topic_configs
@@ -58,7 +59,7 @@ class Broker(Closable):
         self.path: str
 
         def start(undo: ExitStack) -> None:
-            path = self.path = take(undo, memory_directory, discard) if directory is None else os.fspath(directory)
+            path = self.path = take(undo, memory_directory, discard) if directory is None else expand_home(directory)
             app = App(config_of(path, overrides, host=host, port=port), clock=clock)
             self._host = take(undo, lambda: BrokerHost(f"the broker over {path}", app), BrokerHost.close)
             self._on_closed = remove_with(self, path) if directory is None else None

@@ -22,6 +22,7 @@ from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
 from kstore.embedded.closing import Closable, Parts, close_all, open_or_undo
+from kstore.embedded.home import expand_home
 from kstore.embedded.host import Host, LocalHost, has_too_many_rolled, read_with_warmup
 from kstore.embedded.message import Data, Message
 from kstore.embedded.options import OptionValue, codec
@@ -119,7 +120,7 @@ class Log(LogCallsCore, ReadableLog, Closable):
         if readonly:
             if path is None:
                 raise ValueError("there is nothing to read in a new log in memory")
-            return open_readonly(os.fspath(path))
+            return open_readonly(expand_home(path))
         own_codec = codec(compression)
 
         def open_log(undo: ExitStack) -> "Log":

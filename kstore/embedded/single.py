@@ -17,6 +17,7 @@ from kstore.clock import Clock
 from kstore.embedded.closing import take
 from kstore.embedded.descriptors import limit_read_files
 from kstore.embedded.directories import refuse_foreign_folders
+from kstore.embedded.home import expand_home
 from kstore.embedded.host import LocalHost
 from kstore.embedded.memory_directory import discard, memory_directory, remove_with
 from kstore.embedded.options import OptionValue, log_config, topic_configs
@@ -49,7 +50,7 @@ def open_single(
     """
     config = log_config(topic_configs(options))
     own_clock = clock or SystemClock()
-    directory = take(undo, memory_directory, discard) if path is None else os.fspath(path)
+    directory = take(undo, memory_directory, discard) if path is None else expand_home(path)
     check_is_single(directory)
     limit_read_files()
     logs = take(undo, lambda: LogManager([os.path.realpath(directory)], config), LogManager.close_handles)

@@ -17,6 +17,7 @@ from kstore.cluster.metadata_log.metadata_log import MetadataLog, SnapshotWrite
 from kstore.cluster.topic_changes import TopicSize, config_records, delete_topics, grow_topic
 from kstore.embedded.closing import Closable, close_all, open_or_undo, take
 from kstore.embedded.descriptors import limit_read_files
+from kstore.embedded.home import expand_home
 from kstore.embedded.host import LocalHost
 from kstore.embedded.log import Log, OpenLogs
 from kstore.embedded.memory_directory import discard, memory_directory, remove_with
@@ -197,10 +198,10 @@ class LogStore(Closable):
 
             if path is None:
                 raise ValueError("there is nothing to read in a new store in memory")
-            return ReadonlyStore(os.fspath(path))
+            return ReadonlyStore(expand_home(path))
 
         def open_store(undo: ExitStack) -> "LogStore":
-            directory = take(undo, memory_directory, discard) if path is None else os.fspath(path)
+            directory = take(undo, memory_directory, discard) if path is None else expand_home(path)
             name = f"the store in {directory}"
             host = StoreHost(name, directory, clock or SystemClock(), undo, background=background)
             if path is None:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import Record
+from kstore.embedded.home import expand_home
 from kstore.embedded.reading.arguments import limit_of, offset_of
 from kstore.embedded.reading.cursor import Cursor, path_of_cursor
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
@@ -146,7 +147,7 @@ class ReadableLog(Source):
         """
         self._check()
         if path is not None:
-            return Cursor(self, os.path.abspath(path))
+            return Cursor(self, os.path.abspath(expand_home(path, os.path.isfile)))
         if name is None:
             raise TypeError('a cursor needs a name or a file: log.cursor("mailer") or log.cursor(path="mailer.cursor")')
         return Cursor(self, path_of_cursor(self._cursor_directory(), name))
