@@ -1,6 +1,7 @@
 """`kstore acls`, `kstore users`, `kstore certs` and `--config`."""
 
 import io
+import re
 from pathlib import Path
 
 import pytest
@@ -194,3 +195,29 @@ def test_no_user_is_written_to_the_directory_of_a_broker_under_kraft_controllers
     ran = kstore("users", "add", "alice", "--server-config", "server.properties")
     assert "the KRaft controllers keep the users" in ran.err
     assert not Path("data").exists()
+
+
+@pytest.mark.parametrize("command", ["topics", "acls"])
+def test_file_of_librdkafka_has_the_certificates(kstore, secured, command):
+    own = "ssl.certificate.location=certs/admin.pem\nssl.key.location=certs/admin.pem\n"
+    Path("kcat.conf").write_text(f"security.protocol=ssl\nssl.ca.location=certs/ca.pem\n{own}")
+    assert kstore(command, "list", "--json", "--config", "kcat.conf") == (0, "", "")
+    Path("certs/ca.pem").unlink()
+    assert re.search(r"kcat.conf: .*ssl.ca.location", kstore(command, "list", "--config", "kcat.conf").err)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+def test_file_of_librdkafka_has_the_login_and_the_address(kstore, encoding):
+    address = f"127.0.0.1:{free_port()}"
+    jaas = r'org.apache.kafka.common.security.plain.PlainLoginModule required user_ann="\\user=ü";'
+    config = {
+        "listeners": f"SASL_PLAINTEXT://{address}",
+        "sasl.enabled.mechanisms": "PLAIN",
+        "listener.name.sasl_plaintext.plain.sasl.jaas.config": jaas,
+    }
+    login = "security.protocol=sasl_plaintext\nsasl.mechanisms=PLAIN\nsasl.username = ann\nsasl.password=\\user=ü\n"
+    Path("kcat.conf").write_text(f"# a=b\nmetadata.broker.list={address}\n{login}group.id=g", encoding, newline="\r\n")
+    with Broker(config=config):
+        for command in ("topics", "quotas"):
+            ran = kstore(command, "list", "--json", "--config", "kcat.conf")
+            assert ran == (0, "", "kstore: kcat.conf: without effect here: group.id\n")

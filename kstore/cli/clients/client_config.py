@@ -1,15 +1,12 @@
 """`--config client.properties`: TLS and login in the keys of Kafka's Java clients, for our sockets and librdkafka."""
 
 import os
-import ssl
 import sys
-from collections.abc import Mapping
 
-from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.clients.librdkafka_file import LibrdkafkaFile, is_of_librdkafka, read_settings
+from kstore.cli.terminal.errors import UsageError
 from kstore.errors import ConfigError
-from kstore.security.client_security import ClientSecurity, client_security
-from kstore.security.jaas import Login
-from kstore.security.sasl import check_mechanism
+from kstore.security.client_security import client_security
 from kstore.security.stores import read_key_store, read_trust_store
 from kstore.security.tls import IDENTIFICATION
 from kstore.server.config.mistakes.values import mistakes_in
@@ -26,6 +23,14 @@ KEYS = (
 KEY_PREFIXES = ("ssl.keystore.", "ssl.truststore.")
 # Keys that apply only to kstore's own sockets, because librdkafka has no such settings.
 SOCKET_KEYS = ("ssl.protocol", "ssl.enabled.protocols", "ssl.cipher.suites")
+
+
+def read_client_file(path: str, *, is_for_librdkafka: bool) -> "ClientProperties | LibrdkafkaFile":
+    """Its keys tell the kind of the file. Raises UsageError."""
+    settings = read_settings(path)
+    if is_of_librdkafka(settings):
+        return LibrdkafkaFile(path, settings)
+    return ClientProperties(path, is_for_librdkafka=is_for_librdkafka)
 
 
 class ClientProperties:
@@ -58,22 +63,3 @@ class ClientProperties:
             if own := read_key_store(self._settings):
                 config |= {"ssl.key.pem": own.key_pem, "ssl.certificate.pem": own.chain_pem}
         return config
-
-
-def security_of_librdkafka(config: Mapping[str, str]) -> ClientSecurity:
-    """The usual keys of librdkafka for TLS and the login, for our own sockets. Raises CommandError."""
-    protocol, tls = config.get("security.protocol", "").upper(), None
-    try:
-        if protocol.endswith("SSL"):
-            tls = ssl.create_default_context(cafile=config.get("ssl.ca.location"), cadata=config.get("ssl.ca.pem"))
-            tls.check_hostname = config.get(IDENTIFICATION) != "none"
-            if config.get("enable.ssl.certificate.verification") == "false":
-                tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
-            if own := config.get("ssl.certificate.location"):
-                tls.load_cert_chain(own, config.get("ssl.key.location"), config.get("ssl.key.password", ""))
-        if not protocol.startswith("SASL"):
-            return ClientSecurity(tls)
-        mechanism = check_mechanism("sasl.mechanism", config.get("sasl.mechanism") or config.get("sasl.mechanisms"))
-    except (ConfigError, OSError) as error:
-        raise CommandError(f"-X: {error}") from None
-    return ClientSecurity(tls, mechanism, Login(config.get("sasl.username", ""), config.get("sasl.password", "")))

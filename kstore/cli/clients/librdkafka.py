@@ -78,6 +78,7 @@ class Connection:
         self._client_options = key_values(options.client_options, "-X")
         if (properties := client_properties(options, is_for_librdkafka=True)) is not None:
             self._client_options = properties.librdkafka_config() | self._client_options
+        self._source = " or ".join(filter(None, [options.client_config, options.client_options and "-X"])) or "-X"
         self.bootstrap = bootstrap_of(options)
         self._has_security = self._client_options.get("security.protocol", "plaintext").lower() != "plaintext"
         self._security_error: str | None = None
@@ -118,9 +119,9 @@ class Connection:
         try:
             return client(self.config(config))
         except self.kafka.KafkaException as error:
-            raise UsageError(f"-X: {error.args[0].str()}") from None
+            raise UsageError(f"{self._source}: {error.args[0].str()}") from None
         except (TypeError, ValueError) as error:
-            raise UsageError(f"-X: {error}") from None
+            raise UsageError(f"{self._source}: {error}") from None
 
     def explain(self, error: "KafkaError") -> str:
         """A one-line message for an error of the client or the broker."""

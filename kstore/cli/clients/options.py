@@ -8,6 +8,7 @@ from kstore.cli.terminal.errors import UsageError
 
 if TYPE_CHECKING:
     from kstore.cli.clients.client_config import ClientProperties
+    from kstore.cli.clients.librdkafka_file import LibrdkafkaFile
 
 
 DEFAULT_BOOTSTRAP = "127.0.0.1:9092"
@@ -60,7 +61,7 @@ def add_connection(
         dest="client_config",
         metavar="FILE",
         default=os.environ.get(CONFIG_VARIABLE) or None,
-        help=f"a client.properties with Kafka's keys for TLS and the login (${CONFIG_VARIABLE})",
+        help=f"TLS and the login, in the keys of Java clients or of librdkafka (${CONFIG_VARIABLE})",
     )
     if not client_options:
         return
@@ -107,12 +108,14 @@ def key_values(words: list[str], option: str) -> dict[str, str]:
     return values
 
 
-def client_properties(options: argparse.Namespace, *, is_for_librdkafka: bool) -> "ClientProperties | None":
+def client_properties(
+    options: argparse.Namespace, *, is_for_librdkafka: bool
+) -> "ClientProperties | LibrdkafkaFile | None":
     """The file of --config. It is read once, because reading prints remarks."""
     if options.client_config is not None and not hasattr(options, "client_properties"):
-        from kstore.cli.clients.client_config import ClientProperties
+        from kstore.cli.clients.client_config import read_client_file
 
-        options.client_properties = ClientProperties(options.client_config, is_for_librdkafka=is_for_librdkafka)
+        options.client_properties = read_client_file(options.client_config, is_for_librdkafka=is_for_librdkafka)
     return getattr(options, "client_properties", None)
 
 

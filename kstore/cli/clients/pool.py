@@ -45,12 +45,14 @@ class Pool:
     def from_options(cls, options: argparse.Namespace) -> Self:
         """Raises CommandError for settings that only librdkafka can use."""
         properties = client_properties(options, is_for_librdkafka=False)
-        security = None if properties is None else properties.security
         own = key_values(getattr(options, "client_options", []), "-X")
-        if "security.protocol" in own:
-            from kstore.cli.clients.client_config import security_of_librdkafka
+        security: ClientSecurity | None
+        if any("ssl." in key or key.startswith(("security.", "sasl.")) for key in own):
+            from kstore.cli.clients.librdkafka_file import security_of_librdkafka
 
-            security = security_of_librdkafka((properties.librdkafka_config() if properties else {}) | own)
+            security = security_of_librdkafka((properties.librdkafka_config() if properties else {}) | own, "-X")
+        else:
+            security = None if properties is None else properties.security
         return cls(bootstrap_of(options), options.timeout, security)
 
     @property
