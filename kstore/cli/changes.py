@@ -11,6 +11,7 @@ from kstore.cli.clients.refusals import raise_if_refused, reason
 from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.offsets import read_bounds, require
 from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.habits import with_topic_key_hint
 from kstore.cli.terminal.places import ByTopic, Key, by_topic
 from kstore.embedded.partitioner import partition_of
 from kstore.error_names import ERROR_CODES, error_codes
@@ -70,7 +71,8 @@ def create_topic(pool: Pool, name: str, partitions: int, replicas: int, configs:
     )
     request = kind(topics=[topic], timeout_ms=pool.timeout_ms)
     response = pool.ask_controller(request, CREATE_VERSIONS, codes=lambda found: [found.topics[0].error_code])
-    raise_if_refused(*response.topics)
+    if (result := response.topics[0]).error_code:
+        raise CommandError(with_topic_key_hint(reason(result.error_code, result.error_message), configs))
 
 
 def empty(survey: Survey, keys: Collection[Key]) -> int:

@@ -26,6 +26,11 @@ def broker(new_kstore_broker, monkeypatch):
     ("typed", "meant"),
     [
         ("topic ls", "topics list"),
+        ("topic produce t --brokers h:1", "produce t -b h:1"),
+        ("--brokers=h:1 topic consume t", "consume t -b h:1"),
+        ("cluster health", "cluster status"),
+        ("security acl list", "acls list"),
+        ("--brokers h:1 topic reassign t --brokers 1,2", "topics reassign t --brokers 1,2 -b h:1"),
         ("-b h:1 group ls --json", "groups list --json -b h:1"),
         ("topics --bootstrap-server=h:1 ls", "topics list -b h:1"),
         ("-b h:1 topics describe -- -odd", "topics describe -b h:1 -- -odd"),
@@ -49,6 +54,8 @@ def test_help_and_version_are_commands(capsys, typed, shown):
     [
         ("", "show the cluster in a browser"),
         ("groups", "reset-offsets"),
+        ("group seek g --to start", "use `kstore groups reset-offsets GROUP"),
+        ("topic consume t --offset 5", "did you mean --from?"),
         ("topics craete t", "did you mean create?"),
         ("reassign", "did you mean topics reassign?"),
         ("topics create t --partition 3", "did you mean --partitions? (see `kstore topics create --help`)"),
@@ -58,6 +65,13 @@ def test_a_missing_or_wrong_word_gets_the_right_ones(kstore, typed, message):
     ran = kstore(*typed.split())
     assert ran.status == 2
     assert message in ran.err
+
+
+@pytest.mark.parametrize("command", ["create new", "alter t"])
+def test_a_misspelt_topic_key_gets_the_right_one(kstore, broker, command):
+    broker.create_topic("t")
+    ran = kstore("topics", *command.split(), "-c", "segment.ms=1h", "-c", "retension.ms=1d")
+    assert (ran.status, ran.err.endswith("; did you mean retention.ms?\n")) == (1, True)
 
 
 def test_units_count_only_for_times_and_sizes():

@@ -2,7 +2,7 @@
 
 import argparse
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import TYPE_CHECKING
 
 from kstore.cli.clients.librdkafka import Connection
@@ -14,7 +14,8 @@ from kstore.cli.commands.topics.elect import add_elect
 from kstore.cli.commands.topics.reassign import add_reassign
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
-from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, size_text
+from kstore.cli.terminal.habits import with_topic_key_hint
+from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, size_text, warn
 from kstore.cli.terminal.places import parse_topic
 from kstore.cli.terminal.units import without_units
 
@@ -209,7 +210,9 @@ def run_create(options: argparse.Namespace) -> int:
     with connection.errors():
         futures = admin.create_topics(topics, request_timeout=connection.timeout, operation_timeout=connection.timeout)
     exists = connection.kafka.KafkaError.TOPIC_ALREADY_EXISTS if options.if_not_exists else None
-    return print_results(connection, futures, "created", tolerated=exists, was="exists", as_json=options.json)
+    return print_results(
+        connection, futures, "created", tolerated=exists, was="exists", as_json=options.json, keys=configs
+    )
 
 
 def run_delete(options: argparse.Namespace) -> int:
@@ -256,6 +259,7 @@ def print_results(
     tolerated: int | None,
     was: str,
     as_json: bool,
+    keys: Collection[str] = (),
 ) -> int:
     """Prints the result for each topic. The exit status is 1 if one was refused."""
     status = 0
@@ -267,7 +271,7 @@ def print_results(
             if tolerated is None or error.args[0].code() != tolerated:
                 # Report the error and go on, so that the results of the other topics are printed too.
                 status = FAILED
-                print(f"kstore: {topic}: {connection.topic_error(error.args[0])}", file=sys.stderr)
+                warn(f"{topic}: {with_topic_key_hint(connection.topic_error(error.args[0]), keys)}")
                 continue
             result = was
         if as_json:
@@ -288,7 +292,10 @@ def run_alter(options: argparse.Namespace) -> int:
         new = connection.kafka.admin.NewPartitions(options.topic, options.partitions)
         wait(connection, options.topic, lambda: admin.create_partitions([new], request_timeout=connection.timeout))
     if configs or options.delete_config:
-        alter_configs(connection, admin, options.topic, configs, options.delete_config)
+        try:
+            alter_configs(connection, admin, options.topic, configs, options.delete_config)
+        except CommandError as error:
+            raise CommandError(with_topic_key_hint(str(error), [*configs, *options.delete_config])) from None
     if options.json:
         print_json({"topic": options.topic, "result": "altered"})
     else:
