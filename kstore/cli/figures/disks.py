@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from kstore.cli.clients.survey import Survey
 from kstore.cli.terminal.places import Key
-from kstore.protocol.messages.describe_log_dirs import DescribeLogDirsRequest
+from kstore.protocol.messages.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
 
 VERSIONS = range(1, 5)
 
@@ -15,6 +15,10 @@ class Disks(NamedTuple):
     replicas: dict[Key, int]
     total: int | None
     free: int | None
+    # The online directories, the one of each replica, and the one to which a replica is being copied.
+    paths: list[str]
+    current_paths: dict[Key, str]
+    future_paths: dict[Key, str]
 
 
 def read_disks(survey: Survey) -> dict[int, Disks]:
@@ -26,16 +30,23 @@ def read_disks(survey: Survey) -> dict[int, Disks]:
         for each in response.results:
             if each.error_code:
                 survey.notices.add(f"broker {broker}: the log directory {each.log_dir} is offline")
-        replicas = {
-            (topic.name, each.partition_index): each.partition_size
-            for directory in response.results
-            for topic in directory.topics
-            for each in topic.partitions
-            if not each.is_future_key
-        }
-        spaces = [(each.total_bytes, each.usable_bytes) for each in response.results if each.total_bytes > 0]
-        found[broker] = Disks(replicas, *min(spaces, key=lambda each: each[1] / each[0]) if spaces else (None, None))
+        found[broker] = _disks_of(response)
     return found
+
+
+def _disks_of(response: DescribeLogDirsResponse) -> Disks:
+    spaces = [(each.total_bytes, each.usable_bytes) for each in response.results if each.total_bytes > 0]
+    total, free = min(spaces, key=lambda each: each[1] / each[0]) if spaces else (None, None)
+    disks = Disks({}, total, free, [each.log_dir for each in response.results if not each.error_code], {}, {})
+    for directory in response.results:
+        for topic in directory.topics:
+            for each in topic.partitions:
+                key = (topic.name, each.partition_index)
+                if each.is_future_key:
+                    disks.future_paths[key] = directory.log_dir
+                else:
+                    disks.current_paths[key], disks.replicas[key] = directory.log_dir, each.partition_size
+    return disks
 
 
 def partition_sizes(disks: dict[int, Disks]) -> dict[Key, int]:

@@ -11,7 +11,7 @@ from kstore.cli.clients.options import TopicOrClientConfig, add_connection, key_
 from kstore.cli.clients.partition import partitions_of
 from kstore.cli.commands.completers import add_topic
 from kstore.cli.commands.topics.elect import add_elect
-from kstore.cli.commands.topics.reassign import add_reassign
+from kstore.cli.commands.topics.reassign_options import add_reassign
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.habits import with_topic_key_hint

@@ -10,7 +10,11 @@ from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterC
 
 VERSION = 0
 SET, DELETE = 0, 1
-RATES = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
+RATES = (
+    "leader.replication.throttled.rate",
+    "follower.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+)
 SOURCES, TARGETS = "leader.replication.throttled.replicas", "follower.replication.throttled.replicas"
 
 

@@ -1,0 +1,91 @@
+"""The command line of `kstore topics reassign`."""
+
+import argparse
+
+from kstore.cli.clients.cluster_client import ClusterClient
+from kstore.cli.clients.options import add_connection
+from kstore.cli.terminal.arguments import Commands, add_command, add_json, integer
+from kstore.cli.terminal.errors import UsageError
+from kstore.cli.terminal.units import parse_rate
+
+EXAMPLES = """
+kstore topics reassign orders events --brokers 1,2,3,4              shows the plan for four brokers
+kstore topics reassign orders events --brokers 1,2,3,4 --execute    does it
+kstore topics reassign orders --brokers 1,2,3 --copies 3 --execute    with another number of replicas
+kstore topics reassign orders:0,3 --replicas 3,1 --execute --wait 600
+kstore topics reassign orders --brokers 4,5,6 --execute --throttle 10MB --wait 3600
+kstore topics reassign --list
+kstore topics reassign orders --cancel
+"""
+
+
+def add_reassign(group: Commands) -> None:
+    reassign = add_command(
+        group,
+        "reassign",
+        run_reassign,
+        summary="move partitions to other brokers, list and cancel reassignments",
+        description=(
+            "Shows the new replicas of partitions, and with --execute moves them. The old replicas are removed after"
+            "\nall new ones are in sync."
+        ),
+        examples=EXAMPLES,
+    )
+    reassign.add_argument("topics", nargs="*", metavar="TOPIC[:PARTITIONS]")
+    how = reassign.add_mutually_exclusive_group(required=True)
+    how.add_argument(
+        "--brokers", type=broker_ids, metavar="ID,ID", help="spread evenly over these brokers, with few moves"
+    )
+    how.add_argument(
+        "--replicas", type=broker_ids, metavar="ID,ID", help="exactly these brokers, the preferred leader first"
+    )
+    how.add_argument("--file", metavar="FILE", help="a reassignment file of Kafka; - for standard input")
+    how.add_argument("--list", action="store_true", help="list reassignments in progress")
+    how.add_argument("--cancel", action="store_true", help="cancel reassignments of these TOPICs, or all")
+    how.add_argument("--unthrottle", action="store_true", help="remove the throttles of these TOPICs, or of all")
+    reassign.add_argument(
+        "--throttle", type=parse_rate, metavar="RATE", help="bytes per second and broker for the copies, such as 10MB"
+    )
+    reassign.add_argument(
+        "--copies", type=integer(1, 2**15 - 1), metavar="N", help="with --brokers: replicas per partition"
+    )
+    reassign.add_argument(
+        "--execute", action="store_true", help="move the partitions; without it the plan is only shown"
+    )
+    reassign.add_argument(
+        "--wait", type=float, metavar="S", help="with --execute: wait up to S seconds until all are moved"
+    )
+    add_json(reassign)
+    add_connection(reassign, client_options=False)
+
+
+def broker_ids(text: str) -> list[int]:
+    ids = [int(word) for word in text.split(",")]
+    if any(one < 0 for one in ids) or len(set(ids)) != len(ids):
+        raise argparse.ArgumentTypeError(f"{text} is not a list of different broker ids")
+    return ids
+
+
+def check(options: argparse.Namespace) -> None:
+    """Raises UsageError for invalid combinations of options."""
+    plans = options.brokers or options.replicas
+    if plans and not options.topics:
+        raise UsageError("name the topics to move")
+    if options.file and options.topics:
+        raise UsageError("--file has the partitions to move: name no topics")
+    if options.copies is not None and not options.brokers:
+        raise UsageError("--copies goes with --brokers")
+    if (options.list or options.cancel or options.unthrottle) and (options.execute or options.throttle):
+        raise UsageError(
+            f"{'--execute' if options.execute else '--throttle'} goes with --brokers, --replicas or --file"
+        )
+    if options.wait is not None and not options.execute:
+        raise UsageError("--wait goes with --execute")
+
+
+def run_reassign(options: argparse.Namespace) -> int:
+    from kstore.cli.commands.topics.reassign import reassign
+
+    check(options)
+    with ClusterClient.from_options(options) as client:
+        return reassign(client, options)
