@@ -47,14 +47,17 @@ def parse_offset(text: str) -> RequestedOffset:
     if text.startswith("-") and (duration_ms := duration_ms_of(text[1:])) is not None:
         return RequestedOffset("time", max(0, round(1000 * time.time()) - duration_ms))
     try:
-        moment = datetime.fromisoformat(text)
+        return RequestedOffset("time", max(0, parse_time_ms(text)))
     except ValueError:
         raise argparse.ArgumentTypeError(
             f"'{text}' is neither beginning, end, an offset, nor a time such as -1h or 2024-05-01T12:00:00Z"
         ) from None
-    if moment.tzinfo is None:
-        moment = moment.replace(tzinfo=UTC)
-    return RequestedOffset("time", max(0, round(moment.timestamp() * 1000)))
+
+
+def parse_time_ms(text: str) -> int:
+    """A time of ISO 8601, in UTC unless it has a zone. Raises ValueError."""
+    moment = datetime.fromisoformat(text)
+    return round(1000 * moment.replace(tzinfo=moment.tzinfo or UTC).timestamp())
 
 
 class Bounds(NamedTuple):

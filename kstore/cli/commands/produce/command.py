@@ -5,20 +5,19 @@ import os
 import stat
 import sys
 import time
-from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.options import add_connection, key_values
 from kstore.cli.commands.completers import add_topic
-from kstore.cli.commands.produce.records import RecordToSend, parse_record
+from kstore.cli.commands.produce.inputs import read_records
+from kstore.cli.commands.produce.records import RecordToSend
 from kstore.cli.terminal.arguments import Commands, add_command, integer
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.habits import did_you_mean
 from kstore.cli.terminal.held_signals import HeldSignals
 from kstore.cli.terminal.output import count_text, print_json, warn
 from kstore.cli.terminal.progress import Progress
-from kstore.text_file import EncodingError, read_lines
 
 if TYPE_CHECKING:
     from confluent_kafka import KafkaError, Message, Producer
@@ -28,6 +27,8 @@ echo hello | kstore produce greetings
 echo paid | kstore produce orders -k order-17
 kstore produce orders --key-separator : < orders.txt           key:value lines
 kstore produce files --whole -f picture.png -f notes.txt       each file is a record
+kstore produce orders -f orders.csv -i csv --key-field id      each row as a JSON object
+kstore produce orders -f orders.json.gz -i json                each element of an array
 kstore consume orders -e --json | kstore produce copy --json   records with keys, headers and times
 """
 
@@ -59,6 +60,13 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument(
         "--json", action="store_true", help="read JSON lines, and print topic, partition and offset of each record"
     )
+    parser.add_argument(
+        "-i",
+        "--input-format",
+        choices=("lines", "csv", "json"),
+        help="a record for each line, row or JSON element; also unpacks gzip, and restores exports of kstore",
+    )
+    parser.add_argument("--key-field", metavar="NAME", help="with csv and json: the column or field that is the key")
     parser.add_argument("--whole", action="store_true", help="each file is one record")
     parser.add_argument("-k", "--key", metavar="KEY", help="the key of each record")
     parser.add_argument("-K", "--key-separator", metavar="TEXT", help="text between key and value")
@@ -74,15 +82,25 @@ def add_commands(commands: Commands) -> None:
     add_connection(parser, outlasts_failover=True)
 
 
-def run(options: argparse.Namespace) -> int:
-    if options.whole and (options.json or options.key_separator):
-        raise UsageError("--whole cannot be used with --json or --key-separator")
-    if options.keep_partitions and (options.partition is not None or not options.json):
-        raise UsageError("--keep-partitions needs --json and cannot be used with --partition")
+def check(options: argparse.Namespace) -> None:
+    """Raises UsageError for invalid combinations of options."""
+    has_fields = options.input_format in ("csv", "json")
+    if options.whole and (options.json or options.key_separator or options.input_format):
+        raise UsageError("--whole cannot be used with --json or --key-separator, or with --input-format")
+    if options.keep_partitions and (options.partition is not None or not (options.json or has_fields)):
+        raise UsageError("--keep-partitions needs --json or an export, and cannot be used with --partition")
+    if options.key_field is not None and (not has_fields or options.json or options.key is not None):
+        raise UsageError("--key-field needs --input-format csv or json, and cannot be used with --json or --key")
+    if has_fields and options.key_separator:
+        raise UsageError(f"--key-separator is for lines; with {options.input_format}, use --key-field")
     if options.key is not None and (options.json or options.key_separator):
         raise UsageError("--key cannot be used with --json or --key-separator")
     if options.key_separator == "":
         raise UsageError("--key-separator: give at least one character")
+
+
+def run(options: argparse.Namespace) -> int:
+    check(options)
     connection = Connection(options)
     config = {
         "acks": options.acks,
@@ -242,54 +260,3 @@ class Sending:
                 deadline = min(deadline, time.monotonic() + self._connection.timeout)
             self.progress.advance(0, f"{len(self._producer)} records wait for a response")
         self.progress.clear()
-
-
-class Input(NamedTuple):
-    where: str
-    record: RecordToSend
-
-
-def counted(chunks: Iterable[bytes], progress: Progress) -> Iterator[bytes]:
-    for chunk in chunks:
-        progress.done += len(chunk)
-        yield chunk
-
-
-def read_records(options: argparse.Namespace, progress: Progress) -> Iterator[Input]:
-    names = options.files or ["-"]
-    separator = options.key_separator.encode() if options.key_separator else None
-    for name in names:
-        source = "standard input" if name == "-" else name
-        try:
-            with sys.stdin.buffer if name == "-" else open(name, "rb") as file:
-                if options.whole:
-                    progress.done += len(content := file.read())
-                    yield Input(source, RecordToSend(None, content, []))
-                    continue
-                for number, line in enumerate(read_lines(counted(file, progress) if progress.is_enabled else file), 1):
-                    where = f"{source}, line {number}"
-                    if not is_blank(line, separator, as_json=options.json):
-                        yield Input(where, parse_line(line, separator, where, as_json=options.json))
-        except OSError as error:
-            raise UsageError(f"{name}: {error.strerror or error}") from None
-        except EncodingError as error:
-            raise UsageError(f"{source}: {error}") from None
-
-
-def is_blank(line: bytes, separator: bytes | None, *, as_json: bool) -> bool:
-    """True if the line has no record. Without keys and JSON, an empty line is an empty value, like in Kafka."""
-    return (as_json or (separator is not None and separator not in line)) and not line.strip()
-
-
-def parse_line(line: bytes, separator: bytes | None, where: str, *, as_json: bool) -> RecordToSend:
-    if as_json:
-        try:
-            return parse_record(line.decode(), where)
-        except UnicodeDecodeError:
-            raise UsageError(f"{where}: is not UTF-8") from None
-    if separator is None:
-        return RecordToSend(None, line, [])
-    key, found, value = line.partition(separator)
-    if not found:
-        raise UsageError(f"{where}: has no {separator.decode()!r} between key and value")
-    return RecordToSend(key, value, [])

@@ -10,15 +10,19 @@ that is other JSON than a string is written as that JSON. The output of `kcat -J
 import binascii
 import json
 from base64 import b64decode
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
 from kstore.cli.terminal.errors import UsageError
+from kstore.cli.terminal.places import parse_time_ms
 from kstore.model import LONG_MAX, JsonObject
 
 FIELDS = {"topic", "partition", "offset", "timestamp", "timestamp_type", "headers"}
 LAST_PARTITION, LAST_TIMESTAMP = 2**31 - 1, LONG_MAX
 BYTES = {"key", "value", "key_base64", "value_base64"}
+ALL_FIELDS = FIELDS | BYTES
+LIST_HINT = "; put each record on its own line, without a list, or add --input-format json"
 HEADER_FIELDS = {"key", "value", "value_base64"}
 # The fields of `kcat -J` -> ours.
 KCAT_FIELDS = {"payload": "value", "ts": "timestamp", "tstype": "timestamp_type", "broker": None}
@@ -28,6 +32,9 @@ SECONDS = range(10**9, 10**10)
 
 class Fraction(str):
     """A number of the input with its own digits, which a float could change."""
+
+
+DECODER = json.JSONDecoder(parse_float=Fraction)
 
 
 class RecordToSend(NamedTuple):
@@ -43,34 +50,52 @@ class RecordToSend(NamedTuple):
 def parse_record(line: str, where: str) -> RecordToSend:
     """Parses a record to produce. `topic`, `offset` and `timestamp_type` are ignored. Raises UsageError that begins
     with `where`."""
+    with naming_errors(where):
+        try:
+            return record_of(DECODER.decode(line))
+        except json.JSONDecodeError as error:
+            is_part = line.lstrip()[:1] in ("[", "{") and not line.rstrip().endswith(("]", "}"))
+            raise ValueError(f"{error}{LIST_HINT if is_part else ''}") from None
+
+
+def record_of(row: object) -> RecordToSend:
+    """Raises ValueError."""
+    if not isinstance(row, dict):
+        hint = LIST_HINT if isinstance(row, list) else ""
+        raise ValueError('a record must be an object such as {"key": "k", "value": "v"}' + hint)
+    if "payload" in row:
+        row = of_kcat(row)
+    for name in row:
+        if name not in ALL_FIELDS:
+            raise ValueError(f"'{name}' is not a field of a record: {', '.join(sorted(FIELDS | BYTES))}")
+    return RecordToSend(
+        parse_bytes(row, "key"),
+        parse_bytes(row, "value"),
+        parse_headers(row.get("headers") or []),
+        parse_number(row, "partition", LAST_PARTITION),
+        parse_timestamp(row),
+        tuple(warnings_of(row)),
+    )
+
+
+def has_record_fields(names: Collection[str]) -> bool:
+    has_value = any(name in names for name in ("value", "value_base64", "payload"))
+    return has_value and all(name in ALL_FIELDS or name in KCAT_FIELDS for name in names)
+
+
+def is_export(names: Collection[str]) -> bool:
+    """True for the fields of a record that kstore or kcat has written."""
+    return "partition" in names and "offset" in names and has_record_fields(names)
+
+
+@contextmanager
+def naming_errors(where: str) -> Iterator[None]:
     try:
-        row = json.loads(line, parse_float=Fraction)
-        if not isinstance(row, dict):
-            raise ValueError('a record must be an object such as {"key": "k", "value": "v"}')
-        if "payload" in row:
-            row = of_kcat(row)
-        for name in row:
-            if name not in FIELDS | BYTES:
-                raise ValueError(f"'{name}' is not a field of a record: {', '.join(sorted(FIELDS | BYTES))}")
-        headers = row.get("headers") or []
-        if not isinstance(headers, list):
-            raise ValueError("headers must be a list of objects")
-        return RecordToSend(
-            parse_bytes(row, "key"),
-            parse_bytes(row, "value"),
-            [(parse_name(header), parse_bytes(header, "value")) for header in headers],
-            parse_number(row, "partition", LAST_PARTITION),
-            parse_number(row, "timestamp", LAST_TIMESTAMP),
-            tuple(warnings_of(row)),
-        )
+        yield
     except UnicodeEncodeError as error:
         raise UsageError(f"{where}: {error.object!r} is not valid UTF-8 text") from None
     except RecursionError:
         raise UsageError(f"{where}: is nested too deeply") from None
-    except json.JSONDecodeError as error:
-        is_part = line.lstrip()[:1] in ("[", "{") and not line.rstrip().endswith(("]", "}"))
-        hint = "; put each record on its own line, without a list" if is_part else ""
-        raise UsageError(f"{where}: {error}{hint}") from None
     except ValueError as error:
         raise UsageError(f"{where}: {error}") from None
 
@@ -85,8 +110,6 @@ def of_kcat(row: JsonObject) -> JsonObject:
         if len(headers) % 2:
             raise ValueError("the headers of kcat must have a value for each name")
         own["headers"] = [{"key": key, "value": value} for key, value in zip(headers[::2], headers[1::2], strict=True)]
-    elif isinstance(headers, dict):
-        own["headers"] = [{"key": key, "value": value} for key, value in headers.items()]
     if own.get("timestamp") == -1:
         del own["timestamp"]
     return own
@@ -95,9 +118,9 @@ def of_kcat(row: JsonObject) -> JsonObject:
 def warnings_of(row: JsonObject) -> Iterator[str]:
     if "value" not in row and "value_base64" not in row:
         yield 'a record without "value" is a tombstone, which deletes its key in a compacted topic'
-    if (timestamp := row.get("timestamp")) == 0:
+    if (timestamp := row.get("timestamp")) is not None and parse_timestamp(row) == 0:
         yield "timestamp 0 is replaced by the present time, because librdkafka takes it for none"
-    elif timestamp is not None and timestamp in SECONDS:
+    elif isinstance(timestamp, int) and timestamp in SECONDS:
         yield "the timestamp looks like seconds; as milliseconds it is in 1970, so retention may delete the record"
 
 
@@ -108,6 +131,25 @@ def json_text(value: object) -> str:
     if isinstance(value, list):
         return "[" + ",".join(map(json_text, value)) + "]"
     return value if isinstance(value, Fraction) else json.dumps(value, ensure_ascii=False)
+
+
+def parse_headers(headers: object) -> list[tuple[str, bytes | None]]:
+    if isinstance(headers, dict):
+        headers = [{"key": key, "value": value} for key, value in headers.items()]
+    if not isinstance(headers, list):
+        raise ValueError(f'headers must be a list of objects, or an object such as {{"h": "1"}}, not {headers!r:.60}')
+    return [(parse_name(header), parse_bytes(header, "value")) for header in headers]
+
+
+def parse_timestamp(row: JsonObject) -> int | None:
+    text = row.get("timestamp")
+    if type(text) is not str:
+        return parse_number(row, "timestamp", LAST_TIMESTAMP)
+    with suppress(ValueError):
+        # Digits alone could be read as a date, too.
+        if not text.isdecimal() and (timestamp_ms := parse_time_ms(text.strip())) >= 0:
+            return timestamp_ms
+    raise ValueError(f"timestamp must be a number, or a time since 1970 such as 2024-05-01T12:00:00Z, not {text!r:.60}")
 
 
 def parse_name(header: object) -> str:
@@ -140,5 +182,5 @@ def parse_number(row: JsonObject, name: str, last: int) -> int | None:
     if value is None:
         return None
     if not isinstance(value, int) or isinstance(value, bool) or not 0 <= value <= last:
-        raise ValueError(f"{name} must be a number from 0 to {last}")
+        raise ValueError(f"{name} must be a number from 0 to {last}, not {json_text(value):.60}")
     return value

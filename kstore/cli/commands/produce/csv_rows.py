@@ -1,0 +1,74 @@
+"""Reads CSV with a header, as spreadsheets and `kstore log export` write it."""
+
+import csv
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import chain, dropwhile
+
+from kstore.cli.commands.produce.records import DECODER, is_export
+from kstore.model import JsonObject
+
+DELIMITERS = ",;\t|"
+QUOTED = re.compile(r'"[^"]*"')
+MAX_CELL_LENGTH = 2**31 - 1
+
+
+def read_rows(lines: Iterable[str]) -> Iterator[tuple[int, dict[str, str | None]]]:
+    """Each row with the number of its first line. An empty cell without quotes is None. Raises ValueError."""
+    rows = _read_cells(lines)
+    header_line, header = next(rows, (1, []))
+    names = [(each or "").strip() for each in header]
+    while names and not names[-1]:
+        names.pop()  # spreadsheets save empty columns at the end
+    if len(set(names)) < len(names):
+        raise ValueError(f"line {header_line}: the header has a name twice: {names!r:.200}")
+    for number, cells in rows:
+        if len(cells) < len(names) or any(cells[len(names) :]):
+            raise ValueError(
+                f"line {number} has {len(cells)} cells, but the header in line {header_line} has {len(names)}"
+            )
+        yield number, dict(zip(names, cells, strict=False))
+
+
+def _read_cells(lines: Iterable[str]) -> Iterator[tuple[int, list[str | None]]]:
+    numbered = dropwhile(lambda each: not each[1].strip(), enumerate(lines, 1))
+    number, first = next(numbered, (1, ""))
+    delimiter = max(DELIMITERS, key=QUOTED.sub("", first).count)
+    if first.strip(' "\r\n') == f"sep={delimiter}":  # Excel's hint
+        first = "\n"
+    # The lines of the present row, because the module csv of Python 3.11 does not tell which cells had quotes.
+    taken: list[str] = []
+
+    def take() -> Iterator[str]:
+        for line in chain([first], (line for _, line in numbered)):
+            taken.append(line)
+            yield line
+
+    csv.field_size_limit(MAX_CELL_LENGTH)
+    try:
+        for cells in csv.reader(take(), delimiter=delimiter, strict=True, skipinitialspace=f"{delimiter} " in first):
+            if "".join(cells).strip():
+                bare = QUOTED.sub('"', "".join(taken)).split(delimiter)
+                quoted = {index for index, each in enumerate(bare) if '"' in each}
+                yield number, [each if each or index in quoted else None for index, each in enumerate(cells)]
+            number += len(taken)
+            taken.clear()
+    except csv.Error as error:
+        raise ValueError(f"line {number}: {error}; check the quotes of this row") from None
+
+
+def record_fields(row: Mapping[str, str | None]) -> JsonObject:
+    """A row whose columns are the fields of a record, with the types of its JSON. Raises ValueError."""
+    guard = "'" if is_export(row) else ""  # it keeps a spreadsheet from running the cell
+    fields: JsonObject = {name: cell and cell.removeprefix(guard) for name, cell in row.items()}
+    for name, cell in fields.items():
+        if not cell:
+            fields[name] = cell if name in ("key", "value") and not row.get(f"{name}_base64") else None
+        elif name in ("partition", "timestamp") and cell.strip().isdecimal():
+            fields[name] = int(cell)
+        elif name == "headers":
+            try:
+                fields[name] = DECODER.decode(cell)
+            except ValueError:
+                raise ValueError(f'headers must be JSON such as {{"h": "1"}}, not {cell!r:.60}') from None
+    return fields
