@@ -87,6 +87,16 @@ def test_typed_records_get_no_progress_line(kstore_broker):
     assert "producing" not in shown.text
 
 
+@pytest.mark.parametrize("form", [(), ("--keys",), ("-v",), ("-f", "%s")])
+def test_terminal_gets_ordinary_text_unchanged(kstore, kstore_broker, monkeypatch, form):
+    ordinary = "5\xa0€ 山田\u3000太郎 می\u200cخواهم 👩\u200d💻 \U0001fae9"
+    kstore_broker.fill("t", [f"{ordinary}\x1b[2J\r\x9b\u202e"])
+    command = ("consume", "t", "-e", "-b", kstore_broker.bootstrap_servers)
+    assert r"5\xa0€" in kstore(*command, "-v").out
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    assert ordinary + r"\x1b[2J\r\x9b\u202e" in kstore(*command, *form).out
+
+
 def test_watch_goes_on_when_a_broker_stops(kstore_cluster):
     kstore_cluster.fill("t", ["a"])
     with terminal(kstore_cluster, "cluster status --watch") as shown:

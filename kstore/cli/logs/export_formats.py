@@ -9,7 +9,7 @@ from typing import BinaryIO
 from kstore._native.batches.record import Record
 from kstore.cli.logs.rows import put_bytes
 from kstore.cli.terminal.errors import CommandError
-from kstore.cli.terminal.output import encode_json, one_line, timestamp_text
+from kstore.cli.terminal.output import encode_json, terminal_text, timestamp_text
 from kstore.embedded.reading.scan import Scan
 from kstore.model import JsonObject
 
@@ -60,7 +60,7 @@ def write_csv(scan: Scan, out: BinaryIO) -> int:
         timestamp = timestamp_text(record.timestamp) if record.timestamp >= 0 else ""
         headers = _quoted(encode_json(_headers(record))) if record.headers else ""
         line = f"{partition},{record.offset},{timestamp},{key},{value},{headers},{key_base64},{value_base64}"
-        out.write(f"{one_line(line) if is_terminal else line}\r\n".encode())
+        out.write(f"{terminal_text(line) if is_terminal else line}\r\n".encode())
         count += 1
     return count
 

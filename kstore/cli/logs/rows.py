@@ -4,13 +4,14 @@ Keys, values and header values are strings if they are UTF-8. Otherwise they are
 `_base64`, so that a program can restore the bytes.
 """
 
+import sys
 from base64 import b64encode
 
 from kstore._native.batches.batch import COMPRESSION_NAMES, RecordBatch
 from kstore._native.batches.record import Record
 from kstore.cli.logs.batches import Damage, OldMessage
 from kstore.cli.logs.decode import Decoded
-from kstore.cli.terminal.output import escape, one_line, timestamp_text
+from kstore.cli.terminal.output import one_line, terminal_text, timestamp_text
 from kstore.model import JsonObject
 
 TIMESTAMP_TYPES = ("CreateTime", "LogAppendTime")
@@ -186,9 +187,7 @@ def text_text(text: str, full: bool) -> str:
     if cut:
         text = text[:SHOWN_CHARACTERS]
     if not text.isprintable() or '"' in text or "\\" in text:
-        text = "".join(escape_quoted(character) for character in text)
+        text = text.replace("\\", "\\\\").replace('"', '\\"')
+        if not text.isprintable():
+            text = terminal_text(text) if sys.stdout.isatty() else one_line(text)
     return f'"{text}"…' if cut else f'"{text}"'
-
-
-def escape_quoted(character: str) -> str:
-    return "\\" + character if character in '"\\' else escape(character)

@@ -21,6 +21,8 @@ EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _encode_compact = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 # JSON allows these, but terminals interpret them: DEL, the C1 controls, line separators, and changes of direction.
 TERMINAL_CONTROLS = re.compile("[\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]")
+# These move the cursor, start a command, or reorder or hide their neighbours. Spaces and joiners do not.
+DECEPTIVE = re.compile(f"[\x00-\x1f\u206a-\u206f\ud800-\udfff\ufff9-\ufffb]|{TERMINAL_CONTROLS.pattern}")
 
 
 def encode_json(value: object) -> str:
@@ -96,6 +98,11 @@ def cell_text(value: object) -> str:
 def one_line(text: str) -> str:
     """Replaces control characters in names that other users have chosen, because a terminal would interpret them."""
     return text if text.isprintable() else "".join(map(escape, text))
+
+
+def terminal_text(text: str) -> str:
+    """The content of a record for a terminal. Unlike a name, it may have characters that look alike."""
+    return text if text.isprintable() else DECEPTIVE.sub(lambda found: escape(found[0]), text)
 
 
 def escape(character: str) -> str:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from kstore.cli.terminal.errors import UsageError
-from kstore.cli.terminal.output import one_line, print_json, timestamp_text, warn
+from kstore.cli.terminal.output import print_json, terminal_text, timestamp_text, warn
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
@@ -106,7 +106,7 @@ def headers_of(message: "Message") -> list[tuple[str, bytes | None]]:
 
 
 def plain_text(data: bytes | None) -> str:
-    return one_line((data or b"").decode("utf-8", "backslashreplace"))
+    return terminal_text((data or b"").decode("utf-8", "backslashreplace"))
 
 
 def print_message_json(message: "Message") -> None:
