@@ -9,7 +9,7 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from kstore._native.batches.record import Record
-from kstore.cli.logs.decode import Decoded, decode, decode_group, decode_transaction
+from kstore.cli.values.internal_topics import Decoded, decode, decode_group, decode_transaction
 from tests.cli.run import Kstore
 from tests.cli.test_groups import member
 from tests.golden.golden import GOLDEN, KRAFT

@@ -1,4 +1,4 @@
-"""Reads log directories without a broker. In dependency order: files, decode, batches, rows, small_files, dump,
+"""Reads log directories without a broker. In dependency order: files, batches, rows, small_files, dump,
 findings, index_check, producers_check, segment_check, partition_check, lock_owner, metadata_check, directory_check,
 verify, export_formats, export, command.
 

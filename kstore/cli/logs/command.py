@@ -6,6 +6,7 @@ import sys
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
 from kstore.cli.terminal.errors import FAILED, UsageError
 from kstore.cli.terminal.places import parse_offset
+from kstore.cli.values.options import add_decoding
 from kstore.model import LONG_MAX
 
 KINDS = ("log", "index", "timeindex", "txnindex", "snapshot", "checkpoint", "epochs", "offsets", "properties")
@@ -101,6 +102,7 @@ def add_export(group: Commands) -> None:
     export.add_argument("--uncommitted", action="store_true", help="also records of open and aborted transactions")
     export.add_argument("-o", "--output", metavar="FILE", help="instead of standard output; its suffix is the format")
     export.add_argument("--format", choices=("parquet", "csv", "jsonl"), help="on standard output jsonl by default")
+    add_decoding(export)
 
 
 def offset_range(text: str) -> tuple[int, int]:

@@ -15,7 +15,6 @@ from typing import NamedTuple, TextIO
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.file_records import FileRecords
 from kstore.cli.logs.batches import Damage, OldMessage, walk
-from kstore.cli.logs.decode import decode, decoder_of
 from kstore.cli.logs.files import KRAFT_SNAPSHOT, OFFSET_INDEX, SEGMENT, TIME_INDEX, LogFile
 from kstore.cli.logs.rows import (
     BATCH_TITLE,
@@ -28,6 +27,7 @@ from kstore.cli.logs.rows import (
 )
 from kstore.cli.logs.small_files import OFFSET_ENTRY, ROWS, index_entries
 from kstore.cli.terminal.output import encode_json, heading, size_text, timestamp_text
+from kstore.cli.values.internal_topics import decode, decoder_of
 from kstore.errors import KafkaError, KstoreError
 from kstore.model import LONG_MAX, METADATA_TOPIC, JsonObject
 

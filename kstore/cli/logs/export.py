@@ -5,6 +5,7 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import BinaryIO
 
 from kstore._native.library.piece import Piece
@@ -13,6 +14,7 @@ from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, one_line
 from kstore.cli.terminal.places import BEGINNING, END, Bounds, RequestedOffset
 from kstore.cli.terminal.progress import Progress
+from kstore.cli.values.options import Decoding, should_decode
 from kstore.embedded.directories import has_segments
 from kstore.embedded.reading.scan import Scan
 from kstore.embedded.readonly.log import ReadonlyLog, open_readonly, partitions_in
@@ -47,6 +49,7 @@ def export(options: argparse.Namespace) -> None:
         raise UsageError(f"{error.filename or options.path}: {error.strerror or error}") from error
     except KstoreError as error:
         raise UsageError(str(error)) from error
+    decoders = partial(Decoding(options).of_partition, logs[0].topic) if should_decode(options) else None
     try:
         scan = ShownScan(
             [(log, offset_in(log, options.start), offset_in(log, options.until)) for log in logs],
@@ -56,10 +59,10 @@ def export(options: argparse.Namespace) -> None:
         )
         with scan.showing_progress(is_enabled=options.output is not None or not sys.stdout.isatty()):
             if options.output is None:
-                write(scan, sys.stdout.buffer)
+                write(scan, sys.stdout.buffer, decoders)
                 return
             with replacing(options.output) as out:
-                count = write(scan, out)
+                count = write(scan, out, decoders)
     except KstoreError as error:
         raise CommandError(str(error)) from error
     print(f"{count_text(count, 'record')} written to {one_line(options.output)}", file=sys.stderr)

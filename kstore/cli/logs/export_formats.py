@@ -3,30 +3,39 @@
 import codecs
 import re
 from base64 import b64encode
-from collections.abc import Iterator
-from typing import BinaryIO
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, BinaryIO
 
 from kstore._native.batches.record import Record
-from kstore.cli.logs.rows import put_bytes
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import encode_json, terminal_text, timestamp_text
+from kstore.cli.values.decoder import PARTS, Content
+from kstore.cli.values.json_lines import DETAIL_FIELDS, Decode, details_of, export_line, header_rows
 from kstore.embedded.reading.scan import Scan
 from kstore.model import JsonObject
 
-CSV_HEADER = "partition,offset,timestamp,key,value,headers,key_base64,value_base64\r\n"
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+# Takes the number of a partition.
+Decoders = Callable[[int], Decode]
+
+CSV_HEADER = "partition,offset,timestamp,key,value,headers,key_base64,value_base64"
 # A spreadsheet would run such text as a formula, or change it as a number: leading zeros, exponents, more than 15
 # digits. An apostrophe prevents that. Text with a leading apostrophe gets one too, so that a program can remove it.
 CHANGED_BY_SPREADSHEETS = re.compile(r"\s*[=+\-@＝＋－＠]|['\t\r\n]|\s*(0\d+|\d{16,}|[\d.]+[eE][+-]?\d+)\s*$")
 CONTROLS = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
 
 
-def write_parquet(scan: Scan, out: BinaryIO) -> int:
+def write_parquet(scan: Scan, out: BinaryIO, decoders: Decoders | None) -> int:
     try:
         batches = scan.to_reader()
     except ImportError as error:
         raise CommandError(str(error)) from error
     from pyarrow.parquet import ParquetWriter
 
+    if decoders is not None:
+        batches = _decoded_batches(batches, decoders)
     count = 0
     with ParquetWriter(out, batches.schema, compression="zstd") as writer:
         for batch in batches:
@@ -35,31 +44,57 @@ def write_parquet(scan: Scan, out: BinaryIO) -> int:
     return count
 
 
-def write_json_lines(scan: Scan, out: BinaryIO) -> int:
+def _decoded_batches(batches: "pa.RecordBatchReader", decoders: Decoders) -> "pa.RecordBatchReader":
+    """`key` and `value` become text, which is null for other bytes. The bytes move to `key_bytes` and `value_bytes`."""
+    import pyarrow as pa
+
+    kept = [each.with_name(f"{each.name}_bytes") if each.name in PARTS else each for each in batches.schema]
+    schema = pa.schema([*kept, *(pa.field(name, pa.string()) for name in (*PARTS, *DETAIL_FIELDS))])
+
+    def added_cells(row: JsonObject) -> list[str | None]:
+        headers = [(each["key"], each["value"]) for each in row["headers"]]
+        record = Record(row["offset"], -1, row["key"], row["value"], headers)
+        contents = [decoders(row["partition"])(record, part) for part in PARTS]
+        texts = [each.text if each and (each.form or each.text.encode() == each.data) else None for each in contents]
+        return [*texts, *_details(contents)]
+
+    def decoded(batch: "pa.RecordBatch") -> "pa.RecordBatch":
+        added = zip(*map(added_cells, batch.drop_columns("timestamp").to_pylist()), strict=True)
+        return pa.record_batch([*batch.columns, *(pa.array(each, pa.string()) for each in added)], schema=schema)
+
+    return pa.RecordBatchReader.from_batches(schema, map(decoded, batches))
+
+
+def _details(contents: list[Content | None]) -> list[str | None]:
+    return [None if each is None else str(each) for content in contents for each in details_of(content)]
+
+
+def write_json_lines(scan: Scan, out: BinaryIO, decoders: Decoders | None) -> int:
     """The rows have the form that `kstore produce --json` reads."""
     count = 0
     for partition, record in _records(scan):
-        timestamp = record.timestamp if record.timestamp >= 0 else None
-        row: JsonObject = {"partition": partition, "offset": record.offset, "timestamp": timestamp}
-        put_bytes(row, "key", record.key)
-        put_bytes(row, "value", record.value)
-        row["headers"] = _headers(record)
-        out.write(f"{encode_json(row)}\n".encode())
+        out.write(export_line(partition, record, decoders(partition) if decoders else None).encode())
         count += 1
     return count
 
 
-def write_csv(scan: Scan, out: BinaryIO) -> int:
+def write_csv(scan: Scan, out: BinaryIO, decoders: Decoders | None) -> int:
     """Null is an empty cell, and empty text is `""`. The module csv of Python 3.11 cannot tell them apart."""
     is_terminal = out.isatty()
+    header = ",".join([CSV_HEADER, *(DETAIL_FIELDS if decoders else ())])
     # Excel needs the byte order mark to recognize UTF-8.
-    out.write((b"" if is_terminal else codecs.BOM_UTF8) + CSV_HEADER.encode())
+    out.write((b"" if is_terminal else codecs.BOM_UTF8) + f"{header}\r\n".encode())
     count = 0
     for partition, record in _records(scan):
-        (key, key_base64), (value, value_base64) = _cells(record.key), _cells(record.value)
+        if decoders is None:
+            (key, key_base64), (value, value_base64), details = _cells(record.key), _cells(record.value), ""
+        else:
+            contents = [decoders(partition)(record, part) for part in PARTS]
+            (key, key_base64), (value, value_base64) = map(_decoded_cells, contents)
+            details = "".join(f",{_quoted(each)}" if each else "," for each in _details(contents))
         timestamp = timestamp_text(record.timestamp) if record.timestamp >= 0 else ""
-        headers = _quoted(encode_json(_headers(record))) if record.headers else ""
-        line = f"{partition},{record.offset},{timestamp},{key},{value},{headers},{key_base64},{value_base64}"
+        headers = _quoted(encode_json(header_rows(record))) if record.headers else ""
+        line = f"{partition},{record.offset},{timestamp},{key},{value},{headers},{key_base64},{value_base64}{details}"
         out.write(f"{terminal_text(line) if is_terminal else line}\r\n".encode())
         count += 1
     return count
@@ -67,10 +102,6 @@ def write_csv(scan: Scan, out: BinaryIO) -> int:
 
 def _records(scan: Scan) -> Iterator[tuple[int, Record]]:
     return ((partition, record) for partition, piece in scan._pieces() for record in piece)
-
-
-def _headers(record: Record) -> list[JsonObject]:
-    return [put_bytes({"key": name}, "value", value) for name, value in record.headers]
 
 
 def _cells(data: bytes | None) -> tuple[str, str]:
@@ -82,6 +113,13 @@ def _cells(data: bytes | None) -> tuple[str, str]:
     except UnicodeDecodeError:
         return "", _quoted(b64encode(data).decode())
     return ("", _quoted(b64encode(data).decode())) if CONTROLS.search(text) else (_quoted(text), "")
+
+
+def _decoded_cells(content: Content | None) -> tuple[str, str]:
+    if content is None or content.form is None:
+        return _cells(content.data if content else None)
+    text = CONTROLS.sub(lambda found: f"\\u{ord(found[0]):04x}", content.text)
+    return _quoted(text), _quoted(b64encode(content.data).decode())
 
 
 def _quoted(text: str) -> str:

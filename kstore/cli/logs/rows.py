@@ -5,13 +5,13 @@ Keys, values and header values are strings if they are UTF-8. Otherwise they are
 """
 
 import sys
-from base64 import b64encode
 
 from kstore._native.batches.batch import COMPRESSION_NAMES, RecordBatch
 from kstore._native.batches.record import Record
 from kstore.cli.logs.batches import Damage, OldMessage
-from kstore.cli.logs.decode import Decoded
 from kstore.cli.terminal.output import one_line, terminal_text, timestamp_text
+from kstore.cli.values.internal_topics import Decoded
+from kstore.cli.values.json_lines import put_bytes
 from kstore.model import JsonObject
 
 TIMESTAMP_TYPES = ("CreateTime", "LogAppendTime")
@@ -62,17 +62,6 @@ def record_row(file: str, record: Record, sequence: int, decoded: Decoded | str 
     put_bytes(row, "key", record.key)
     put_bytes(row, "value", record.value)
     row["headers"] = [put_bytes({"key": key}, "value", value) for key, value in record.headers]
-    return row
-
-
-def put_bytes(row: JsonObject, name: str, value: bytes | None) -> JsonObject:
-    if value is None:
-        row[name] = None
-        return row
-    try:
-        row[name] = str(value, "utf-8")
-    except UnicodeDecodeError:
-        row[name + "_base64"] = b64encode(value).decode()
     return row
 
 

@@ -26,7 +26,11 @@ DECEPTIVE = re.compile(f"[\x00-\x1f\u206a-\u206f\ud800-\udfff\ufff9-\ufffb]|{TER
 
 
 def encode_json(value: object) -> str:
-    text = _encode_compact(value)
+    return without_terminal_controls(_encode_compact(value))
+
+
+def without_terminal_controls(text: str) -> str:
+    """JSON with the same value."""
     if text.isascii() and "\x7f" not in text:
         return text
     return TERMINAL_CONTROLS.sub(lambda found: f"\\u{ord(found[0]):04x}", text)

@@ -16,12 +16,13 @@ from typing import NamedTuple
 
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.places import parse_time_ms
+from kstore.cli.values.json_lines import DETAIL_FIELDS
 from kstore.model import LONG_MAX, JsonObject
 
 FIELDS = {"topic", "partition", "offset", "timestamp", "timestamp_type", "headers"}
 LAST_PARTITION, LAST_TIMESTAMP = 2**31 - 1, LONG_MAX
 BYTES = {"key", "value", "key_base64", "value_base64"}
-ALL_FIELDS = FIELDS | BYTES
+ALL_FIELDS = {*FIELDS, *BYTES, *DETAIL_FIELDS}
 LIST_HINT = "; put each record on its own line, without a list, or add --input-format json"
 HEADER_FIELDS = {"key", "value", "value_base64"}
 # The fields of `kcat -J` -> ours.
@@ -118,6 +119,9 @@ def of_kcat(row: JsonObject) -> JsonObject:
 def warnings_of(row: JsonObject) -> Iterator[str]:
     if "value" not in row and "value_base64" not in row:
         yield 'a record without "value" is a tombstone, which deletes its key in a compacted topic'
+    for name in ("key", "value"):
+        if row.get(f"{name}_format") and row.get(f"{name}_base64"):
+            yield f'"{name}" was decoded, so the original bytes in "{name}_base64" are written'
     if (timestamp := row.get("timestamp")) is not None and parse_timestamp(row) == 0:
         yield "timestamp 0 is replaced by the present time, because librdkafka takes it for none"
     elif isinstance(timestamp, int) and timestamp in SECONDS:
@@ -166,7 +170,7 @@ def parse_bytes(row: JsonObject, name: str) -> bytes | None:
     encoded = row.get(f"{name}_base64")
     text = row.get(name)
     if encoded is not None:
-        if text is not None:
+        if text is not None and not row.get(f"{name}_format"):
             raise ValueError(f"give {name} or {name}_base64, not both")
         try:
             return b64decode(encoded, validate=True)

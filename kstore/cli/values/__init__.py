@@ -1,0 +1,7 @@
+"""Turns the bytes of keys and values into text and searches them, for the console, `consume` and `log export`.
+
+A key or value that cannot be decoded keeps its bytes and gets a reason. `avro`, `protobuf` and `registry` need the
+extra `schemas`.
+
+In dependency order: internal_topics, framing, avro, protobuf, registry, decoder, json_lines, filters, options.
+"""

@@ -1,0 +1,163 @@
+"""Records of confluent-kafka's serializers, in `kstore consume` and `kstore log export`."""
+
+import csv
+import json
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
+from confluent_kafka.schema_registry.avro import AvroSerializer
+from confluent_kafka.serialization import MessageField, SerializationContext
+from pyarrow.parquet import read_table
+
+from kstore import Log, Record
+from kstore.cli.values.decoder import Content, Decoder
+from kstore.cli.values.options import open_registry
+from kstore.cli.values.registry import RETRY_S, Registry
+from kstore.testing import EphemeralBroker, TopicRecord
+from tests.cli.run import Kstore
+from tests.judge.schemas import FakeRegistry, avro_of, orders_in_all_formats, running_registry
+
+ORDERS = [
+    {"id": 0, "customer": {"name": "Müller"}, "price": "12.50", "placed": "2024-05-01T12:00:00+00:00"},
+    {"id": 1, "customer": {"name": "Müller"}, "placed": "2024-05-01T12:00:00Z"},
+    {"id": 2, "customer": {"name": "Müller"}},
+]
+
+
+@pytest.fixture
+def registry() -> Iterator[FakeRegistry]:
+    with running_registry() as started:
+        yield started
+
+
+@pytest.fixture
+def orders(registry: FakeRegistry) -> list[bytes]:
+    return orders_in_all_formats(registry.url, "Müller")
+
+
+def decoded(data: bytes, registry: Registry | None, form: str = "auto") -> Content:
+    return Decoder("t", registry, value_form=form).decode(Record(0, 0, None, data), "value")
+
+
+def test_consume_decodes_only_on_request_or_for_a_terminal(
+    kstore: Kstore,
+    kstore_broker: EphemeralBroker,
+    registry: FakeRegistry,
+    orders: list[bytes],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    key = avro_of(registry.url, '"string"', "k")
+    kstore_broker.fill("t", [orders[0][:-2], *(TopicRecord(each, key) for each in orders)])
+    plain = ("consume", "t", "-e", "-b", kstore_broker.bootstrap_servers)
+    decoding = (*plain, "--schema-registry", registry.url)
+    ran = kstore(*decoding, "--json")
+    assert [(row["key"], row["value"]) for row in ran.rows[1:]] == [("k", each) for each in ORDERS]
+    assert ran.err == f"kstore: t-0, offset 0: the value is not decoded: {ran.rows[0]['value_error']}\n"
+    assert kstore(*decoding, "--field", "customer.name=Müller").rows == ORDERS
+    assert kstore(*decoding, "--key", "k", "--grep", "12.50", "-f", "%k %S").out == f'"k" {len(orders[0])}'
+    assert kstore(*plain, "--from", 3, "--grep", "Müller") == (0, f"{orders[2].decode()}\n", "")
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    assert kstore(*plain, "--from", 3).out == f"[schema 6] {orders[2][5:].decode()}\n"
+    assert kstore(*plain, "--from", 3, "--json").rows[0]["value"] == orders[2].decode()
+
+
+def test_exports_are_decoded_and_keep_the_bytes(
+    kstore: Kstore, kstore_broker: EphemeralBroker, registry: FakeRegistry, orders: list[bytes], tmp_path: Path
+) -> None:
+    values = [*orders, b"\0\0\0\1\0\xff", b"plain", None]
+    with Log.open(tmp_path / "data") as log:
+        for each in values:
+            log.append(each, key=b"\xff" * 4)
+    for kind in ("jsonl", "csv", "parquet"):
+        options = ("--format", kind, "--schema-registry", registry.url, "--key-format", "int32")
+        assert "has no schema 256" in kstore("log", "export", tmp_path / "data", "-o", tmp_path / kind, *options).err
+    lines = list(map(json.loads, (tmp_path / "jsonl").read_text().splitlines()))
+    assert [(each["key"], each["value"]) for each in lines[:3]] == [(-1, each) for each in ORDERS]
+    table = read_table(tmp_path / "parquet").to_pylist()
+    assert [each["value_bytes"] for each in table] == values
+    for rows in (table, list(csv.DictReader((tmp_path / "csv").read_text("utf-8-sig").splitlines()))):
+        assert [json.loads(each["value"]) for each in rows[:3]] == ORDERS
+        assert (rows[1]["value_format"], rows[3]["value_schema_id"], rows[4]["value"]) == ("protobuf", "256", "plain")
+    for kind, option in (("jsonl", "--json"), ("csv", "--input-format=csv")):
+        kstore("produce", kind, "-f", tmp_path / kind, option, "-b", kstore_broker.bootstrap_servers)
+        kstore_broker.assert_topic(kind, [TopicRecord(each, b"\xff" * 4) for each in values])
+
+
+@pytest.mark.parametrize(
+    ("schema", "value", "text"),
+    [
+        ('"bytes"', b"\xff", '"/w=="'),
+        ('"double"', float("nan"), '"NaN"'),
+        ('["null", "long"]', 2**62 + 1, str(2**62 + 1)),
+    ],
+)
+def test_avro_without_a_record_becomes_json(registry: FakeRegistry, schema: str, value: object, text: str) -> None:
+    assert decoded(avro_of(registry.url, schema, value), open_registry(registry.url)).text == text
+
+
+def test_schema_may_be_named_in_a_header(registry: FakeRegistry) -> None:
+    context, config = (
+        SerializationContext("t", MessageField.VALUE, []),
+        {"schema.id.serializer": header_schema_id_serializer},
+    )
+    data = AvroSerializer(SchemaRegistryClient({"url": registry.url}), '"long"', conf=config)(7, context)
+    assert (
+        Decoder("t", open_registry(registry.url)).decode(Record(0, 0, None, data, context.headers), "value").text == "7"
+    )
+
+
+def test_damaged_bytes_give_a_reason_or_valid_json(registry: FakeRegistry, orders: list[bytes]) -> None:
+    opened = open_registry(registry.url)
+    for data in orders:
+        assert decoded(data + b"\xff", opened).error
+        for end in range(5, len(data)):
+            for damaged in (data[:end], data[:end] + b"\xfe" + data[end + 1 :]):
+                content = decoded(damaged, opened)
+                assert content.error or isinstance(json.loads(content.text), dict)
+
+
+def test_registry_that_is_down_is_asked_again_later(registry: FakeRegistry, orders: list[bytes]) -> None:
+    now_s = 0
+    opened = Registry(registry.url, None, lambda: now_s)
+    decoded(orders[0], opened)
+    registry.is_down, registry.request_count = True, 0
+    assert [decoded(each, opened).form for each in orders * 2] == ["avro", None, None] * 2
+    assert f"{registry.url} sends no schemas" in decoded(orders[1], opened).error
+    assert registry.request_count == 1
+    registry.is_down, now_s = False, RETRY_S + 1
+    assert [decoded(each, opened).form for each in orders] == ["avro", "protobuf", "json"]
+
+
+def test_login_is_sent_and_never_shown(
+    registry: FakeRegistry, orders: list[bytes], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    registry.login = "ann:p@ss"
+    assert decoded(orders[0], open_registry(registry.url.replace("//", "//ann:p%40ss@"))).form == "avro"
+    refused = decoded(orders[0], open_registry(registry.url.replace("//", "//ann:secret@")))
+    assert refused.error == f"the schema registry {registry.url} refuses schema 2: HTTP 401, Unauthorized"
+    monkeypatch.setenv("KSTORE_SCHEMA_REGISTRY_LOGIN", registry.login)
+    assert decoded(orders[0], open_registry(registry.url)).form == "avro"
+
+
+@pytest.mark.parametrize("url", ["ftp://127.0.0.1", "http://", "http://127.0.0.1:port"])
+def test_wrong_url_is_named(kstore: Kstore, url: str) -> None:
+    ran = kstore("consume", "t", "--schema-registry", url)
+    assert (ran.status, f"{url!r} is no URL" in ran.err) == (2, True)
+
+
+@pytest.mark.parametrize(
+    ("form", "data", "expected"),
+    [
+        ("json", b'{\r\n"a": 1.10}\n', '{"a": 1.10}'),
+        ("json", b"[NaN]", "it is no JSON: it has NaN"),
+        ("int64", b"\x7f" + b"\xff" * 7, str(2**63 - 1)),
+        ("int32", b"abc", "an int32 has 4 bytes, not 3"),
+        ("hex", b"a\xff", "61ff"),
+    ],
+)
+def test_form_gives_a_text_or_a_reason(form: str, data: bytes, expected: str) -> None:
+    content = decoded(data, None, form)
+    assert (content.error or content.text) == expected
