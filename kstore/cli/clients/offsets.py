@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 
 
 LEADER_NOT_AVAILABLE = 5
+# With this isolation level the end of a partition lies behind its open transactions.
+UNCOMMITTED_CONFIG = {"group.id": "kstore-cli", "isolation.level": "read_uncommitted"}
 
 
 def list_offsets(
@@ -75,8 +77,7 @@ def start_offsets(connection: Connection, requested: RequestedOffset, partitions
 
     A consumer asks, because librdkafka's admin client never ends a ListOffsets call whose leader is dead.
     """
-    # With this isolation level the end of a partition lies behind its open transactions.
-    with closing(connection.consumer({"group.id": "kstore-cli", "isolation.level": "read_uncommitted"})) as consumer:
+    with closing(connection.consumer(UNCOMMITTED_CONFIG)) as consumer:
         first = offsets_at(connection, consumer, partitions, EARLIEST_TIMESTAMP)
         if requested.kind == BEGINNING:
             return first

@@ -4,14 +4,14 @@ import argparse
 import os
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
 from typing import BinaryIO
 
 from kstore._native.library.piece import Piece
 from kstore.cli.logs.export_formats import WRITERS
 from kstore.cli.terminal.errors import CommandError, UsageError
-from kstore.cli.terminal.output import count_text, one_line
+from kstore.cli.terminal.output import count_text, one_line, warn_of_open_transaction
 from kstore.cli.terminal.places import BEGINNING, END, Bounds, RequestedOffset
 from kstore.cli.terminal.progress import Progress
 from kstore.cli.values.options import Decoding, should_decode
@@ -34,11 +34,22 @@ class ShownScan(Scan):
             self._progress.clear()
 
     def _pieces(self) -> Iterator[tuple[int, Piece]]:
-        reached = {each.log._topic_partition.partition: each.offset for each in self._ranges}
+        reached = self._reached = {each.log._topic_partition.partition: each.offset for each in self._ranges}
         for partition, piece in super()._pieces():
             yield partition, piece
             self._progress.advance(max(0, piece.next_offset - reached[partition]))
             reached[partition] = max(piece.next_offset, reached[partition])
+
+    def warn_of_open_transactions(self, logs: list[ReadonlyLog]) -> None:
+        """After the scan. `logs` are in the order of its ranges."""
+        for log, (_, offset, until, end_offset, _) in zip(logs, self._ranges, strict=True):
+            if self._reached[log.partition] >= until:
+                continue
+            stable_end = max(log.start_offset, log._committed_finder(end_offset)(until - 1, until).end_offset)
+            if hidden := range(max(offset, stable_end), until):
+                first = next(log.read_batches(stable_end), None)
+                producer_id = first.producer_id if first is not None and first.is_transactional else None
+                warn_of_open_transaction(f"{log.topic}-{log.partition}", hidden, None, producer_id)
 
 
 def export(options: argparse.Namespace) -> None:
@@ -57,15 +68,16 @@ def export(options: argparse.Namespace) -> None:
             time_of(options.until),
             "read_uncommitted" if options.uncommitted else "read_committed",
         )
-        with scan.showing_progress(is_enabled=options.output is not None or not sys.stdout.isatty()):
-            if options.output is None:
-                write(scan, sys.stdout.buffer, decoders)
-                return
-            with replacing(options.output) as out:
-                count = write(scan, out, decoders)
+        output = nullcontext(sys.stdout.buffer) if options.output is None else replacing(options.output)
+        with scan.showing_progress(is_enabled=options.output is not None or not sys.stdout.isatty()), output as out:
+            count = write(scan, out, decoders)
+            out.flush()
+        if not options.uncommitted:
+            scan.warn_of_open_transactions(logs)
     except KstoreError as error:
         raise CommandError(str(error)) from error
-    print(f"{count_text(count, 'record')} written to {one_line(options.output)}", file=sys.stderr)
+    if options.output is not None:
+        print(f"{count_text(count, 'record')} written to {one_line(options.output)}", file=sys.stderr)
 
 
 def choose_format(given: str | None, output: str | None) -> str:

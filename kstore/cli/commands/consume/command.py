@@ -67,6 +67,7 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument(
         "--field", action="append", default=[], metavar="PATH=VALUE", help="only values with this field; repeatable"
     )
+    parser.add_argument("--uncommitted", action="store_true", help="also records of open and aborted transactions")
     parser.add_argument("-e", "--exit-at-end", action="store_true", help="end after the last existing record")
     parser.add_argument("-n", "--count", type=integer(1), metavar="N", help="end after N records")
     parser.add_argument(
@@ -108,6 +109,8 @@ def run(options: argparse.Namespace) -> int:
         raise UsageError("--format cannot be used with --json, --verbose or --keys")
     decoding = Decoding(options)
     print_record, is_wanted = printer(options, decoding), selector(options, decoding)
+    if options.uncommitted:
+        options.client_options = [*options.client_options, "isolation.level=read_uncommitted"]
     connection = Connection(options)
     config = READER_CONFIG | ({"group.id": options.group, "enable.auto.commit": True} if options.group else {})
     if not options.exit_at_end and options.until is None:

@@ -11,6 +11,7 @@ from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.offsets import chosen_partitions, offsets_at, start_offsets
 from kstore.cli.clients.reader import BATCH, READER_CONFIG, Reader
 from kstore.cli.commands.consume.consumed import record_of
+from kstore.cli.commands.consume.hidden import find_hidden, warn_of_hidden
 from kstore.cli.commands.produce.records import SECONDS
 from kstore.cli.terminal.output import timestamp_text, warn
 from kstore.cli.terminal.places import BEGINNING, Key, RequestedOffset
@@ -62,6 +63,8 @@ class Reading:
         # The offset and the leader epoch that a member of a group will commit.
         self._stored: dict[Key, tuple[int, int | None]] = {}
         until: RequestedOffset | None = options.until
+        has_end = options.exit_at_end or until is not None
+        self._hidden = find_hidden(connection, consumer, self._chosen) if has_end and not options.uncommitted else {}
         self._until_ms = until.number if until is not None and until.kind == "time" else None
         self._until_offsets = {} if until is None or until.kind == "time" else self._limits(until)
 
@@ -85,6 +88,11 @@ class Reading:
         offsets = start_offsets(self._connection, place, self._partitions)
         if place.kind == "offset" and place.number > (end_offset := max(offsets.values())):
             warn(f"offset {place.number} is beyond the end ({end_offset}), so reading begins there{as_time(place)}")
+        # librdkafka reports no end for a position behind the start of an open transaction.
+        for key, hidden in self._hidden.items():
+            if offsets[key] > hidden.start:
+                self._at_end.add(key)
+                self._on_position(key, offsets[key])
         self._reader.assign(offsets)
 
     def join(self) -> None:
@@ -106,6 +114,15 @@ class Reading:
                 self._on_message(message)
             if messages:
                 sys.stdout.flush()
+        if self._left != 0 and (hidden := self._still_hidden()):
+            warn_of_hidden(self._options, hidden)
+
+    def _still_hidden(self) -> dict[Key, range]:
+        """Without the offsets that were not asked for."""
+        until: RequestedOffset | None = self._options.until
+        limit = until.number if until is not None and until.kind in ("offset", BEGINNING) else LONG_MAX
+        wanted = {key: range(each.start, min(each.stop, limit)) for key, each in self._hidden.items()}
+        return {key: each for key, each in wanted.items() if each and key in self._partitions}
 
     def _is_done(self) -> bool:
         is_over = self._options.exit_at_end or (self._until_ms is not None and 1000 * time.time() >= self._until_ms)
@@ -122,11 +139,13 @@ class Reading:
             self._at_end.add(key)
             if self._options.group and key in self._partitions:
                 self._store_end(key, message.offset())
-            self._check_until(key, message.offset())
+            self._on_position(key, message.offset())
 
     def _on_record(self, key: Key, message: "Message") -> None:
         offset = message.offset()
         is_late = self._until_ms is not None and message.timestamp()[1] >= self._until_ms
+        if is_late:
+            self._hidden.pop(key, None)
         if is_late or offset >= self._until_offsets.get(key, LONG_MAX):
             self._finish(key)
             return
@@ -138,7 +157,7 @@ class Reading:
         if self._options.group:
             self._consumer.store_offsets(message)
             self._stored[key] = offset + 1, message.leader_epoch()
-        self._check_until(key, offset + 1)
+        self._on_position(key, offset + 1)
 
     def _store_end(self, key: Key, end_offset: int) -> None:
         """The end lies behind the markers of transactions, which would otherwise stay as the group's lag.
@@ -156,7 +175,9 @@ class Reading:
                 self._consumer.store_offsets(offsets=[end])
                 self._stored[key] = end_offset, epoch
 
-    def _check_until(self, key: Key, next_offset: int) -> None:
+    def _on_position(self, key: Key, next_offset: int) -> None:
+        if hidden := self._hidden.get(key):
+            self._hidden[key] = range(max(hidden.start, next_offset), hidden.stop)
         if next_offset >= self._until_offsets.get(key, LONG_MAX):
             self._finish(key)
 
