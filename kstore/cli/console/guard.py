@@ -1,7 +1,7 @@
 """Keeps other web pages and other machines away from the console, which has the rights of its user's login.
 
 A foreign page can point a name of its own at this machine (DNS rebinding), so the Host must be known. It can also send
-requests to this address, so the Origin must be the console's own.
+requests to this address, so the Origin must be the console's own. A proxy brings other machines to loopback.
 """
 
 import hmac
@@ -19,6 +19,7 @@ RESPONSE_HEADERS = {
     "Referrer-Policy": "no-referrer",
     "Cache-Control": "no-cache",
 }
+PROXY_HEADERS = ("X-Forwarded-For", "Forwarded", "X-Forwarded-Host", "X-Real-IP")
 
 
 class Guard:
@@ -44,6 +45,8 @@ class Guard:
             return JSONResponse({"error": f"the host {host!r} is not this console's; --allow-host adds a name"}, 403)
         if origin not in (None, f"http://{host}", f"https://{host}"):
             return JSONResponse({"error": f"the origin {origin!r} is another page"}, 403)
+        if self._token is None and (found := [name for name in PROXY_HEADERS if name in headers]):
+            return JSONResponse({"error": f"{found[0]} shows a proxy, so the console needs --token-file"}, 403)
         if self._token is not None and scope["path"].startswith("/api/"):
             given = headers.get("authorization", "").removeprefix("Bearer ")
             if not hmac.compare_digest(given.encode(), self._token.encode()):

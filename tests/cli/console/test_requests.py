@@ -143,6 +143,8 @@ def console(kstore_server) -> Iterator[Console]:
         ({"Origin": "http://other.example"}, 403),
         ({"Origin": "http://127.0.0.1:1"}, 403),
         ({"Origin": "null"}, 403),
+        ({"X-Forwarded-For": "127.0.0.1"}, 403),
+        ({"forwarded": "for=127.0.0.1"}, 403),
     ],
 )
 def test_foreign_hosts_and_origins_are_refused(console, headers, status):
@@ -177,6 +179,7 @@ def test_another_address_needs_the_printed_token_and_a_missing_broker_is_named()
         assert console.request("pages/overview")[0] == 401
         assert console.request("pages/overview", Authorization="Bearer é")[0] == 401
         assert console.request("pages/overview", Host="other.example", **login)[0] == 403
+        assert console.request("pages/overview", Forwarded="for=127.0.0.1", **login)[0] == 200
         wait_until(
             lambda: "no broker answers at" in str(console.request("pages/overview", Host="10.1.2.3", **login)[1]),
             timeout=60,
