@@ -46,7 +46,7 @@ class Console:
         self.app = Starlette(
             routes=[
                 Route("/api/pages/{page}", self._page),
-                Route("/api/configuration", self._asking(self._configuration), methods=["POST"]),
+                Route("/api/configuration", self._asking(views.configuration), methods=["POST"]),
                 Route("/api/locate", self._asking(browsing.locate), methods=["POST"]),
                 Route("/api/records", self._asking(browsing.step), methods=["POST"]),
                 Route("/api/write", self._asking(self._write), methods=["POST"]),
@@ -88,9 +88,6 @@ class Console:
             return _json(await to_thread.run_sync(work, self._pool, body, limiter=self._workers))
 
         return route
-
-    def _configuration(self, pool: Pool, body: JsonObject) -> JsonObject:
-        return views.configuration(pool, arguments.text(body, "topic"))
 
     def _write(self, pool: Pool, body: JsonObject) -> JsonObject:
         if not self._may_write:

@@ -1,9 +1,12 @@
-"""The content of each page, from the monitor's last figures. Only the configuration of a topic needs a request."""
+"""The content of each page, from the monitor's last figures. Only a configuration needs a request."""
 
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
+from kstore.cli.console import arguments
+from kstore.cli.figures.configs import read_broker_config, read_topic_configs
+from kstore.cli.figures.health import worst_first
 from kstore.cli.figures.monitor import Figures, Monitor
-from kstore.cli.figures.topics import TOPIC_SOURCE, partition_row, read_configs
+from kstore.cli.figures.topics import partition_row
 from kstore.cli.terminal.errors import CommandError
 from kstore.model import JsonObject
 
@@ -17,13 +20,14 @@ def overview(monitor: Monitor, figures: Figures, _name: str) -> JsonObject:
     if monitor.error is not None:
         found["brokers"] = [row | {"alive": False} for row in found["brokers"]]
     return found | {
+        "partitions": worst_first(found["partitions"]),
         "rate_history": monitor.history.points(("rate", "")),
         "lag_history": monitor.history.points(("lag", "")),
     }
 
 
 def topics(_monitor: Monitor, figures: Figures, _name: str) -> JsonObject:
-    return {"topics": list(figures.topics.values())}
+    return {"topics": sorted(figures.topics.values(), key=lambda row: not row["offline"])}
 
 
 def topic(monitor: Monitor, figures: Figures, name: str) -> JsonObject:
@@ -31,10 +35,19 @@ def topic(monitor: Monitor, figures: Figures, name: str) -> JsonObject:
         raise NotFoundError(f"There is no topic {name}.")
     rows = [
         partition_row(each, figures.bounds) | {"size": figures.sizes.get((name, each.number))}
-        for each in figures.partitions[name]
+        for each in sorted(figures.partitions[name], key=lambda each: each.leader is not None)
     ]
-    readers = [group.name for group in figures.groups.values() if any(key[0] == name for key in group.partitions)]
-    return figures.topics[name] | {"rows": rows, "groups": readers, "history": monitor.history.points(("rate", name))}
+    readers = [
+        group.row(figures.bounds, name)
+        for group in figures.groups.values()
+        if any(key[0] == name for key in group.partitions)
+    ]
+    return figures.topics[name] | {
+        "rows": rows,
+        "groups": readers,
+        "transactions": [each for each in figures.transactions if each["topic"] == name],
+        "history": monitor.history.points(("rate", name)),
+    }
 
 
 def groups(_monitor: Monitor, figures: Figures, _name: str) -> JsonObject:
@@ -59,14 +72,22 @@ def group(monitor: Monitor, figures: Figures, name: str) -> JsonObject:
     }
 
 
-def configuration(pool: Pool, name: str) -> JsonObject:
-    found = read_configs(Survey(pool, [name]), [name])
-    if name not in found:
-        raise CommandError("The configuration is unknown: it needs the right DescribeConfigs on the topic.")
-    rows = [
-        {"key": each.name, "value": each.value, "is_own": each.config_source == TOPIC_SOURCE} for each in found[name]
-    ]
-    return {"configs": sorted(rows, key=lambda row: (not row["is_own"], row["key"]))}
+def broker(monitor: Monitor, figures: Figures, name: str) -> JsonObject:
+    for row in figures.status.brokers:
+        if str(row["broker"]) == name:
+            return row | {"alive": row["alive"] and monitor.error is None}
+    raise NotFoundError(f"There is no broker {name}.")
 
 
-PAGES = {each.__name__: each for each in (overview, topics, topic, groups, group)}
+def configuration(pool: Pool, body: JsonObject) -> JsonObject:
+    if (broker_id := arguments.optional(body, "broker", int)) is None:
+        name = arguments.text(body, "topic")
+        rows, needs = read_topic_configs(Survey(pool, [name]), [name]).get(name), "on the topic"
+    else:
+        rows, needs = read_broker_config(Survey(pool, []), broker_id), "on the cluster, and a running broker"
+    if rows is None:
+        raise CommandError(f"The configuration is unknown: it needs the right DescribeConfigs {needs}.")
+    return {"configs": rows}
+
+
+PAGES = {each.__name__: each for each in (overview, topics, topic, groups, group, broker)}

@@ -53,16 +53,16 @@ class Group:
     def lag_of(self, key: Key, bounds: Mapping[Key, Bounds]) -> int | None:
         return None if self.committed is None or key not in bounds else bounds[key].lag(self.committed.get(key))
 
-    def row(self, bounds: Mapping[Key, Bounds]) -> JsonObject:
-        """A partition without a commit counts with all its records."""
-        committed = self.committed
+    def row(self, bounds: Mapping[Key, Bounds], topic: str | None = None) -> JsonObject:
+        """In one topic, or in all. A partition without a commit counts with all its records."""
+        committed, keys = self.committed, [key for key in self.partitions if topic in (None, key[0])]
         return {
             "group": self.name,
             "state": self.state,
             "type": self.type,
             "members": None if self.members is None else len(self.members),
-            "lag": None if committed is None else total(self.lag_of(key, bounds) for key in self.partitions),
-            "uncommitted": None if committed is None else sum(key not in committed for key in self.partitions),
+            "lag": None if committed is None else total(self.lag_of(key, bounds) for key in keys),
+            "uncommitted": None if committed is None else sum(key not in committed for key in keys),
         }
 
     def partition_rows(self, bounds: Mapping[Key, Bounds]) -> list[JsonObject]:

@@ -57,6 +57,10 @@ def with_quorum(status: Status, quorum: "Quorum | None") -> Status:
     return status._replace(controller=quorum.leader, brokers=brokers, quorum=quorum)
 
 
+def worst_first(failing: Sequence[JsonObject]) -> list[JsonObject]:
+    return sorted(failing, key=lambda row: (OFFLINE, UNDER_MIN_ISR, SHORT).index(row["state"]))
+
+
 def row_of(partition: Partition, min_isr: Mapping[str, int]) -> JsonObject:
     needed = min_isr.get(partition.topic, 1)
     return {

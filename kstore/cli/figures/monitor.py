@@ -8,6 +8,7 @@ from kstore.cli.clients.partition import Partition
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
 from kstore.cli.figures import health
+from kstore.cli.figures.configs import read_topic_configs
 from kstore.cli.figures.disks import Disks, partition_sizes, read_disks
 from kstore.cli.figures.groups import Group, read_groups
 from kstore.cli.figures.health import Status
@@ -15,7 +16,7 @@ from kstore.cli.figures.history import KEPT_S, History, Series
 from kstore.cli.figures.moves import read_moves
 from kstore.cli.figures.offsets import read_bounds
 from kstore.cli.figures.quorum import read_quorum
-from kstore.cli.figures.topics import is_internal, read_configs, topic_row, total
+from kstore.cli.figures.topics import is_internal, topic_row, total
 from kstore.cli.figures.transactions import read_open_transactions
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Bounds, Key
@@ -94,6 +95,7 @@ class Monitor:
             | {
                 "rate": None if any(each.leader in survey.silent for each in partitions) else rates.get(name),
                 "failing": sum(each.lacks_replicas for each in partitions),
+                "offline": sum(each.leader is None for each in partitions),
             }
             for name, partitions in sorted(survey.topics.items())
         }
@@ -131,8 +133,10 @@ class Monitor:
     def _status(self, survey: Survey, disks: Mapping[int, Disks]) -> Status:
         """A broker without replicas stays for some minutes after it has left, because it may have failed."""
         partitions = list(survey.partitions.values())
-        configs = read_configs(survey, sorted({each.topic for each in partitions if each.lacks_replicas}), [MIN_ISR])
-        min_isr = {topic: int(each.value or 1) for topic, found in configs.items() for each in found}
+        configs = read_topic_configs(
+            survey, sorted({each.topic for each in partitions if each.lacks_replicas}), [MIN_ISR]
+        )
+        min_isr = {topic: int(each["value"] or 1) for topic, found in configs.items() for each in found}
         nodes = {id: (str(address), survey.racks[id]) for id, address in survey.brokers.items()}
         status = health.status_of(survey.cluster_id, nodes, survey.controller_id, partitions, min_isr)
         rows = {row["broker"]: row for row in status.brokers}

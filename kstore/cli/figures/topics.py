@@ -1,17 +1,10 @@
-"""The size, the records and the configuration of topics."""
+"""The size, the records and the partitions of topics."""
 
 from collections.abc import Iterable, Mapping, Sequence
 
 from kstore.cli.clients.partition import Partition
-from kstore.cli.clients.survey import Survey
 from kstore.cli.terminal.places import Bounds, Key
-from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.model import JsonObject
-from kstore.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
-
-CONFIG_VERSIONS = range(1, 4)
-# The source of a value that the topic itself has (DescribeConfigsResponse.java).
-TOPIC_SOURCE = 1
 
 
 def is_internal(topic: str) -> bool:
@@ -51,16 +44,3 @@ def partition_row(partition: Partition, bounds: Mapping[Key, Bounds]) -> JsonObj
         "first_offset": known and known.first_offset,
         "end_offset": known and known.end_offset,
     }
-
-
-def read_configs(
-    survey: Survey, topics: Sequence[str], keys: list[str] | None = None
-) -> dict[str, list["DescribeConfigsResponse.DescribeConfigsResourceResult"]]:
-    """Leaves out topics with an error, such as a missing right."""
-    kind = DescribeConfigsRequest
-    resources = [
-        kind.DescribeConfigsResource(resource_type=TOPIC_RESOURCE, resource_name=name, configuration_keys=keys)
-        for name in topics
-    ]
-    response = survey.ask_one(kind(resources=resources), CONFIG_VERSIONS) if topics else None
-    return {each.resource_name: each.configs for each in (response.results if response else ()) if not each.error_code}

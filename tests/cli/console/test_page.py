@@ -176,3 +176,16 @@ def test_page_asks_for_the_token_and_has_two_themes(browser, kstore_cluster, tmp
         light = browser.find("body").value_of_css_property("background-color")
         browser.find("#theme").click()
         assert browser.find("body").value_of_css_property("background-color") != light
+
+
+def test_offline_partitions_come_first(browser, console, kstore_cluster):
+    kstore_cluster.create_topic("single", partitions=3, replicas=1, min_insync_replicas=1)
+    kstore_cluster.faults.stop_broker(kstore_cluster.leader("single", 2))
+    for page, texts in (
+        ("overview", ["single 2 offline"]),
+        ("topics", ["single", "1 offline"]),
+        ("topics/single/partitions", ["2 offline"]),
+    ):
+        browser.get(f"{console.url}#/{page}")
+        browser.find("tbody tr:first-child", *texts)
+    browser.find(".tile", "1 offline")

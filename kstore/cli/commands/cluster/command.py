@@ -15,7 +15,7 @@ from kstore.cli.clients.options import add_connection
 from kstore.cli.clients.partition import partitions_of
 from kstore.cli.commands.access.close_zookeeper import add_close_zookeeper
 from kstore.cli.commands.cluster.after_restore import add_after_restore
-from kstore.cli.figures.health import Status, as_json, status_of, summary, with_quorum
+from kstore.cli.figures.health import Status, as_json, status_of, summary, with_quorum, worst_first
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, size_text
@@ -188,7 +188,7 @@ def print_status(status: Status, more_columns: Sequence[Column], most: int | Non
     )
     print(f"{count_text(status.partition_count, 'partition')}: {state}")
     if status.failing:
-        print_table(PARTITION_COLUMNS, status.failing[:most])
+        print_table(PARTITION_COLUMNS, status.failing if most is None else worst_first(status.failing)[:most])
     if most is not None and len(status.failing) > most:
         print(f"and {len(status.failing) - most} more")
 

@@ -8,7 +8,7 @@ export const number = known((value) => Math.round(value).toLocaleString("en-US")
 export const rate = known((value) => (value > 0 && value < 10 ? value.toFixed(1) : number(value)));
 export const short = known(new Intl.NumberFormat("en-US", { notation: "compact", maximumSignificantDigits: 3 }).format);
 export const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "" : "s"}`;
-export const clock = (seconds) => new Date(1000 * seconds).toLocaleTimeString("en-GB");
+export const clock = (seconds) => new Date(1000 * seconds).toLocaleTimeString("en-GB", { timeZone: "UTC" });
 
 export const size = known((bytes) => {
   const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));

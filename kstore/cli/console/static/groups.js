@@ -71,6 +71,11 @@ const Reset = ({ group, topics }) => html`
     <p class="wide hint">beginning, end, an offset, -10 for the last ten records, -1h, or a time such as 2024-05-01 12:00 (UTC)</p>
   <//>`;
 
+export function TopicGroups({ data }) {
+  const columns = GROUPS.filter(({ key }) => key !== "trend").map((each) => (each.key === "lag" ? { ...each, title: "Lag in this topic" } : each));
+  return html`<${Card}><${Table} columns=${columns} rows=${data.groups} id=${(row) => row.group} empty="No group reads this topic." /><//>`;
+}
+
 export function Groups({ data }) {
   const [isWanted, filter] = useFilter("Filter groups");
   const rows = data.groups.filter((row) => isWanted(row.group));

@@ -1,6 +1,7 @@
 // The frame around the pages. The address names the page: #/topics/NAME/TAB.
 
 import { setToken, usePage } from "./api.js";
+import { Broker } from "./broker.js";
 import { clock } from "./format.js";
 import { Group, Groups } from "./groups.js";
 import { html, render, useEffect, useRef, useState } from "./lib.js";
@@ -9,7 +10,7 @@ import { Topic, Topics } from "./topics.js";
 import { Badge, Field } from "./widgets.js";
 
 const SECTIONS = { overview: "Overview", topics: "Topics", groups: "Groups" };
-const PAGES = { overview: Overview, topics: Topics, topic: Topic, groups: Groups, group: Group };
+const PAGES = { overview: Overview, topics: Topics, topic: Topic, groups: Groups, group: Group, broker: Broker };
 
 function readRoute() {
   if (location.hash.startsWith("#token=")) {
@@ -19,6 +20,7 @@ function readRoute() {
   const [, wanted, encoded = "", tab] = location.hash.split("/");
   const section = Object.hasOwn(SECTIONS, wanted) ? wanted : "overview";
   const name = new URLSearchParams(`name=${encoded}`).get("name");
+  if (wanted === "brokers" && name) return { section, name, page: "broker" };
   return { section, name, tab, page: name && section !== "overview" ? section.slice(0, -1) : section };
 }
 
@@ -58,7 +60,7 @@ function Content({ route, content }) {
   if (content.needsToken) return html`<${TokenForm} />`;
   return html`
     <div role="alert">
-      ${error && html`<p class="banner bad">${error}${data && ` These figures are from ${clock(time_s)}.`}</p>`}
+      ${error && html`<p class="banner bad">${error}${data && ` These figures are from ${clock(time_s)} UTC.`}</p>`}
       ${!error && notices.map((notice) => html`<p class="banner warn">${notice}</p>`)}
     </div>
     ${data

@@ -19,7 +19,7 @@ export const REPLICAS = {
 };
 
 const BROKERS = [
-  { title: "Broker", key: "broker" },
+  { title: "Broker", key: "broker", cell: (row) => html`<a href=${link("brokers", row.broker)}>Broker ${row.broker}</a>` },
   {
     title: "State",
     key: "alive",
@@ -77,6 +77,10 @@ function verdict(data, down) {
 export function Overview({ data }) {
   const down = data.brokers.filter((each) => !each.alive).length;
   const [state, tone] = verdict(data, down);
+  const failing = html`
+    <${Card} key="failing" title="Partitions offline or out of sync">
+      <${Table} columns=${FAILING} rows=${data.partitions} id=${partitionId} empty="All partitions have a leader and are in sync." />
+    <//>`;
   return html`
     <h1>Overview <small>cluster ${data.cluster_id}</small></h1>
     <dl class="tiles">
@@ -86,6 +90,7 @@ export function Overview({ data }) {
       <${Tile} label="Records per second" value=${rate(data.records_per_s)} detail="without internal topics" />
       <${Tile} label="Lag" value=${number(data.lag)} detail="in ${count(data.group_count, "group")}" />
     </dl>
+    ${data.offline > 0 && failing}
     <div class="columns">
       <${Plot} label="Records per second" history=${data.rate_history} />
       <${Plot} label="Lag of all groups" history=${data.lag_history} tone="second" />
@@ -96,9 +101,7 @@ export function Overview({ data }) {
         <${Table} columns=${CONTROLLERS} rows=${data.quorum} id=${(row) => row.controller} empty="No controller responds." />
       <//>`}
     <div class=${data.partitions.length || data.moves.length ? "" : "columns"}>
-      <${Card} title="Partitions offline or out of sync">
-        <${Table} columns=${FAILING} rows=${data.partitions} id=${partitionId} empty="All partitions have a leader and are in sync." />
-      <//>
+      ${!data.offline && failing}
       <${Card} title="Moves in progress">
         <${Table} columns=${MOVES} rows=${data.moves} id=${partitionId} empty="No partition is being moved." />
       <//>

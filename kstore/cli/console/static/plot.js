@@ -24,7 +24,7 @@ function options(element, label) {
       { ...axis, size: 52, values: (_, values) => values.map(short) },
     ],
     series: [
-      { label: "Time", value: (_, seconds) => (seconds == null ? "–" : clock(seconds)) },
+      { label: "Time, UTC", value: (_, seconds) => (seconds == null ? "–" : clock(seconds)) },
       {
         label,
         stroke: color("caretColor"),
@@ -53,7 +53,7 @@ export function Plot({ label, history, tone = "" }) {
   useLayoutEffect(() => plot.current.setData(history));
   return html`
     <section class="card">
-      <h2>${label}</h2>
+      <h2>${label} <small>times in UTC</small></h2>
       <div class="plot ${tone}" ref=${element} role="img" aria-label="${label}, now ${rate(history[1].at(-1))}"></div>
     </section>`;
 }

@@ -1,13 +1,19 @@
-// The list of the topics, and one topic with its records, partitions and configuration.
+// The list of the topics, and one topic with its records, partitions, groups and configuration.
 
-import { ask } from "./api.js";
+import { Configuration } from "./configuration.js";
 import { count, link, number, rate, size } from "./format.js";
-import { html, useEffect, useState } from "./lib.js";
+import { TopicGroups } from "./groups.js";
+import { html, useState } from "./lib.js";
 import { PARTITION, REPLICAS, TOPIC } from "./overview.js";
 import { Plot } from "./plot.js";
 import { Records } from "./records.js";
 import { Badge, Card, Field, Table, Tile, numeric, useFilter } from "./widgets.js";
 import { Write, numberOrNull } from "./write.js";
+
+function faults({ offline, failing }) {
+  const behind = failing - offline;
+  return [offline && `${number(offline)} offline`, behind && `${number(behind)} not in sync`].filter(Boolean).join(", ");
+}
 
 const TOPICS = [
   TOPIC,
@@ -19,7 +25,7 @@ const TOPICS = [
   {
     title: "State",
     key: "failing",
-    cell: (row) => (row.failing ? html`<${Badge} tone="bad">${number(row.failing)} not in sync<//>` : html`<${Badge} tone="good">in sync<//>`),
+    cell: (row) => html`<${Badge} tone=${row.offline ? "bad" : row.failing ? "warn" : "good"}>${faults(row) || "in sync"}<//>`,
   },
 ];
 
@@ -30,12 +36,6 @@ const PARTITIONS = [
   numeric("First offset", "first_offset"),
   numeric("End offset", "end_offset"),
   numeric("Size", "size", size),
-];
-
-const CONFIGS = [
-  { title: "Key", key: "key" },
-  { title: "Value", key: "value" },
-  { title: "Source", key: "is_own", cell: (row) => (row.is_own ? html`<${Badge} tone="accent">topic<//>` : "default") },
 ];
 
 const Create = () => html`
@@ -75,29 +75,21 @@ export function Topics({ data, mayWrite }) {
     <${Card}><${Table} columns=${TOPICS} rows=${rows} id=${(row) => row.topic} empty="No topics." /><//>`;
 }
 
-function Configuration({ topic }) {
-  const [isWanted, filter] = useFilter("Filter keys");
-  const [{ configs, error }, setFound] = useState({});
-  useEffect(() => {
-    ask("configuration", { topic }).then(setFound, (failure) => setFound({ error: failure.message }));
-  }, [topic]);
-  if (error) return html`<p class="banner warn" role="alert">${error}</p>`;
-  const rows = configs?.filter((row) => isWanted(row.key)) ?? [];
-  return html`
-    <div class="toolbar">${filter}</div>
-    <${Card}><${Table} columns=${CONFIGS} rows=${rows} id=${(row) => row.key} empty=${configs ? "No keys." : "Loading…"} /><//>`;
-}
-
 const Partitions = ({ data }) => html`
   <${Plot} label="Records per second" history=${data.history} />
   <${Card}><${Table} columns=${PARTITIONS} rows=${data.rows} id=${(row) => row.partition} /><//>`;
 
-const TABS = { records: ["Records", Records], partitions: ["Partitions", Partitions], configuration: ["Configuration", Configuration] };
+const TABS = {
+  records: ["Records", Records],
+  partitions: ["Partitions", Partitions],
+  groups: ["Groups", TopicGroups],
+  configuration: ["Configuration", Configuration],
+};
 
 export function Topic({ data, tab, mayWrite }) {
   const { topic } = data;
   const current = Object.hasOwn(TABS, tab) ? tab : "records";
-  const groups = data.groups.slice(0, 3).map((name) => html`<a href=${link("groups", name)}>${name}</a> `);
+  const groups = data.groups.length > 0 && html`<a href=${link("topics", topic, "groups")}>with their lag</a>`;
   return html`
     <div class="toolbar">
       <h1><a href="#/topics">Topics</a> / <bdi>${topic}</bdi></h1>
@@ -111,7 +103,7 @@ export function Topic({ data, tab, mayWrite }) {
       <${Tile} label="Size" value=${size(data.size)} detail="of one copy" />
       <${Tile} label="Records per second" value=${rate(data.rate)} />
       <${Tile} label="Partitions" value=${number(data.partitions)} tone=${data.failing ? "bad" : ""}
-        detail=${data.failing ? `${number(data.failing)} not in sync` : `${count(data.replicas, "replica")} each`} />
+        detail=${faults(data) || `${count(data.replicas, "replica")} each`} />
       <${Tile} label="Groups" value=${number(data.groups.length)} detail=${groups} />
     </dl>
     <nav class="tabs" aria-label="Topic">

@@ -1,0 +1,51 @@
+"""The configuration of topics and brokers."""
+
+from collections.abc import Sequence
+
+from kstore.cli.clients.survey import Survey
+from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
+from kstore.model import JsonObject
+from kstore.protocol.messages.describe_configs import DescribeConfigsRequest as Request
+from kstore.protocol.messages.describe_configs import DescribeConfigsResponse
+
+VERSIONS = range(1, 4)
+# The places that a value may come from (DescribeConfigsResponse.java).
+SOURCES = {1: "topic", 2: "broker", 3: "cluster", 4: "file"}
+DEFAULT = "default"
+
+
+def read_topic_configs(
+    survey: Survey, topics: Sequence[str], keys: list[str] | None = None
+) -> dict[str, list[JsonObject]]:
+    """Leaves out topics with an error, such as a missing right."""
+    return _rows(survey.ask_one(_request(TOPIC_RESOURCE, topics, keys), VERSIONS) if topics else None)
+
+
+def read_broker_config(survey: Survey, broker: int) -> list[JsonObject] | None:
+    """None if the broker is silent or refuses."""
+    request = _request(BROKER_RESOURCE, [str(broker)], None)
+    return _rows(survey.ask_each({broker: request}, VERSIONS).get(broker)).get(str(broker))
+
+
+def _request(kind: int, names: Sequence[str], keys: list[str] | None) -> Request:
+    resource = Request.DescribeConfigsResource
+    return Request(
+        resources=[resource(resource_type=kind, resource_name=each, configuration_keys=keys) for each in names]
+    )
+
+
+def _rows(response: DescribeConfigsResponse | None) -> dict[str, list[JsonObject]]:
+    """The most specific source comes first."""
+    return {
+        result.resource_name: [
+            {
+                "key": each.name,
+                "value": each.value,
+                "source": SOURCES.get(each.config_source, DEFAULT),
+                "is_secret": each.is_sensitive,
+            }
+            for each in sorted(result.configs, key=lambda each: (each.config_source, each.name))
+        ]
+        for result in (response.results if response else ())
+        if not result.error_code
+    }
