@@ -19,7 +19,7 @@ ROUNDS = 5
 PAGES = {
     "overview": ("tr", "up"),
     "topics": ("tr", "topic-188 "),
-    "topics/topic-0": ("#progress", "Complete: 100 records"),
+    "topics/topic-0": ("#progress", "Paused: 100 records"),
     "topics/topic-0/partitions": ("tr", "leads"),
     "topics/topic-0/configuration": ("tr", "retention.ms"),
     "groups": ("tr", "group-99 "),

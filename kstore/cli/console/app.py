@@ -4,7 +4,9 @@ import json
 import logging
 import threading
 from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from anyio import CapacityLimiter, to_thread
 from starlette.applications import Starlette
@@ -19,6 +21,9 @@ from kstore.cli.console.writes import WRITES
 from kstore.cli.figures.monitor import MIN_PAUSE_S, Monitor
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.model import JsonObject
+
+if TYPE_CHECKING:
+    from kstore.cli.values.registry import Registry
 
 log = logging.getLogger(__name__)
 
@@ -37,19 +42,24 @@ REFUSED = 409
 
 
 class Console:
-    def __init__(self, pool: Pool, *, may_write: bool) -> None:
+    def __init__(self, pool: Pool, registry: "Registry | None", *, may_write: bool) -> None:
         self._pool = pool
         self._may_write = may_write
         self._monitor = Monitor(pool)
         self._is_due = threading.Event()
         self._workers = CapacityLimiter(MAX_WORKERS)
+        requests: dict[str, Callable[[Pool, JsonObject], JsonObject]] = {
+            "configuration": views.configuration,
+            "locate": browsing.locate,
+            "records": partial(browsing.step, registry=registry),
+            "older": partial(browsing.step_back, registry=registry),
+            "download": partial(browsing.download, registry=registry),
+            "write": self._write,
+        }
         self.app = Starlette(
             routes=[
                 Route("/api/pages/{page}", self._page),
-                Route("/api/configuration", self._asking(views.configuration), methods=["POST"]),
-                Route("/api/locate", self._asking(browsing.locate), methods=["POST"]),
-                Route("/api/records", self._asking(browsing.step), methods=["POST"]),
-                Route("/api/write", self._asking(self._write), methods=["POST"]),
+                *(Route(f"/api/{name}", self._asking(work), methods=["POST"]) for name, work in requests.items()),
                 Mount("/", StaticFiles(directory=STATIC, html=True)),
             ],
             exception_handlers={CommandError: _error_response},

@@ -1,6 +1,7 @@
 """Reads the fields of a request's JSON body. All functions raise UsageError with the name of the field."""
 
 import argparse
+from collections.abc import Sequence
 from typing import TypeVar
 
 from kstore.cli.terminal.errors import UsageError
@@ -42,16 +43,24 @@ def place(body: JsonObject, name: str) -> RequestedOffset:
     return found
 
 
-def offsets(body: JsonObject, name: str) -> dict[int, int]:
-    """Partition -> offset, from a list of pairs."""
-    pairs = body.get(name)
-    if not isinstance(pairs, list) or not all(map(_is_pair, pairs)):
-        raise UsageError(f"{name} must be a list of [partition, offset]")
-    return dict(pairs)
+def choice(body: JsonObject, name: str, choices: Sequence[str]) -> str:
+    """The first of `choices` is the default."""
+    value = optional(body, name, str) or choices[0]
+    if value not in choices:
+        raise UsageError(f"{name} must be one of {', '.join(choices)}, not {value!r:.60}")
+    return value
 
 
-def _is_pair(pair: object) -> bool:
-    return isinstance(pair, list) and len(pair) == 2 and all(type(each) is int and 0 <= each < 2**63 for each in pair)
+def number_rows(body: JsonObject, name: str, *columns: str) -> list[list[int]]:
+    """A list of lists, each with one number for each of `columns`."""
+    rows = body.get(name)
+    if not isinstance(rows, list) or not all(_is_row(each, len(columns)) for each in rows):
+        raise UsageError(f"{name} must be a list of [{', '.join(columns)}], not {rows!r:.60}")
+    return rows
+
+
+def _is_row(row: object, length: int) -> bool:
+    return isinstance(row, list) and len(row) == length and all(type(each) is int and 0 <= each < 2**63 for each in row)
 
 
 def lines(body: JsonObject, name: str) -> list[tuple[str, str]]:

@@ -5,20 +5,28 @@ this process keeps nothing.
 """
 
 import heapq
-import re
+import time
+from collections import deque
 from collections.abc import Callable, Iterator
 from itertools import islice, takewhile
 from operator import attrgetter
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kstore._native.batches.record import Record
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
 from kstore.cli.console import arguments
+from kstore.cli.console.query import Query
 from kstore.cli.figures.offsets import READ_COMMITTED, offsets_at, read_bounds
-from kstore.cli.figures.records import MAX_BYTES, Chunk, fetch, find_place
-from kstore.cli.terminal.places import RequestedOffset
+from kstore.cli.figures.records import MAX_BYTES, Chunk, RangeReader, fetch, find_place
+from kstore.cli.figures.transactions import read_open_transactions
+from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.places import Key, RequestedOffset
+from kstore.cli.values.json_lines import export_line
 from kstore.model import EARLIEST_TIMESTAMP, JsonObject
+
+if TYPE_CHECKING:
+    from kstore.cli.values.registry import Registry
 
 PAGE = 100
 LATEST = "latest"
@@ -26,43 +34,48 @@ LATEST = "latest"
 MIN_LATEST = 1
 FOLLOW_WAIT_MS = 500
 BROWSING_BYTES = 512 * 1024
-SHOWN_TEXT_BYTES, SHOWN_BINARY_BYTES = 64 * 1024, 4 * 1024
-SHOWN_HEADERS = 100
-CONTROLS = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
+DOWNLOAD_STEP_BYTES = 4 * 1024 * 1024
+# A step back starts no further fetch after this time.
+STEP_S = 2
 
 
 def locate(pool: Pool, body: JsonObject) -> JsonObject:
-    """The start and the end of each partition with a leader, as [partition, start, end]."""
-    topic, partition = arguments.text(body, "topic"), arguments.optional(body, "partition", int)
-    survey = Survey(pool, [topic])
-    keys = survey.chosen(topic, [] if partition is None else [partition])
-    bounds = read_bounds(survey, keys, READ_COMMITTED)
+    """The start and the end of each partition with a leader, as [partition, start, end], and open transactions."""
+    query, partition = Query(body, None), arguments.optional(body, "partition", int)
+    survey = Survey(pool, [query.topic])
+    keys = survey.chosen(query.topic, [] if partition is None else [partition])
+    bounds = read_bounds(survey, keys)
+    transactions = read_open_transactions(survey, bounds) if query.isolation == READ_COMMITTED else []
+    for each in transactions:
+        key = (query.topic, each["partition"])
+        bounds[key] = bounds[key]._replace(end_offset=bounds[key].within(each["first_offset"]))
     if body.get("from") == LATEST:
         filled = sum(each.end_offset > each.first_offset for each in bounds.values())
         requested = RequestedOffset("offset", -max(MIN_LATEST, PAGE // max(1, filled)))
     else:
         requested = arguments.place(body, "from")
-    starts = find_place(survey, bounds, requested)
+    starts = find_place(survey, bounds, requested, query.isolation)
     return {
         "ranges": [[key[1], starts[key], each.end_offset] for key, each in sorted(bounds.items())],
         "unreachable": [key[1] for key in keys if key not in bounds],
+        "transactions": transactions,
     }
 
 
-def step(pool: Pool, body: JsonObject) -> JsonObject:
+def step(pool: Pool, body: JsonObject, registry: "Registry | None" = None) -> JsonObject:
     """At most a page of matching records, the oldest first, and [partition, next offset, end] of the responses."""
-    topic, positions = arguments.text(body, "topic"), arguments.offsets(body, "positions")
-    search, follows = arguments.optional(body, "search", str), arguments.optional(body, "follow", bool)
-    survey = Survey(pool, [topic])
+    query, positions = Query(body, registry), arguments.number_rows(body, "positions", "partition", "offset")
+    follows = arguments.optional(body, "follow", bool)
+    survey = Survey(pool, [query.topic])
     chunks = fetch(
         survey,
-        {(topic, number): offset for number, offset in positions.items()},
+        {(query.topic, number): offset for number, offset in positions},
+        query.isolation,
         wait_ms=FOLLOW_WAIT_MS if follows else 0,
-        max_bytes=MAX_BYTES if search else BROWSING_BYTES,
+        max_bytes=MAX_BYTES if query.has_conditions else BROWSING_BYTES,
     )
-    is_match = matcher(search or "")
-    keeps_order = not (search or follows)
-    merged = heapq.merge(*(_matches(each, is_match, keeps_order) for each in chunks), key=attrgetter("timestamp"))
+    keeps_order = not (query.has_conditions or follows)
+    merged = heapq.merge(*(_matches(each, query.is_match, keeps_order) for each in chunks), key=attrgetter("timestamp"))
     page = islice(merged, arguments.count(body, "limit", PAGE) or PAGE)
     taken = [(chunk, record) for _, chunk, record in takewhile(attrgetter("record"), page) if record is not None]
     next_offsets = {each.key: each.next_offset for each in chunks}
@@ -71,8 +84,9 @@ def step(pool: Pool, body: JsonObject) -> JsonObject:
     # Retention has deleted the records at these offsets, or the topic was created again.
     next_offsets |= offsets_at(survey, [each.key for each in chunks if each.is_out_of_range], EARLIEST_TIMESTAMP)
     return {
-        "records": [record_row(chunk.key[1], record) for chunk, record in taken],
+        "records": [query.row(chunk.key[1], record) for chunk, record in taken],
         "positions": [[each.key[1], next_offsets[each.key], each.end_offset] for each in chunks],
+        "undecoded": query.undecoded,
     }
 
 
@@ -92,48 +106,47 @@ def _matches(chunk: Chunk, is_match: Callable[[Record], bool], keeps_order: bool
         yield Match(timestamp, chunk, None)
 
 
-def matcher(search: str) -> Callable[[Record], bool]:
-    """Finds the text in keys, values and headers, in any case."""
-    wanted = search.casefold()
-    if not wanted:
-        return lambda _record: True
-    wanted_bytes, is_ascii = wanted.encode(), wanted.isascii()
+def step_back(pool: Pool, body: JsonObject, registry: "Registry | None" = None) -> JsonObject:
+    """The last matching records in one window of offsets of each partition. It leaves out a window that takes too long.
 
-    def has_text(data: bytes | None) -> bool:
-        if data is None:
-            return False
-        if is_ascii and data.isascii():
-            return wanted_bytes in data.lower()
-        return wanted in data.decode("utf-8", "replace").casefold()
+    The records before `position` are still to be read. `timestamp` is that of the first record at or after it.
+    """
+    query, rows = Query(body, registry), arguments.number_rows(body, "windows", "partition", "start", "end")
+    windows = {(query.topic, number): range(start, end) for number, start, end in rows}
+    reader = RangeReader(Survey(pool, [query.topic]), windows, query.isolation)
+    matches = {key: deque[JsonObject](maxlen=PAGE // len(windows) + 1) for key in windows}
+    timestamps: dict[Key, int] = {}
+    deadline = time.monotonic() + STEP_S
+    while reader.unread:
+        for key, record in reader.fetch_once():
+            timestamps.setdefault(key, record.timestamp)
+            if query.is_match(record):
+                matches[key].append(query.row(key[1], record))
+        if time.monotonic() > deadline:
+            break
 
-    def is_match(record: Record) -> bool:
-        if has_text(record.value) or has_text(record.key):
-            return True
-        return any(has_text(b"%s=%s" % (name.encode(), value or b"")) for name, value in record.headers)
+    def result_of(key: Key) -> JsonObject:
+        records, position, timestamp = list(matches[key]), windows[key].start, timestamps.get(key)
+        if len(records) == matches[key].maxlen:
+            position, timestamp = records[0]["offset"], records[0]["timestamp"]
+        return {"partition": key[1], "position": position, "timestamp": timestamp, "records": records}
 
-    return is_match
-
-
-def record_row(partition: int, record: Record) -> JsonObject:
-    return {
-        "partition": partition,
-        "offset": record.offset,
-        "timestamp": record.timestamp,
-        "key": shown(record.key),
-        "value": shown(record.value),
-        "headers": [[name, shown(value)] for name, value in record.headers[:SHOWN_HEADERS]],
-        "header_count": len(record.headers),
-    }
+    return {"windows": [result_of(key) for key in windows if key not in reader.unread], "undecoded": query.undecoded}
 
 
-def shown(data: bytes | None) -> JsonObject | None:
-    """`text` or `hex`, with the whole `size`. Long data `is_cut`."""
-    if data is None:
-        return None
-    try:
-        if not CONTROLS.search(data.decode()):
-            text = data[:SHOWN_TEXT_BYTES].decode("utf-8", "ignore")
-            return {"text": text, "size": len(data), "is_cut": len(data) > SHOWN_TEXT_BYTES}
-    except UnicodeDecodeError:
-        pass
-    return {"hex": data[:SHOWN_BINARY_BYTES].hex(" "), "size": len(data), "is_cut": len(data) > SHOWN_BINARY_BYTES}
+def download(pool: Pool, body: JsonObject, registry: "Registry | None" = None) -> JsonObject:
+    """Whole records as JSON Lines. A step returns the first few of the ascending `places`, from one partition."""
+    query, places = Query(body, registry), arguments.number_rows(body, "places", "partition", "offset")
+    if not places:
+        return {"lines": []}
+    partition, size, lines = places[0][0], 0, list[str]()
+    wanted = deque(offset for number, offset in places if number == partition)
+    ranges = {(query.topic, partition): range(wanted[0], max(wanted) + 1)}
+    for _, record in RangeReader(Survey(pool, [query.topic]), ranges, query.isolation).fetch_once():
+        if wanted and record.offset == wanted[0] and size < DOWNLOAD_STEP_BYTES:
+            wanted.popleft()
+            lines.append(export_line(partition, record, query.decode))
+            size += len(lines[-1])
+    if not lines:
+        raise CommandError(f"{query.topic}-{partition} no longer has a record at offset {wanted[0]}")
+    return {"lines": lines}

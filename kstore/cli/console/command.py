@@ -5,6 +5,7 @@ import argparse
 from kstore.cli.clients.options import add_connection
 from kstore.cli.terminal.arguments import Commands, add_command
 from kstore.cli.terminal.errors import CommandError
+from kstore.cli.values.options import add_decoding
 
 DEFAULT_PORT = 8092
 TOKEN_VARIABLE = "KSTORE_CONSOLE_TOKEN"
@@ -13,6 +14,7 @@ TIMEOUT_S = 5
 EXAMPLES = """
 kstore console
 kstore console -b kafka1:9092 --config admin.properties --write
+kstore console --schema-registry http://localhost:8081
 kstore console --listen 0.0.0.0:8092 --token-file token.txt
 """
 
@@ -42,6 +44,7 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument(
         "--allow-host", action="append", default=[], metavar="NAME", help="another name of this machine; repeatable"
     )
+    add_decoding(parser, with_forms=False)
     add_connection(parser, timeout=TIMEOUT_S)
 
 

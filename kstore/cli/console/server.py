@@ -17,6 +17,7 @@ from kstore.cli.clients.pool import Pool
 from kstore.cli.console.app import Console
 from kstore.cli.console.guard import Guard
 from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.values.options import open_registry
 from kstore.text_file import EncodingError, decode_text
 
 MIN_TOKEN_LENGTH = 16
@@ -31,7 +32,7 @@ def serve(options: argparse.Namespace, default_port: int, token_variable: str) -
         is_private = address.is_loopback and not options.allow_host
         token = own_token or (None if is_private else secrets.token_urlsafe(24))
         names = [*options.allow_host, *([] if is_private else [socket.gethostname(), *(options.listen or ())[:1]])]
-        console = Console(pool, may_write=options.write)
+        console = Console(pool, open_registry(options.schema_registry), may_write=options.write)
         threading.Thread(target=console.watch, name="monitor", daemon=True).start()
         shown = socket.gethostname() if address.is_unspecified else f"[{host}]" if ":" in host else host
         print(f"http://{shown}:{port}/" + (f"#token={quote(token)}" if token and not own_token else ""), flush=True)

@@ -1,4 +1,4 @@
-"""Reads committed records with single Fetch requests, so that a reader needs no state but its offsets."""
+"""Reads records with single Fetch requests, so that a reader needs no state but its offsets."""
 
 import random
 from array import array
@@ -9,7 +9,7 @@ from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.record import ABORT_MARKER, Record
 from kstore.cli.clients.last_records import offsets_of_last
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.offsets import READ_COMMITTED, resolve
+from kstore.cli.figures.offsets import READ_COMMITTED, read_bounds, resolve
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Bounds, ByTopic, Key, RequestedOffset
 from kstore.error_names import error_codes, error_name
@@ -27,11 +27,11 @@ FAILOVER = error_codes("NOT_LEADER_OR_FOLLOWER", "LEADER_NOT_AVAILABLE", "OFFSET
 class Chunk:
     """The response for one partition. After the last record of `records`, `next_offset` is the place to continue."""
 
-    def __init__(self, key: Key, offset: int, result: "FetchResponse.PartitionData") -> None:
+    def __init__(self, key: Key, offset: int, result: "FetchResponse.PartitionData", isolation: int) -> None:
         self.key = key
         self.next_offset = offset
         self.is_out_of_range = result.error_code == OffsetOutOfRangeError.code
-        self.end_offset = result.last_stable_offset
+        self.end_offset = result.last_stable_offset if isolation == READ_COMMITTED else result.high_watermark
         self._data = result.records or b""
         # The latest first, because they are taken from the end.
         self._aborted = sorted(
@@ -60,7 +60,9 @@ class Chunk:
             raise CommandError(f"{self.key[0]}-{self.key[1]} at offset {self.next_offset}: {error}") from None
 
 
-def fetch(survey: Survey, offsets: Mapping[Key, int], *, wait_ms: int = 0, max_bytes: int = MAX_BYTES) -> list[Chunk]:
+def fetch(
+    survey: Survey, offsets: Mapping[Key, int], isolation: int, *, wait_ms: int = 0, max_bytes: int = MAX_BYTES
+) -> list[Chunk]:
     """Leaves out partitions whose leader does not serve them at the moment. Raises CommandError."""
     partition_bytes = max(MIN_PARTITION_BYTES, max_bytes // max(1, len(offsets)))
 
@@ -73,7 +75,7 @@ def fetch(survey: Survey, offsets: Mapping[Key, int], *, wait_ms: int = 0, max_b
             for name, numbers in topics.items()
         ]
         return FetchRequest(
-            max_wait_ms=wait_ms, min_bytes=1, max_bytes=max_bytes, isolation_level=READ_COMMITTED, topics=asked
+            max_wait_ms=wait_ms, min_bytes=1, max_bytes=max_bytes, isolation_level=isolation, topics=asked
         )
 
     # Only the first partition with records may exceed its limit, so each must get its turn.
@@ -83,34 +85,57 @@ def fetch(survey: Survey, offsets: Mapping[Key, int], *, wait_ms: int = 0, max_b
             for result in topic.partitions:
                 key = (topic.topic, result.partition_index)
                 if result.error_code in (0, OffsetOutOfRangeError.code):
-                    chunks.append(Chunk(key, offsets[key], result))
+                    chunks.append(Chunk(key, offsets[key], result, isolation))
                 elif result.error_code not in FAILOVER:
                     raise CommandError(f"{key[0]}-{key[1]} cannot be read: {error_name(result.error_code)}")
     return chunks
 
 
-def find_place(survey: Survey, bounds: dict[Key, Bounds], requested: RequestedOffset) -> dict[Key, int]:
+def find_place(
+    survey: Survey, bounds: dict[Key, Bounds], requested: RequestedOffset, isolation: int = READ_COMMITTED
+) -> dict[Key, int]:
     """As `resolve`, but -N counts records and not offsets. Raises CommandError."""
     if not requested.counts_from_end:
         return resolve(survey, bounds, requested)
     logs = {key: range(each.first_offset, each.end_offset) for key, each in bounds.items()}
-    return offsets_of_last(-requested.number, logs, partial(_record_offsets, survey))
+    return offsets_of_last(-requested.number, logs, partial(_record_offsets, survey, isolation))
 
 
-def _record_offsets(survey: Survey, ranges: dict[Key, range]) -> "dict[Key, array[int]]":
+def _record_offsets(survey: Survey, isolation: int, ranges: dict[Key, range]) -> "dict[Key, array[int]]":
     found = {key: array("q") for key in ranges}
-    positions = {key: each.start for key, each in ranges.items()}
-    while positions:
-        before = dict(positions)
-        for chunk in fetch(survey, before):
-            wanted = ranges[chunk.key]
+    for key, record in RangeReader(survey, ranges, isolation):
+        found[key].append(record.offset)
+    return found
+
+
+class RangeReader:
+    """Yields the records in one range of offsets of each partition. `unread` has the rest. Raises CommandError."""
+
+    def __init__(self, survey: Survey, ranges: Mapping[Key, range], isolation: int) -> None:
+        self._survey = survey
+        self._isolation = isolation
+        self.unread = {key: each for key, each in ranges.items() if each}
+
+    def __iter__(self) -> Iterator[tuple[Key, Record]]:
+        while self.unread:
+            yield from self.fetch_once()
+
+    def fetch_once(self) -> Iterator[tuple[Key, Record]]:
+        before = dict(self.unread)
+        for chunk in fetch(self._survey, {key: each.start for key, each in before.items()}, self._isolation):
+            wanted = self.unread.pop(chunk.key)
             for record in chunk.records():
                 if record.offset >= wanted.stop:
                     break
-                found[chunk.key].append(record.offset)
-            positions[chunk.key] = chunk.next_offset
-            if chunk.is_out_of_range or chunk.next_offset >= min(wanted.stop, chunk.end_offset):
-                del positions[chunk.key]
-        if positions == before:
-            raise CommandError("no leader sends the records of {}-{}".format(*min(positions)))
-    return found
+                yield chunk.key, record
+            if rest := self._rest(chunk, wanted):
+                self.unread[chunk.key] = rest
+        if self.unread == before:
+            raise CommandError("no leader sends the records of {}-{}".format(*min(before)))
+
+    def _rest(self, chunk: Chunk, wanted: range) -> range:
+        if not chunk.is_out_of_range:
+            return range(chunk.next_offset, min(wanted.stop, chunk.end_offset))
+        # Retention has deleted the beginning of the range, or the range lies behind the end.
+        bounds = read_bounds(self._survey, [chunk.key], self._isolation).get(chunk.key)
+        return wanted if bounds is None else range(bounds.within(wanted.start), bounds.within(wanted.stop))

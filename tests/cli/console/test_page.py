@@ -17,19 +17,6 @@ pytestmark = pytest.mark.browser
 MARKUP = "<img src=x onerror=alert(1)>"
 
 
-@pytest.fixture(scope="module")
-def chromium() -> Iterator[Browser]:
-    with Browser() as started:
-        yield started
-
-
-@pytest.fixture
-def browser(chromium: Browser) -> Iterator[Browser]:
-    yield chromium
-    chromium.get("about:blank")
-    assert chromium.script_errors() == []
-
-
 @pytest.fixture
 def console(kstore_cluster: EphemeralCluster) -> Iterator[Console]:
     kstore_cluster.create_topic("orders", partitions=2)
@@ -79,7 +66,7 @@ def test_keyboard_leads_to_a_record_whose_text_stays_text(browser, console, ksto
 
 def test_records_are_browsed_searched_and_followed(browser, console, kstore_cluster):
     browser.get(f"{console.url}#/topics/orders")
-    browser.find("#progress", "Complete: 100 records")
+    browser.find("#progress", "Paused: 100 records")
     browser.find("summary", '{"id": 999}')
     Select(browser.find("select")).select_by_value("offset")
     browser.find("[name=place]").send_keys("380", Keys.ENTER)

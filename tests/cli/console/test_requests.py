@@ -192,3 +192,18 @@ def test_a_port_in_use_and_a_short_token_give_one_line(kstore, console, monkeypa
     assert (ran.status, ran.err) == (1, f"kstore: --listen 127.0.0.1:{console.port}: Address already in use\n")
     monkeypatch.setenv("KSTORE_CONSOLE_TOKEN", "short")
     assert "at least 16" in kstore("console").err
+
+
+def test_step_back_skips_deleted_records_and_gives_up_a_slow_window(kstore_broker, monkeypatch):
+    with Pool(kstore_broker.bootstrap_servers, 30) as pool:
+        kstore_broker.fill("t", ["deleted"])
+        writes.empty(pool, {"topic": "t"}).carry_out()
+        kstore_broker.fill("t", ["kept"])
+        query = {"topic": "t", "windows": [[0, 0, 9]]}
+        monkeypatch.setattr(browsing, "STEP_S", 600)
+        (window,) = browsing.step_back(pool, query)["windows"]
+        assert (window["position"], values(window["records"])) == (0, ["kept"])
+        monkeypatch.setattr(browsing, "STEP_S", -1)
+        assert browsing.step_back(pool, query)["windows"] == []
+        with pytest.raises(CommandError, match="t-0 no longer has a record at offset 0"):
+            browsing.download(pool, {"topic": "t", "places": [[0, 0], [0, 1]]})

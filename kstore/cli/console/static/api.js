@@ -16,6 +16,7 @@ export async function ask(path, body, signal) {
     throw new Error("kstore console does not answer. Is it still running?");
   });
   const content = await response.json().catch(() => ({ error: `kstore console has failed (${response.status})` }));
+  signal?.throwIfAborted();
   if (!response.ok || !content) throw Object.assign(new Error(content.error), { status: response.status });
   return content;
 }

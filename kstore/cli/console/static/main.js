@@ -1,4 +1,4 @@
-// The frame around the pages. The address names the page: #/topics/NAME/TAB.
+// The frame around the pages. The address names the page: #/topics/NAME/TAB?PARAMETERS.
 
 import { setToken, usePage } from "./api.js";
 import { Broker } from "./broker.js";
@@ -17,11 +17,13 @@ function readRoute() {
     setToken(decodeURIComponent(location.hash.slice("#token=".length)));
     history.replaceState(null, "", "#/overview");
   }
-  const [, wanted, encoded = "", tab] = location.hash.split("/");
+  const [path, search = ""] = location.hash.split(/\?(.*)/s);
+  const [, wanted, encoded = "", tab] = path.split("/");
+  const parameters = Object.fromEntries(new URLSearchParams(search));
   const section = Object.hasOwn(SECTIONS, wanted) ? wanted : "overview";
   const name = new URLSearchParams(`name=${encoded}`).get("name");
   if (wanted === "brokers" && name) return { section, name, page: "broker" };
-  return { section, name, tab, page: name && section !== "overview" ? section.slice(0, -1) : section };
+  return { section, name, tab, parameters, page: name && section !== "overview" ? section.slice(0, -1) : section };
 }
 
 function useRoute() {
@@ -64,7 +66,7 @@ function Content({ route, content }) {
       ${!error && notices.map((notice) => html`<p class="banner warn">${notice}</p>`)}
     </div>
     ${data
-      ? html`<${PAGES[route.page]} key=${route.name} data=${data} tab=${route.tab} mayWrite=${content.may_write} />`
+      ? html`<${PAGES[route.page]} key=${route.name} data=${data} tab=${route.tab} parameters=${route.parameters} mayWrite=${content.may_write} />`
       : html`<p class="empty">${missing ?? (error ? "The console keeps trying." : "Loading…")}</p>`}`;
 }
 

@@ -6,7 +6,7 @@ import { TopicGroups } from "./groups.js";
 import { html, useState } from "./lib.js";
 import { PARTITION, REPLICAS, TOPIC } from "./overview.js";
 import { Plot } from "./plot.js";
-import { Records } from "./records.js";
+import { Records } from "./records/page.js";
 import { Badge, Card, Field, Table, Tile, numeric, useFilter } from "./widgets.js";
 import { Write, numberOrNull } from "./write.js";
 
@@ -86,7 +86,7 @@ const TABS = {
   configuration: ["Configuration", Configuration],
 };
 
-export function Topic({ data, tab, mayWrite }) {
+export function Topic({ data, tab, parameters, mayWrite }) {
   const { topic } = data;
   const current = Object.hasOwn(TABS, tab) ? tab : "records";
   const groups = data.groups.length > 0 && html`<a href=${link("topics", topic, "groups")}>with their lag</a>`;
@@ -110,5 +110,5 @@ export function Topic({ data, tab, mayWrite }) {
       ${Object.entries(TABS).map(([name, [title]]) => html`
         <a href=${link("topics", topic, name)} aria-current=${name === current ? "page" : null}>${title}</a>`)}
     </nav>
-    <${TABS[current][1]} topic=${topic} data=${data} />`;
+    <${TABS[current][1]} topic=${topic} data=${data} parameters=${parameters} />`;
 }

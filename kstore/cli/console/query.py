@@ -1,0 +1,65 @@
+"""The records that a request of the page asks for, and their form in the response."""
+
+import re
+from typing import TYPE_CHECKING
+
+from kstore._native.batches.record import Record
+from kstore.cli.console import arguments
+from kstore.cli.figures.offsets import READ_COMMITTED, READ_UNCOMMITTED
+from kstore.cli.values.decoder import FORMS, HEX, PARTS, Content, Decoder, undecoded
+from kstore.cli.values.filters import RecordFilter, in_any_case
+from kstore.model import JsonObject
+
+if TYPE_CHECKING:
+    from kstore.cli.values.registry import Registry
+
+SHOWN_CHARACTERS, SHOWN_BINARY_BYTES = 64 * 1024, 4 * 1024
+SHOWN_HEADERS = 100
+CONTROLS = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
+
+
+class Query:
+    """`undecoded` is the reason why the filter has seen only the bytes of some record, and may have missed it."""
+
+    def __init__(self, body: JsonObject, registry: "Registry | None") -> None:
+        """Raises UsageError."""
+        self.topic = arguments.text(body, "topic")
+        self.isolation = READ_UNCOMMITTED if arguments.optional(body, "uncommitted", bool) else READ_COMMITTED
+        forms = (arguments.choice(body, f"{part}_format", FORMS) for part in PARTS)
+        self.decode = Decoder(self.topic, registry, *forms).decode
+        search, key, field = (arguments.optional(body, name, str) for name in ("search", "key", "field"))
+        self._filter = RecordFilter(in_any_case(search) if search else None, key or None, [field] if field else [])
+        self.has_conditions = self._filter.has_conditions
+        self.undecoded: str | None = None
+
+    def is_match(self, record: Record) -> bool:
+        return self._filter.is_match(record, self._decode_for_filter)
+
+    def _decode_for_filter(self, record: Record, part: str) -> Content | None:
+        content = self.decode(record, part)
+        if content is not None and content.error is not None:
+            self.undecoded = content.error
+        return content
+
+    def row(self, partition: int, record: Record) -> JsonObject:
+        headers = record.headers[:SHOWN_HEADERS]
+        return {
+            "partition": partition,
+            "offset": record.offset,
+            "timestamp": record.timestamp,
+            **{part: _shown(self.decode(record, part)) for part in PARTS},
+            "headers": [[name, None if data is None else _shown(undecoded(data))] for name, data in headers],
+            "header_count": len(record.headers),
+        }
+
+
+def _shown(content: Content | None) -> JsonObject | None:
+    """`text` or `hex`, with the whole `size`. Long data `is_cut`."""
+    if content is None:
+        return None
+    data, text, form, schema_id, error = content
+    facts: JsonObject = {"size": len(data), "form": form, "schema_id": schema_id, "error": error}
+    is_binary = form == HEX or (form is None and (CONTROLS.search(text) or text.encode() != data))
+    if is_binary and data:
+        return facts | {"hex": data[:SHOWN_BINARY_BYTES].hex(" "), "is_cut": len(data) > SHOWN_BINARY_BYTES}
+    return facts | {"text": text[:SHOWN_CHARACTERS], "is_cut": len(text) > SHOWN_CHARACTERS}

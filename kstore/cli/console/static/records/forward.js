@@ -1,0 +1,54 @@
+// Reads from old to new: up to the present end, or for ever.
+
+import { pause } from "../api.js";
+import { PAGE, Reading, newestFirst } from "./reading.js";
+
+const KEPT_WHILE_FOLLOWING = 500;
+const MAX_BEHIND = 2000;
+const FOLLOW_PAUSE_MS = 250;
+
+export class Forward extends Reading {
+  from = this.query.place ?? this.query.start;
+  moreTitle = "Newer records";
+
+  get done() {
+    return this.sum(({ start, position, end }) => Math.max(0, Math.min(position, end) - start));
+  }
+
+  async advance(ranges, limit) {
+    const found = await this.ask("records", { positions: ranges.map((each) => [each.partition, each.position]), limit });
+    const moved = found.positions.filter(([partition, position]) => this.ranges.get(partition).position !== position);
+    for (const [partition, position] of moved) this.ranges.get(partition).position = position;
+    return { ...found, hasMoved: moved.length > 0 };
+  }
+
+  async step(limit) {
+    const open = [...this.ranges.values()].filter((range) => range.position < range.end);
+    const { records, hasMoved } = await this.advance(open, Math.min(PAGE, limit));
+    if (!hasMoved) throw new Error("No leader sends the remaining records at the moment.");
+    this.records = [...this.records, ...records.filter((each) => each.offset < this.ranges.get(each.partition).end)];
+  }
+}
+
+export class Following extends Forward {
+  from = "latest";
+  hasMore = true;
+  moreTitle = null;
+  skipped = 0;
+  #arrived = [];
+
+  /** Jumps to the end of a topic that is faster than the page. A search leaves nothing out. */
+  async step() {
+    const { records, positions, hasMoved } = await this.advance([...this.ranges.values()], PAGE);
+    this.#arrived = [...this.#arrived, ...records].slice(-KEPT_WHILE_FOLLOWING);
+    this.records = this.#arrived.toSorted(newestFirst);
+    const behind = positions.reduce((sum, [, position, end]) => sum + Math.max(0, end - position), 0);
+    const jumps = behind > MAX_BEHIND && !this.hasConditions;
+    if (jumps) {
+      this.skipped += behind;
+      for (const [partition, position, end] of positions) this.ranges.get(partition).position = Math.max(position, end);
+    }
+    this.onChange();
+    if (jumps || !behind || !hasMoved) await pause(FOLLOW_PAUSE_MS);
+  }
+}
