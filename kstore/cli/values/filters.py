@@ -29,7 +29,9 @@ _decode_json = json.JSONDecoder(parse_float=Decimal).decode
 def in_any_case(wanted: str) -> Search:
     """An accent matches whether it is a character of its own or not."""
     folded = normalize("NFC", wanted).casefold()
-    return lambda text: folded in normalize("NFC", text).casefold()
+    # The page shows JSON with a space after each name, and a reader copies it from there.
+    compact = folded.replace('": ', '":')
+    return lambda text: folded in (each := normalize("NFC", text).casefold()) or (compact != folded and compact in each)
 
 
 def _parse_json(text: str) -> object:

@@ -48,3 +48,7 @@ def test_other_comparisons_are_refused(text: str) -> None:
 def test_key_is_compared_whole() -> None:
     wanted, keys = RecordFilter(None, "7", []), [b"7", b"77", b"7.0", b"", None]
     assert [each for each in keys if wanted.is_match(Record(0, 0, each, b"7"), DECODE)] == [b"7"]
+
+
+def test_text_from_formatted_json_is_found_in_compact_json() -> None:
+    assert list(map(in_any_case('"id": 7'), ('{"id":7}', '{"id": 7}', '{"id":8}'))) == [True, True, False]
