@@ -24,8 +24,9 @@ def read_rows(lines: Iterable[str]) -> Iterator[tuple[int, dict[str, str | None]
         raise ValueError(f"line {header_line}: the header has a name twice: {names!r:.200}")
     for number, cells in rows:
         if len(cells) < len(names) or any(cells[len(names) :]):
+            hint = "; remove any title above the header" if len(names) == 1 else ""
             raise ValueError(
-                f"line {number} has {len(cells)} cells, but the header in line {header_line} has {len(names)}"
+                f"line {number} has {len(cells)} cells, but the header in line {header_line} has {len(names)}{hint}"
             )
         yield number, dict(zip(names, cells, strict=False))
 

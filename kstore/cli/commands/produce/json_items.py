@@ -29,7 +29,8 @@ def _read_documents(text: str, first_line: int) -> Iterator[tuple[str, object]]:
         try:
             item, end = DECODER.raw_decode(text, start)
         except json.JSONDecodeError as error:
-            raise ValueError(f"line {first_line + error.lineno - 1}, column {error.colno}: {error.msg}") from None
+            place = f"line {first_line + error.lineno - 1}, column {error.colno}"
+            raise ValueError(f"{place}: not JSON at {text[error.pos : error.pos + 20]!r}: {error.msg}") from None
         yield from _items_of(item, number)
 
 

@@ -13,8 +13,8 @@ if TYPE_CHECKING:
 
 GZIP_MAGIC = b"\x1f\x8b\x08"
 BUFFER_BYTES = 64 * 1024
-# The decoder puts surrogates in the place of invalid bytes. NUL is a sign of UTF-16 without a mark.
-NO_TEXT = re.compile("[\0\udc80-\udcff]")
+# The decoder puts surrogates in the place of invalid bytes.
+NO_TEXT = re.compile("[\udc80-\udcff]")
 
 
 class _Counting(io.RawIOBase):
@@ -49,6 +49,8 @@ def text_lines(file: io.BufferedReader) -> Iterator[str]:
     encoding, number = marked or "utf-8", 1
     try:
         for line in io.TextIOWrapper(file, encoding, "surrogateescape", newline=""):
+            if "\0" in line:
+                raise EncodingError(f"line {number} has a NUL character; if the file is UTF-16, save it as UTF-8")
             if NO_TEXT.search(line):
                 raise UnicodeError
             yield line
