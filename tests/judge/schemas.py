@@ -41,7 +41,7 @@ PROTOBUF_ORDER = """name: "order.proto" package: "shop" syntax: "proto3"
 
 
 class FakeRegistry(HTTPServer):
-    """The version of a schema is its id. As Karapace, it sends compiled Protobuf only for a request by id."""
+    """The version of a schema is its id. It sends Protobuf as it was registered, and cannot compile it."""
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
@@ -79,10 +79,10 @@ class _Handler(BaseHTTPRequestHandler):
         _, kind, subject, *_ = urlsplit(self.path).path.split("/")
         if kind == "subjects":
             content |= {"subject": unquote(subject), "version": number}
-        is_compiled = self.command == "POST" or (kind == "schemas" and "format=serialized" in self.path)
-        if content.get("schemaType") == "PROTOBUF" and not is_compiled:
-            content["schema"] = 'syntax = "proto3";'
-        self._send(200, content)
+        if "format=serialized" in self.path and content["schema"].startswith("syntax"):
+            self._send(500, "Internal Server Error")
+        else:
+            self._send(200, content)
 
     def _send(self, status: int, content: object) -> None:
         self.send_response(status)
@@ -103,13 +103,13 @@ def running_registry() -> Iterator[FakeRegistry]:
             registry.shutdown()
 
 
-def _reference(client: SchemaRegistryClient, name: str, schema: Schema) -> SchemaReference:
+def reference_to(client: SchemaRegistryClient, name: str, schema: Schema) -> SchemaReference:
     client.register_schema(name, schema)
     return SchemaReference(name, name, client.lookup_schema(name, schema).version)
 
 
 def avro_orders(client: SchemaRegistryClient) -> Serialize:
-    customer = _reference(client, "shop.Customer", Schema(AVRO_CUSTOMER, "AVRO"))
+    customer = reference_to(client, "shop.Customer", Schema(AVRO_CUSTOMER, "AVRO"))
     write = AvroSerializer(client, Schema(AVRO_ORDER, "AVRO", [customer]))
     context, same = SerializationContext("avro", MessageField.VALUE), {"price": Decimal("12.50"), "placed": PLACED}
     return lambda number, name: write({"id": number, "customer": {"name": name}, **same}, context)
@@ -127,7 +127,7 @@ def protobuf_orders(client: SchemaRegistryClient) -> Serialize:
 
 
 def json_orders(client: SchemaRegistryClient) -> Serialize:
-    customer = _reference(client, "customer.json", Schema('{"type": "object"}', "JSON"))
+    customer = reference_to(client, "customer.json", Schema('{"type": "object"}', "JSON"))
     schema = Schema('{"title": "Order", "properties": {"customer": {"$ref": "customer.json"}}}', "JSON", [customer])
     write, context = JSONSerializer(schema, client), SerializationContext("json", MessageField.VALUE)
     return lambda number, name: write({"id": number, "customer": {"name": name}}, context)

@@ -1,7 +1,8 @@
 """Turns the bytes of keys and values into text and searches them, for the console, `consume` and `log export`.
 
-A key or value that cannot be decoded keeps its bytes and gets a reason. `avro`, `protobuf` and `registry` need the
+A key or value that cannot be decoded keeps its bytes and gets a reason. The modules from `avro` to `registry` need the
 extra `schemas`.
 
-In dependency order: internal_topics, framing, avro, protobuf, registry, decoder, json_lines, filters, options.
+In dependency order: internal_topics, framing, avro, protoc, protobuf, registry, decoder, json_lines, filters,
+options.
 """

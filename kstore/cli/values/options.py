@@ -44,7 +44,7 @@ def open_registry(url: str | None) -> "Registry | None":
     try:
         from kstore.cli.values.registry import Registry
     except ImportError as error:
-        cure = "pip install 'confluent-kafka[avro,protobuf]'"
+        cure = "pip install 'confluent-kafka[avro,protobuf]' grpcio-tools"
         raise CommandError(f"--schema-registry needs the extra schemas ({error}): {cure}") from None
     try:
         return Registry(url, login)

@@ -5,10 +5,8 @@ A payload begins with the path to its message type in the schema, as zigzag vari
     count, index of the message, index of the nested message, ..., message
 """
 
-from base64 import b64decode
 from collections.abc import Mapping
 from functools import cache
-from importlib import import_module
 from io import BytesIO
 
 from fastavro.io.binary_decoder import BinaryDecoder
@@ -20,19 +18,18 @@ from google.protobuf.message_factory import GetMessageClass
 
 from kstore.cli.terminal.output import encode_json
 from kstore.cli.values.framing import ReadPayload
+from kstore.cli.values.protoc import built_in
 
-ROOT = "<schema>"
+ROOT = "_schema.proto"
 
 
-def protobuf_reader(schema: str, references: Mapping[str, str]) -> ReadPayload:
-    """Each schema is a FileDescriptorProto in base64. `references` has them by the name that imports use."""
-    pool, schemas = descriptor_pool.DescriptorPool(), {**references, ROOT: schema}
+def protobuf_reader(schemas: Mapping[str, bytes]) -> ReadPayload:
+    """`schemas` has the FileDescriptorProto of ROOT, and of each reference by the name that imports use."""
+    pool = descriptor_pool.DescriptorPool()
 
     @cache
     def add_file(name: str) -> FileDescriptorProto:
-        file = FileDescriptorProto.FromString(
-            b64decode(schemas[name], validate=True) if name in schemas else _built_in(name)
-        )
+        file = FileDescriptorProto.FromString(schemas[name] if name in schemas else built_in(name))
         file.name = name
         for each in file.dependency:
             add_file(each)
@@ -63,9 +60,3 @@ def protobuf_reader(schema: str, references: Mapping[str, str]) -> ReadPayload:
         return encode_json(fields)
 
     return read
-
-
-def _built_in(name: str) -> bytes:
-    """A file of Google or Confluent, which a schema may import without a reference. Raises KeyError."""
-    import_module("confluent_kafka.schema_registry.protobuf")  # it adds them to the default pool
-    return bytes(descriptor_pool.Default().FindFileByName(name).serialized_pb)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
+from confluent_kafka.schema_registry import Schema, SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from pyarrow.parquet import read_table
@@ -18,7 +18,7 @@ from kstore.cli.values.options import open_registry
 from kstore.cli.values.registry import RETRY_S, Registry
 from kstore.testing import EphemeralBroker, TopicRecord
 from tests.cli.run import Kstore
-from tests.judge.schemas import FakeRegistry, avro_of, orders_in_all_formats, running_registry
+from tests.judge.schemas import FakeRegistry, avro_of, orders_in_all_formats, reference_to, running_registry
 
 ORDERS = [
     {"id": 0, "customer": {"name": "Müller"}, "price": "12.50", "placed": "2024-05-01T12:00:00+00:00"},
@@ -96,6 +96,26 @@ def test_exports_are_decoded_and_keep_the_bytes(
 )
 def test_avro_without_a_record_becomes_json(registry: FakeRegistry, schema: str, value: object, text: str) -> None:
     assert decoded(avro_of(registry.url, schema, value), open_registry(registry.url)).text == text
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        ("shop/item.proto", '{"items":{"k":{"count":0}},"day":{"year":1,"month":0,"day":0}}'),
+        ("other.proto", "shop/item.proto: File not found"),
+        ("../item.proto", "'../item.proto' is no relative path"),
+    ],
+)
+def test_source_of_protobuf_is_compiled(registry: FakeRegistry, name: str, expected: str) -> None:
+    client = SchemaRegistryClient({"url": registry.url})
+    item = reference_to(
+        client, name, Schema('syntax = "proto3"; message Item { optional int32 count = 1; }', "PROTOBUF")
+    )
+    source = """syntax = "proto3"; import "shop/item.proto"; import "google/type/date.proto";
+        import "confluent/meta.proto"; message Cart { map<string, Item> items = 1; google.type.Date day = 2; }"""
+    prefix = client.register_schema("cart", Schema(source, "PROTOBUF", [item])).to_bytes(5)
+    content = decoded(prefix + bytes.fromhex("00 0a07 0a016b 12020800 12020801"), open_registry(registry.url))
+    assert expected in (content.error or content.text)
 
 
 def test_schema_may_be_named_in_a_header(registry: FakeRegistry) -> None:
