@@ -217,9 +217,9 @@ bench-kraft: $(VENV)/.test ## brokers under a KRaft controller
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/python -m benchmarks.kraft $(if $(ONLY),--only $(ONLY))
 
-bench-console: $(VENV)/.test ## the console with 10,000 partitions
+bench-console: $(VENV)/.test ## the console with 10,000 partitions and a million Avro records: ONLY=avro
 	@$(PYTHON) tests/setup/prepare.py packages jars
-	$(BIN)/python -m benchmarks.console
+	$(BIN)/python -m benchmarks.console $(if $(ONLY),--only $(ONLY))
 
 # ONLY="partitions acls" and ON="zookeeper library" select scenarios and back ends. DIR=/some/dir puts the files on a
 # disk. KSTORE=../other runs the brokers of another clone.
