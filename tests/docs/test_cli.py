@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from kstore.cli.logs import findings
+from kstore.cli.logs.checks import findings
 from tests.docs.test_readme import commands
 from tests.fix_kstore import StartKstore
 

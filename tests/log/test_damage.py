@@ -21,8 +21,8 @@ from pathlib import Path
 
 import pytest
 
-from kstore.cli.logs.directory_check import DirectoriesCheck
-from kstore.cli.logs.findings import Findings
+from kstore.cli.logs.checks.directory_check import DirectoriesCheck
+from kstore.cli.logs.checks.findings import Findings
 from kstore.cli.terminal.progress import Progress
 from kstore.errors import ConfigError
 from kstore.log.dirs.manager import LogManager

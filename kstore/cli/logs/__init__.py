@@ -1,6 +1,5 @@
 """Reads log directories without a broker. In dependency order: files, batches, rows, small_files, dump,
-findings, index_check, producers_check, segment_check, partition_check, lock_owner, metadata_check, directory_check,
-verify, export_formats, export, command.
+checks, verify, export_formats, export, command.
 
 Nothing is written or locked, so a broker may use the directory at the same time. The memory is limited by the size of a
 batch and a chunk, not by the size of a segment.

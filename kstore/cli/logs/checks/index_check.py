@@ -10,7 +10,7 @@ import os
 from collections.abc import Iterator
 
 from kstore._native.batches.batch import RecordBatch
-from kstore.cli.logs.findings import Findings
+from kstore.cli.logs.checks.findings import Findings
 from kstore.cli.logs.small_files import OFFSET_ENTRY, TIME_ENTRY, index_entries
 from kstore.errors import CorruptRecordError
 

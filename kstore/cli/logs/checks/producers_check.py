@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
-from kstore.cli.logs.findings import Findings
+from kstore.cli.logs.checks.findings import Findings
 from kstore.log.producers.producer_entry import MAX_SEQUENCE, ProducerEntry
 
 # Memory is limited to this many producers. The ones with the oldest batches are dropped first.

@@ -10,6 +10,8 @@ from functools import partial
 from itertools import pairwise
 from typing import TypeVar
 
+from kstore.cli.logs.checks.findings import Findings
+from kstore.cli.logs.checks.segment_check import SETTLE_SECONDS, SETTLE_STEP, LogCheck, SegmentCheck, Situation
 from kstore.cli.logs.files import (
     KRAFT_SNAPSHOT,
     LEADER_EPOCHS,
@@ -22,8 +24,6 @@ from kstore.cli.logs.files import (
     LogFile,
     partition_files,
 )
-from kstore.cli.logs.findings import Findings
-from kstore.cli.logs.segment_check import SETTLE_SECONDS, SETTLE_STEP, LogCheck, SegmentCheck, Situation
 from kstore.cli.logs.small_files import read_small_file, txn_index_rows
 from kstore.cli.terminal.progress import Progress
 from kstore.errors import CorruptRecordError

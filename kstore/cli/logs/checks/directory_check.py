@@ -3,6 +3,11 @@
 import io
 import os
 
+from kstore.cli.logs.checks.findings import Findings
+from kstore.cli.logs.checks.lock_owner import process_using
+from kstore.cli.logs.checks.metadata_check import METADATA_DIR, MetadataCheck, is_compacted
+from kstore.cli.logs.checks.partition_check import PartitionCheck, check_partition
+from kstore.cli.logs.checks.segment_check import Situation
 from kstore.cli.logs.files import (
     BOOTSTRAP_CHECKPOINT,
     CLEAN_SHUTDOWN,
@@ -12,11 +17,6 @@ from kstore.cli.logs.files import (
     directory_names,
     file_names,
 )
-from kstore.cli.logs.findings import Findings
-from kstore.cli.logs.lock_owner import process_using
-from kstore.cli.logs.metadata_check import METADATA_DIR, MetadataCheck, is_compacted
-from kstore.cli.logs.partition_check import PartitionCheck, check_partition
-from kstore.cli.logs.segment_check import Situation
 from kstore.cli.terminal.progress import Progress
 from kstore.cluster.image import ClusterImage
 from kstore.errors import ConfigError, CorruptRecordError

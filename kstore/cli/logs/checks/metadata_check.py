@@ -9,7 +9,7 @@ import os
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.file_records import FileRecords
 from kstore.cli.logs.batches import walk
-from kstore.cli.logs.findings import Findings
+from kstore.cli.logs.checks.findings import Findings
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.metadata_log.metadata_replay import MAX_BATCH_BYTES
 from kstore.cluster.metadata_log.snapshot import find_snapshots

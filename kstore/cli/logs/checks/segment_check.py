@@ -12,10 +12,10 @@ from typing import NamedTuple
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.file_records import FileRecords
 from kstore.cli.logs.batches import ZEROS, Damage, Found, OldMessage, count_bytes, walk
+from kstore.cli.logs.checks.findings import Findings
+from kstore.cli.logs.checks.index_check import IndexCheck, OffsetIndexCheck, TimeIndexCheck
+from kstore.cli.logs.checks.producers_check import ProducersCheck
 from kstore.cli.logs.files import LogFile
-from kstore.cli.logs.findings import Findings
-from kstore.cli.logs.index_check import IndexCheck, OffsetIndexCheck, TimeIndexCheck
-from kstore.cli.logs.producers_check import ProducersCheck
 from kstore.cli.terminal.output import count_text, timestamp_text
 from kstore.cli.terminal.progress import Progress
 from kstore.errors import KafkaError
