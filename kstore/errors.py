@@ -120,6 +120,14 @@ class CursorError(KstoreError):
     """A cursor cannot go on without skipping records, or its file is damaged. The message says how to reset it."""
 
 
+class QueueError(KstoreError):
+    """A queue cannot go on without skipping jobs, or its file is not that of a queue. The message says what helps."""
+
+
+class JobLostError(KstoreError):
+    """The worker no longer holds the job, so another one may do it too."""
+
+
 class CorruptRecordError(RetriableError):
     """Data does not match its checksum or its lengths. Such data is never stored and never served."""
 
@@ -584,6 +592,12 @@ class TransactionAbortableError(KafkaError):
     """The producer has to abort its transaction. It may start another one."""
 
     code = 120
+
+
+class InvalidRecordStateError(KafkaError):
+    """The sender of an acknowledgement does not hold the record."""
+
+    code = 121
 
 
 class InvalidRegularExpressionError(KafkaError):

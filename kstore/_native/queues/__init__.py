@@ -1,0 +1,4 @@
+"""The work for each record of a queue. `kstore/embedded/queues` has the rest.
+
+In dependency order: deliveries, journal, workers.
+"""
