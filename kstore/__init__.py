@@ -30,11 +30,13 @@ if TYPE_CHECKING:
     from kstore.clock import ManualClock
     from kstore.embedded.aio.cursor import AsyncCursor
     from kstore.embedded.aio.log import AsyncBatch, AsyncLog, AsyncReadonlyLog
+    from kstore.embedded.aio.queue import AsyncJob, AsyncQueue
     from kstore.embedded.aio.store import AsyncLogStore, AsyncReadonlyStore
     from kstore.embedded.batch import Batch, Pending
     from kstore.embedded.broker import Broker
     from kstore.embedded.log import Log
     from kstore.embedded.message import Message
+    from kstore.embedded.queues.queue import FailedJob, Job, Queue
     from kstore.embedded.reading.cursor import Cursor
     from kstore.embedded.reading.scan import Scan
     from kstore.embedded.readonly.log import ReadonlyLog
@@ -48,6 +50,7 @@ if TYPE_CHECKING:
         DirectoryInUseError,
         ForkedError,
         InvalidConfigError,
+        JobLostError,
         KafkaError,
         KafkaStorageError,
         KstoreError,
@@ -56,6 +59,7 @@ if TYPE_CHECKING:
         NoSuchRecordError,
         OffsetConflictError,
         OffsetOutOfRangeError,
+        QueueError,
         ReentrantCallError,
         TopicAlreadyExistsError,
         UnknownTopicOrPartitionError,
@@ -66,8 +70,10 @@ if TYPE_CHECKING:
 __all__ = [
     "AsyncBatch",
     "AsyncCursor",
+    "AsyncJob",
     "AsyncLog",
     "AsyncLogStore",
+    "AsyncQueue",
     "AsyncReadonlyLog",
     "AsyncReadonlyStore",
     "Batch",
@@ -78,8 +84,11 @@ __all__ = [
     "Cursor",
     "CursorError",
     "DirectoryInUseError",
+    "FailedJob",
     "ForkedError",
     "InvalidConfigError",
+    "Job",
+    "JobLostError",
     "KafkaError",
     "KafkaStorageError",
     "KstoreError",
@@ -93,6 +102,8 @@ __all__ = [
     "OffsetConflictError",
     "OffsetOutOfRangeError",
     "Pending",
+    "Queue",
+    "QueueError",
     "ReadonlyLog",
     "ReadonlyStore",
     "Record",
@@ -107,18 +118,23 @@ __all__ = [
 _MODULES = {
     "AsyncBatch": "kstore.embedded.aio.log",
     "AsyncCursor": "kstore.embedded.aio.cursor",
+    "AsyncJob": "kstore.embedded.aio.queue",
     "AsyncLog": "kstore.embedded.aio.log",
     "AsyncLogStore": "kstore.embedded.aio.store",
+    "AsyncQueue": "kstore.embedded.aio.queue",
     "AsyncReadonlyLog": "kstore.embedded.aio.log",
     "AsyncReadonlyStore": "kstore.embedded.aio.store",
     "Batch": "kstore.embedded.batch",
     "Broker": "kstore.embedded.broker",
     "Cursor": "kstore.embedded.reading.cursor",
+    "FailedJob": "kstore.embedded.queues.queue",
+    "Job": "kstore.embedded.queues.queue",
     "Log": "kstore.embedded.log",
     "LogStore": "kstore.embedded.store",
     "ManualClock": "kstore.clock",
     "Message": "kstore.embedded.message",
     "Pending": "kstore.embedded.batch",
+    "Queue": "kstore.embedded.queues.queue",
     "ReadonlyLog": "kstore.embedded.readonly.log",
     "ReadonlyStore": "kstore.embedded.readonly.store",
     "Record": "kstore._native.batches.record",

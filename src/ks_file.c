@@ -102,6 +102,27 @@ static int file_status(int fd, struct stat *status) {
     return (int)syscall(SYS_fstat, fd, status);
 }
 
+/* statx(2), as openat2 above. */
+struct extended_status {
+    uint64_t before[4];
+    uint64_t inode;
+    uint64_t after[27];
+};
+enum { ONLY_INODE = 0x100 }; /* STATX_INO */
+
+int64_t ks_file_inode(int fd, const char *path) {
+    struct stat status;
+#ifdef SYS_statx
+    /* After a question for its times, the next write would have to update the inode (Linux 6.13). */
+    struct extended_status found;
+    if (syscall(SYS_statx, fd, path, AT_EMPTY_PATH, ONLY_INODE, &found) == 0)
+        return (int64_t)(found.inode & INT64_MAX);
+#endif
+    if (syscall(SYS_newfstatat, fd, path, &status, AT_EMPTY_PATH) != 0)
+        return -errno;
+    return (int64_t)(status.st_ino & INT64_MAX);
+}
+
 /* Devices of file systems that bypass the page cache. Written at the start of a broker only. */
 enum { MAX_UNCACHED = 64 };
 static dev_t uncached[MAX_UNCACHED];

@@ -47,4 +47,7 @@ int64_t ks_file_truncate(int fd, int64_t size);
  */
 int64_t ks_file_preallocate(int fd, int64_t size);
 
+/* The inode number of the file at the absolute `path`, or that of `fd` if the path is empty; or -errno. */
+int64_t ks_file_inode(int fd, const char *path);
+
 #endif

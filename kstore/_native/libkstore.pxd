@@ -159,6 +159,7 @@ cdef extern from "ks_file.h" nogil:
     int64_t ks_file_read(int fd, uint8_t *data, size_t size, int64_t position, bint wait)
     int64_t ks_file_send(int socket, int fd, int64_t position, int64_t size)
     int64_t ks_file_is_cached(int fd, int64_t position, int64_t size)
+    int64_t ks_file_inode(int fd, const char *path)
     int64_t ks_file_sync(int fd)
     int64_t ks_file_truncate(int fd, int64_t size)
     int64_t ks_file_preallocate(int fd, int64_t size)

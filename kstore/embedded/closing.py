@@ -3,13 +3,19 @@
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
+from time import monotonic, sleep
 from types import TracebackType
 from typing import Generic, Self, TypeVar
 
 from kstore._native.signals import uninterrupted
+from kstore.errors import DirectoryInUseError
 from kstore.log.dirs.dir_lock import locks_of_this_thread
+from kstore.times import Duration, seconds_of
 
 Resource = TypeVar("Resource")
+
+# The pause between two attempts to lock a directory.
+RETRY_S = 0.01
 
 
 class Closable:
@@ -102,3 +108,16 @@ def open_or_undo(open_it: Callable[[ExitStack], Resource]) -> Resource:
     except BaseException:
         uninterrupted(undo.close)
         raise
+
+
+def open_when_free(open_it: Callable[[ExitStack], Resource], wait_s: Duration | None) -> Resource:
+    """As `open_or_undo`, and repeats the call for `wait_s` while the directory is in use. Signals end the wait."""
+    seconds = seconds_of("wait_s", wait_s)
+    deadline = float("inf") if seconds is None else monotonic() + seconds
+    while True:
+        try:
+            return open_or_undo(open_it)
+        except DirectoryInUseError:
+            if not monotonic() < deadline:
+                raise
+        sleep(RETRY_S)

@@ -8,7 +8,9 @@ from kstore.log.dirs.meta_properties import META_PROPERTIES
 from kstore.log.storage.directory import LOG_SUFFIX, offset_of, parse_partition_dir_name
 
 # The beginnings of the names that only the files of a partition have, and the name of a cursor.
-OWN_FILE = re.compile(r"\d{20}[.-]|partition\.metadata|leader-epoch-checkpoint|quorum-state|\.kstore|.*\.cursor$")
+OWN_FILE = re.compile(
+    r"\d{20}[.-]|partition\.metadata|leader-epoch-checkpoint|quorum-state|\.kstore|.*\.(cursor|queue)$"
+)
 # The end of the name of a partition that was deleted, set aside, or is being moved.
 RENAMED = re.compile(r"\.[0-9a-f]{32}-(delete|stray|future)$")
 # The partitions that are created before the file meta.properties, and that a crash may leave empty.

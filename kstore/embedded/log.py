@@ -21,15 +21,15 @@ from kstore._native.monitor import Monitor
 from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
-from kstore.embedded.closing import Closable, Parts, close_all, open_or_undo
+from kstore.embedded.closing import Closable, Parts, close_all, open_when_free
 from kstore.embedded.home import expand_home
 from kstore.embedded.host import Host, LocalHost, has_too_many_rolled, read_with_warmup
 from kstore.embedded.message import Data, Message
 from kstore.embedded.options import OptionValue, codec
+from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading import reader
 from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.isolation import FindCommitted, VisibleRange
-from kstore.embedded.reading.readable import ReadableLog
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
 from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
 from kstore.embedded.single import open_single
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from kstore.embedded.options import LogOptions
 
 
-class Log(LogCallsCore, ReadableLog, Closable):
+class Log(LogCallsCore, QueueSource, Closable):
     """A log that any thread can append to and read. Created by `Log.open`, `LogStore.log` and `Broker.log`.
 
     `LogCallsCore` has `append` and `log[offset]`.
@@ -62,7 +62,7 @@ class Log(LogCallsCore, ReadableLog, Closable):
         close: Callable[[], object] | None = None,
         siblings: "OpenLogs | None" = None,
     ) -> None:
-        ReadableLog.__init__(self, partition.topic_partition)
+        QueueSource.__init__(self, partition.topic_partition)
         # `_host` is replaced when the log is closed.
         self._host = self._owner = host
         self._partition = partition
@@ -88,6 +88,7 @@ class Log(LogCallsCore, ReadableLog, Closable):
         compression_level: int | None = None,
         clock: Clock | None = None,
         background: bool = True,
+        wait_s: Duration | None = 0,
         **options: "Unpack[LogOptions]",
     ) -> "Log": ...
     @overload
@@ -104,6 +105,7 @@ class Log(LogCallsCore, ReadableLog, Closable):
         compression_level: int | None = None,
         clock: Clock | None = None,
         background: bool = True,
+        wait_s: Duration | None = 0,
         **options: "Unpack[LogOptions]",
     ) -> "Log | ReadonlyLog":
         """Opens the log in the directory `path`, and creates it if it does not exist. None is a log in memory, which
@@ -112,7 +114,8 @@ class Log(LogCallsCore, ReadableLog, Closable):
         `compression` is none, gzip, snappy, lz4 or zstd. If `background` is false, there is no background thread, and
         the program calls `tend`. `options` are Kafka's topic configuration with `_` for `.`. By default, records are
         never deleted. With `readonly`, it locks and writes nothing, so that Kafka or kstore may be using `path`, which
-        may also be the directory of a partition.
+        may also be the directory of a partition. If another writer has the directory, the call waits up to `wait_s`
+        for it, and without a limit for None.
 
         Raises DirectoryInUseError, InvalidConfigError, ConfigError if the directory is not that of a single log,
         KafkaStorageError if the log is damaged, OSError.
@@ -128,7 +131,7 @@ class Log(LogCallsCore, ReadableLog, Closable):
             host, partition = open_single(path, values, undo, clock=clock, background=background)
             return cls(host, partition, compression=own_codec, level=compression_level, close=host.close)
 
-        return open_or_undo(open_log)
+        return open_when_free(open_log, wait_s)
 
     # --- properties ---
 
@@ -231,6 +234,9 @@ class Log(LogCallsCore, ReadableLog, Closable):
         self._host.check()
         return self._partition.leader is not None and self._partition.log.log_dir.failure is None
 
+    def _queue_clock(self) -> Clock:
+        return self._host.clock
+
     def _stable_end(self) -> int:
         return self._host.do(lambda: self._partition.log.last_stable_offset)
 
@@ -278,7 +284,7 @@ class Log(LogCallsCore, ReadableLog, Closable):
         return is_visible
 
     def _wait(
-        self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None, watch: TruncationWatch
+        self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None, watch: TruncationWatch | None
     ) -> bool:
         is_visible = self._is_visible(offset, find_committed, watch)
         arrived = self._host.wait(self._partition, is_visible, timeout_s, lambda: self.is_closed)

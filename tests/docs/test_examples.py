@@ -158,10 +158,14 @@ def test_the_pytest_example_passes() -> None:
 
 
 def test_work_queue_does_each_job_once(tmp_path: Path) -> None:
-    run("work_queue", "add", tmp_path / "jobs", "ann", "bob")
-    assert run("work_queue", "work", tmp_path / "jobs").stdout == "job 0: mail to ann\njob 1: mail to bob\n"
-    run("work_queue", "add", tmp_path / "jobs", "eve")
-    assert run("work_queue", "work", tmp_path / "jobs").stdout == "job 2: mail to eve\n"
+    jobs = tmp_path / "jobs"
+    run("work_queue", "add", jobs, "ann@a", "bob")
+    assert run("work_queue", "work", jobs).stdout == "job 0: mail to ann@a\n"
+    assert run("work_queue", "failed", jobs).stdout == "job 1: rejected\n"
+    run("work_queue", "retry", jobs)
+    assert run("work_queue", "failed", jobs).stdout == ""
+    run("work_queue", "add", jobs, "eve@e")
+    assert run("work_queue", "work", jobs, "--threads=3").stdout == "job 2: mail to eve@e\n"
 
 
 def test_duckdb_sums_a_topic(tmp_path: Path) -> None:

@@ -14,10 +14,11 @@ import kstore
 
 ROOT = Path(__file__).parents[2]
 LIBRARY = ROOT / "docs" / "library.md"
+QUEUES = ROOT / "docs" / "queues.md"
 SECTION = re.compile(r"^## (.+?)\n(.*?)(?=^## |\Z)", re.MULTILINE | re.DOTALL)
 BLOCK = re.compile(r"^```(python|text)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
-SECTIONS = {title: BLOCK.findall(body) for title, body in SECTION.findall(LIBRARY.read_text())}
+SECTIONS = {title: BLOCK.findall(body) for title, body in SECTION.findall(LIBRARY.read_text() + QUEUES.read_text())}
 
 
 @pytest.mark.parametrize("title", [title for title, blocks in SECTIONS.items() if blocks])
@@ -30,7 +31,7 @@ def test_the_examples_print_what_is_shown(title: str, tmp_path: Path, monkeypatc
             continue
         printed = io.StringIO()
         with contextlib.redirect_stdout(printed):
-            exec(compile(source, f"{LIBRARY.name}, {title}", "exec"), namespace)
+            exec(compile(source, title, "exec"), namespace)
         expected = shown if following == "text" else ""
         assert printed.getvalue().replace(str(tmp_path), "") == expected, source
 

@@ -16,6 +16,7 @@ from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
 from kstore.embedded.aio.cursor import AsyncCursor
 from kstore.embedded.aio.iterator import LogIterator
+from kstore.embedded.aio.queue import AsyncQueue
 from kstore.embedded.aio.threads import LONGEST_TURN_S, Opening, in_thread
 from kstore.embedded.aio.waiting import wait_in_files, wait_in_log
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
     from typing import Unpack
 
     from kstore.embedded.options import LogOptions
+    from kstore.embedded.queues.settings import QueueOptions
 
 Result = TypeVar("Result")
 
@@ -107,6 +109,12 @@ class AsyncReadonlyLog:
     def cursor(self, name: str | None = None, *, path: str | os.PathLike[str] | None = None) -> AsyncCursor:
         """A reader that goes on where it last committed, like `Log.cursor`."""
         return AsyncCursor(self._readable.cursor(name, path=path))
+
+    def queue(
+        self, name: str | None = None, *, path: str | os.PathLike[str] | None = None, **options: "Unpack[QueueOptions]"
+    ) -> AsyncQueue:
+        """The records as jobs, like `Log.queue`."""
+        return AsyncQueue(self._readable.queue(name, path=path, **options), self.wait)
 
     async def scan(
         self,
@@ -189,6 +197,7 @@ class AsyncLog(AsyncReadonlyLog):
         compression_level: int | None = None,
         clock: Clock | None = None,
         background: bool = True,
+        wait_s: Duration | None = 0,
         **options: "Unpack[LogOptions]",
     ) -> Opening[Self]:
         """Opens or creates a log like `Log.open`, for `await` or `async with`."""
@@ -200,6 +209,7 @@ class AsyncLog(AsyncReadonlyLog):
                 compression_level=compression_level,
                 clock=clock,
                 background=background,
+                wait_s=wait_s,
                 **options,
             )
 

@@ -1,34 +1,17 @@
 """Readers that remember their place in a file, so that each record is delivered at least once."""
 
-import os
-import re
 from collections.abc import Callable, Iterator
 from weakref import ref
 
 from kstore._native.batches.record import Record
-from kstore._native.library.cursor_commit import checksum_of
 from kstore.embedded.reading.arguments import limit_of
 from kstore.embedded.reading.cursor_file import CursorFile, Place, place_after
 from kstore.embedded.reading.isolation import READ_UNCOMMITTED, Isolation
+from kstore.embedded.reading.places import is_replaced, marker_at, progress_from, stored_at
 from kstore.embedded.reading.progress import Progress
-from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.reading.source import Source
 from kstore.errors import CursorError, LogTruncatedError, NotCachedError, OffsetOutOfRangeError
-from kstore.log.storage.directory import CURSOR_SUFFIX
 from kstore.times import Duration, seconds_of
-
-NAME = re.compile(r"[A-Za-z0-9._-]{1,200}")
-
-
-def path_of_cursor(directory: str, name: str) -> str:
-    if not isinstance(name, str):
-        raise TypeError(f"the name of a cursor must be a str, not {name!r:.80}; pass a file as path=")
-    if not NAME.fullmatch(name):
-        raise ValueError(
-            f"the name of a cursor must have 1 to 200 of the characters A-Z a-z 0-9 . _ -, not {name!r:.250};"
-            " pass a file as path="
-        )
-    return os.path.join(directory, name + CURSOR_SUFFIX)
 
 
 class Cursor:
@@ -90,7 +73,7 @@ class Cursor:
     def reset(self, offset: int | None = None) -> None:
         """Makes the next read begin at `offset`, or at the start of the log, durably. Raises OffsetOutOfRangeError."""
         offset, _ = self._log._range(offset, None)
-        self._store(place_after(self._stored_at(offset - 1), offset), flush=True)
+        self._store(place_after(stored_at(self._log, offset - 1), offset), flush=True)
         self._record = self._next_offset = None
 
     # --- the file ---
@@ -112,61 +95,23 @@ class Cursor:
             if self._is_cached_marker(place.offset):
                 raise NotCachedError("transaction markers may have to be read from the disk")
             return place
-        while (marker := self._marker_at(place.offset)) is not None and not self._is_replaced(place):
+        while (marker := marker_at(self._log, place.offset)) is not None and not is_replaced(self._log, place):
             place = place_after(marker, marker.offset + 1)
         return place
 
     def _locate(self, isolation: Isolation, *, follows: bool) -> tuple[Place, Progress]:
         """Raises CursorError if the log does not go on at the committed place."""
-        find_committed = self._log._isolate(isolation)
         place = self._committed()
-        # The watch comes first, so that it notices a truncation right after the check.
-        watch = self._log._truncation_watch(min(place.offset, self._log._bounds()[1]))
         try:
-            end_offset = self._check(place)
+            return place, progress_from(self._log, place, isolation, follows=follows)
         except OffsetOutOfRangeError as error:
             raise self._lost_place(error) from None
-        return place, Progress(self._log, place.offset, None if follows else end_offset, find_committed, watch)
-
-    def _check(self, place: Place) -> int:
-        """Returns the end offset of the log. Raises OffsetOutOfRangeError if the log does not go on at `place`."""
-        start_offset, end_offset = self._log._bounds()
-        if place.offset < start_offset:
-            raise OffsetOutOfRangeError(f"the records from offset {place.offset} to {start_offset - 1} were deleted")
-        if place.offset > end_offset:
-            raise OffsetOutOfRangeError(
-                f"it is at offset {place.offset}, but after a truncation or a power cut the log ends at {end_offset}"
-            )
-        if self._is_replaced(place):
-            raise OffsetOutOfRangeError(
-                f"after a truncation or a power cut, offset {place.record_offset} has another record than it has read"
-            )
-        return end_offset
-
-    def _is_replaced(self, place: Place) -> bool:
-        """A record that is missing was deleted or compacted away, not replaced."""
-        record = self._stored_at(place.record_offset)
-        return record is not None and checksum_of(record) != place.record_checksum
-
-    def _stored_at(self, offset: int) -> Record | None:
-        """The record or the transaction marker with this offset."""
-        try:
-            return self._log._record_at(offset) or self._marker_at(offset)
-        except OffsetOutOfRangeError:
-            return None
 
     def _is_cached_marker(self, offset: int) -> bool:
         try:
             return self._log._is_marker(offset, wait=False)
         except OffsetOutOfRangeError:
             return False
-
-    def _marker_at(self, offset: int) -> Record | None:
-        try:
-            batch = batch_from(self._log._fetch, offset) if self._log._is_marker(offset) else None
-        except OffsetOutOfRangeError:
-            return None
-        return next(batch.records(), None) if batch is not None and batch.is_crc_valid() else None
 
     def _lost_place(self, error: OffsetOutOfRangeError) -> CursorError:
         offset = error.offset if isinstance(error, LogTruncatedError) else "offset"
@@ -198,7 +143,7 @@ class Cursor:
         """Passes the markers and aborted records after the last delivered one."""
         if progress.offset == (self._started_at.offset if self._next_offset is None else self._next_offset):
             return
-        passed = self._stored_at(progress.offset - 1)
+        passed = stored_at(self._log, progress.offset - 1)
         assert progress.watch is not None
         progress.watch.check(progress.offset)
         self._record, self._next_offset = passed or self._record, progress.offset

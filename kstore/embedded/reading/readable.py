@@ -1,6 +1,7 @@
 """Methods for reading, which all logs have."""
 
 import os
+import re
 from abc import abstractmethod
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
@@ -9,7 +10,7 @@ from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import Record
 from kstore.embedded.home import expand_home
 from kstore.embedded.reading.arguments import limit_of, offset_of
-from kstore.embedded.reading.cursor import Cursor, path_of_cursor
+from kstore.embedded.reading.cursor import Cursor
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.scan import Scan
@@ -21,6 +22,8 @@ from kstore.times import Duration, Time, seconds_of, timestamp_ms_of
 
 if TYPE_CHECKING:
     import socket
+
+READER_NAME = re.compile(r"[A-Za-z0-9._-]{1,200}")
 
 
 class ReadableLog(Source):
@@ -145,12 +148,26 @@ class ReadableLog(Source):
 
         Its file has this `name` in the directory of the log, or is `path`. A read-only log needs `path`.
         """
+        return Cursor(self, self._reader_file("cursor", name, path))
+
+    def _reader_file(self, kind: str, name: str | None, path: str | os.PathLike[str] | None) -> str:
+        """The absolute path of a cursor's or a queue's file. `kind` is one of these two words."""
         self._check()
         if path is not None:
-            return Cursor(self, os.path.abspath(expand_home(path, os.path.isfile)))
+            return os.path.abspath(expand_home(path, os.path.isfile))
         if name is None:
-            raise TypeError('a cursor needs a name or a file: log.cursor("mailer") or log.cursor(path="mailer.cursor")')
-        return Cursor(self, path_of_cursor(self._cursor_directory(), name))
+            raise TypeError(
+                f'a {kind} needs a name or a file: log.{kind}("mailer") or log.{kind}(path="mailer.{kind}")'
+            )
+        directory = self._reader_directory(kind)
+        if not isinstance(name, str):
+            raise TypeError(f"the name of a {kind} must be a str, not {name!r:.80}; pass a file as path=")
+        if not READER_NAME.fullmatch(name):
+            raise ValueError(
+                f"the name of a {kind} must have 1 to 200 of the characters A-Z a-z 0-9 . _ -, not {name!r:.250};"
+                " pass a file as path="
+            )
+        return os.path.join(directory, f"{name}.{kind}")
 
     def scan(
         self,
@@ -176,7 +193,7 @@ class ReadableLog(Source):
         send(sock, piece)
         return Sent(piece.size, piece.next_offset)
 
-    def _cursor_directory(self) -> str:
+    def _reader_directory(self, kind: str) -> str:
         return os.path.abspath(self.path)
 
     def _reading(self, offset: int | None, until: int | None, isolation: Isolation = READ_UNCOMMITTED) -> Progress:

@@ -30,6 +30,11 @@ class Source(ABC):
         self._check()
         return True
 
+    def _check_intact(self) -> None:
+        """Raises the error of a read if the log is closed, or is known to be deleted or offline."""
+        if not self._is_intact():
+            self._fetch(self._bounds()[1], 0)
+
     @abstractmethod
     def _bounds(self) -> tuple[int, int]:
         """(start offset, end offset) of the readable records."""
@@ -61,7 +66,7 @@ class Source(ABC):
 
     @abstractmethod
     def _wait(
-        self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None, watch: TruncationWatch
+        self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None, watch: TruncationWatch | None
     ) -> bool:
         """Waits until the record at `offset` is visible, or `watch` is due. False after `timeout_s`."""
 

@@ -17,8 +17,8 @@ from kstore._native.storage.file_records import FileSlice
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.embedded.closing import Closable
 from kstore.embedded.directories import has_segments
+from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading.isolation import FindCommitted, find_visible
-from kstore.embedded.reading.readable import ReadableLog
 from kstore.embedded.reading.truncation_watch import ChangedBatches, TruncationWatch
 from kstore.embedded.readonly.cached_file import CachedFile
 from kstore.embedded.readonly.changes import changes, pauses_s
@@ -52,7 +52,7 @@ class Names(NamedTuple):
     swapped: set[int]
 
 
-class ReadonlyLog(ReadableLog, Closable):
+class ReadonlyLog(QueueSource, Closable):
     """A log that another process may be writing. Created by `ReadonlyStore.log` and `Log.open(..., readonly=True)`."""
 
     def __init__(self, root: str, topic_partition: TopicPartition) -> None:
@@ -84,10 +84,10 @@ class ReadonlyLog(ReadableLog, Closable):
         if self._is_closed:
             raise ClosedError(f"the log {self._topic_partition} is closed")
 
-    def _cursor_directory(self) -> str:
+    def _reader_directory(self, kind: str) -> str:
         raise ValueError(
-            f"a read-only log writes nothing into {self._path}: name the cursor's file, as in"
-            ' log.cursor(path="mailer.cursor")'
+            f"a read-only log writes nothing into {self._path}: name the {kind}'s file, as in"
+            f' log.{kind}(path="mailer.{kind}")'
         )
 
     # --- names ---
@@ -180,7 +180,7 @@ class ReadonlyLog(ReadableLog, Closable):
         return is_due or find_visible(find_committed, offset, end_offset).end_offset > offset
 
     def _wait(
-        self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None, watch: TruncationWatch
+        self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None, watch: TruncationWatch | None
     ) -> bool:
         deadline = float("inf") if timeout_s is None else time.monotonic() + timeout_s
         woken, pauses = Wakeup(), pauses_s()

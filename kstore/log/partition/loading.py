@@ -25,13 +25,13 @@ from kstore.log.segment.segments import Segments
 from kstore.log.storage.checkpoint_file import LEADER_EPOCH_CHECKPOINT, CorruptCheckpointError
 from kstore.log.storage.directory import (
     CLEANED_SUFFIX,
-    CURSOR_SUFFIX,
     DAMAGED_SUFFIX,
     DELETED_SUFFIX,
     INDEX_SUFFIXES,
     LOG_SUFFIX,
     OFFSET_INDEX_SUFFIX,
     PARTITION_METADATA,
+    READER_SUFFIXES,
     SWAP_SUFFIX,
     TIME_INDEX_SUFFIX,
     TRUNCATION_MARK,
@@ -47,7 +47,7 @@ logger = logging.getLogger(__name__)
 # Suffix of deleted snapshots of KRaft's metadata log. Their owner removes them.
 KRAFT_SNAPSHOT_DELETED = ".checkpoint.deleted"
 
-PLAIN_SUFFIXES = (LOG_SUFFIX, *INDEX_SUFFIXES, ".snapshot", "checkpoint", PARTITION_METADATA, CURSOR_SUFFIX)
+PLAIN_SUFFIXES = (LOG_SUFFIX, *INDEX_SUFFIXES, ".snapshot", "checkpoint", PARTITION_METADATA, *READER_SUFFIXES)
 
 
 class LoadedLog(NamedTuple):

@@ -55,7 +55,7 @@ PARTITION_METADATA = "partition.metadata"
 # tells the next process after a kill, and after a crash of the machine all that is visible is durable.
 TRUNCATION_MARK = ".kstore_truncated"
 # The place of a reader of the library. Kafka ignores the file.
-CURSOR_SUFFIX = ".cursor"
+READER_SUFFIXES = (".cursor", ".queue")
 MAX_NAME = 255
 
 

@@ -1,0 +1,46 @@
+import os
+from abc import abstractmethod
+from collections.abc import Callable
+from typing import NoReturn, TypeVar, TypeVarTuple
+
+from kstore._native.monitor import Monitor
+from kstore._native.queues.deliveries import Change, Deliveries
+
+_Result = TypeVar("_Result")
+_Arguments = TypeVarTuple("_Arguments")
+
+ENTRY_SIZE: int
+
+def last_record(offset: int, checksum: int) -> Change: ...
+def encode_entries(changes: list[Change], crc: int) -> bytes: ...
+
+class JournalCore(Monitor):
+    path: str
+    deliveries: Deliveries
+    failed: dict[int, Change]
+    record_offset: int
+    record_checksum: int
+    position: int
+    writes: int
+    def __init__(self, path: str) -> None: ...
+    def run(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result: ...
+    def read(self, size: int) -> bytes: ...
+    def begin(self, deliveries: Deliveries, content: bytes, header_size: int, limit: int) -> bool: ...
+    def store(self, changes: list[Change]) -> None: ...
+    def records_read(self, header_size: int) -> list[tuple[int, int]]: ...
+    def sync_entries(self) -> bool: ...
+    def drop_file(self) -> None: ...
+
+    # The steps that `QueueFile` in `embedded/queues/queue_file.py` adds:
+
+    @abstractmethod
+    def refuse(self) -> NoReturn:
+        """Raises the error for `refusal`."""
+
+    @abstractmethod
+    def load(self, status: os.stat_result) -> None:
+        """Calls `begin` with the content of the locked file, or replaces the file."""
+
+    @abstractmethod
+    def compact(self) -> None:
+        """Replaces the locked file with a shorter one of the same state."""

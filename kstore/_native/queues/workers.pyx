@@ -1,0 +1,85 @@
+"""Tells whether the owner of a job is still there.
+
+    owner   [ 0 | worker: 31 bits | number of the delivery: 32 bits ]
+
+A worker is one open queue. It locks the byte with its number in the directory of the queue's file, and the system ends
+that lock with the process. The file itself would not do, because it is replaced from time to time.
+"""
+
+cimport cython
+from libc.errno cimport errno
+from libc.stdint cimport int64_t, uint32_t
+from libc.string cimport memset
+from posix.fcntl cimport F_RDLCK, F_UNLCK, F_WRLCK, fcntl, flock
+
+from kstore._native.status cimport raise_status
+from kstore._native.storage.file cimport FileHandle, open_handle
+
+import os
+
+cdef extern from "<fcntl.h>":
+    enum: F_OFD_GETLK, F_OFD_SETLK
+
+
+@cython.final
+@cython.no_gc
+@cython.freelist(8)
+cdef class Lease:
+    """The owner of one delivery. If it is dropped before it `has_ended`, the owner counts as gone.
+
+    A `__del__` in Python would swallow a KeyboardInterrupt.
+    """
+
+    cdef readonly int64_t owner
+    cdef public bint has_ended
+    cdef list abandoned
+
+    def __dealloc__(self):
+        if self.abandoned is not None and not self.has_ended:
+            self.abandoned.append(self.owner)
+
+
+@cython.final
+cdef class Worker:
+    # The owners of the leases that were dropped.
+    cdef readonly list abandoned
+    cdef str directory
+    cdef FileHandle handle
+    cdef int64_t number
+    cdef uint32_t leases
+
+    def __cinit__(self, str directory not None):
+        self.directory = directory
+        self.abandoned = []
+        self.number = 1 + int.from_bytes(os.urandom(4)) % (2**31 - 1)
+
+    def appear(self):
+        """Locks the byte. A later call does so in the directory that has the name then."""
+        cdef FileHandle handle = open_handle(self.directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        self.lock_byte(handle, F_OFD_SETLK, F_RDLCK, self.number)
+        self.handle = handle
+
+    def leave(self):
+        self.handle = None
+
+    def new_lease(self):
+        cdef Lease lease = Lease.__new__(Lease)
+        self.leases += 1
+        lease.owner, lease.abandoned = self.number << 32 | self.leases, self.abandoned
+        return lease
+
+    def gone(self, set owners not None):
+        """The owners whose workers have ended."""
+        cdef set alive = {self.number}
+        for number in {owner >> 32 for owner in owners} - alive:
+            if self.lock_byte(<FileHandle?>self.handle, F_OFD_GETLK, F_WRLCK, number) != F_UNLCK:
+                alive.add(number)
+        return [owner for owner in owners if owner >> 32 not in alive]
+
+    cdef int lock_byte(self, FileHandle handle, int command, short kind, int64_t number) except -1:
+        cdef flock request
+        memset(&request, 0, sizeof(request))
+        request.l_type, request.l_start, request.l_len = kind, number, 1
+        if fcntl(handle.fd, command, &request) != 0:
+            raise_status(-errno, self.directory)
+        return request.l_type

@@ -1,0 +1,94 @@
+"""Reads the records that a queue has not delivered yet, beside the readers of other processes.
+
+The queue's file names the last record that any of them has read. A reader goes on only if it has read the same record,
+so no reader builds on records that a truncation has replaced.
+"""
+
+from collections.abc import Iterator
+from itertools import chain
+
+from kstore._native.batches.record import Record
+from kstore._native.library.cursor_commit import checksum_of
+from kstore._native.queues.deliveries import ARCHIVED, Change
+from kstore._native.queues.journal import last_record
+from kstore.embedded.queues.queue_file import QueueFile
+from kstore.embedded.reading.isolation import Isolation
+from kstore.embedded.reading.places import check_place, progress_from, stored_at
+from kstore.embedded.reading.progress import Progress
+from kstore.embedded.reading.source import Source
+from kstore.errors import OffsetOutOfRangeError
+
+# A reader passes up to so many records that others have taken. Beyond that a new search is cheaper.
+LONGEST_SKIP = 1000
+LOST = -1
+
+
+class JobReader:
+    _progress: Progress
+    _piece: Iterator[Record]
+
+    def __init__(self, log: Source, file: QueueFile, isolation: Isolation) -> None:
+        self._log = log
+        self._file = file
+        self._isolation = isolation
+        # The offset after the last record that was read, and that record's checksum. LOST during a read.
+        self._offset = LOST
+        self.checksum = 0
+
+    def next_record(self, end_offset: int) -> Record | None:
+        """The first record from the queue's `end_offset` on. Raises OffsetOutOfRangeError if jobs would be skipped."""
+        offset, self._offset = self._offset, LOST
+        try:
+            if (offset == end_offset and self.checksum == self._file.record_checksum) or self._skip(offset, end_offset):
+                return self._deliver(end_offset)
+        except OffsetOutOfRangeError:
+            pass  # The queue may have passed the deleted records, or not have reached the truncated ones.
+        self._progress = progress_from(self._log, self._file.place, self._isolation, follows=True)
+        self._piece = iter(())
+        return self._deliver(end_offset)
+
+    def _skip(self, offset: int, end_offset: int) -> bool:
+        """Passes the records that others have taken. False if a new search is needed."""
+        if not 0 <= offset < end_offset:
+            return False
+        # A new `read_committed` reader of a read-only log would scan its segment from the start.
+        if end_offset - offset > LONGEST_SKIP and self._progress.find_committed is None:
+            return False
+        while (record := self._read()) is not None and record.offset < end_offset:
+            if record.offset == end_offset - 1:
+                return checksum_of(record) == self._file.record_checksum
+        # The queue's last record is not among the visible ones, so both sides are compared with the log.
+        self._check_truncation()
+        check_place(self._log, self._file.place)
+        if record is not None:
+            self._piece = chain([record], self._piece)
+        return self._progress.offset >= end_offset
+
+    def _check_truncation(self) -> None:
+        assert self._progress.watch is not None
+        self._progress.watch.check(self._progress.offset)
+
+    def _deliver(self, end_offset: int) -> Record | None:
+        record = next(self._piece, None) or self._read()
+        if record is None:
+            self._pass_markers(end_offset)
+            self.checksum, self._offset = self._file.record_checksum, self._file.deliveries.end_offset
+        else:
+            self.checksum, self._offset = checksum_of(record), record.offset + 1
+        return record
+
+    def _read(self) -> Record | None:
+        while (record := next(self._piece, None)) is None and (piece := self._progress.next_piece()) is not None:
+            self._piece = piece
+        return record
+
+    def _pass_markers(self, end_offset: int) -> None:
+        """Finishes the markers and aborted records at the end, so that their deletion is no loss of jobs."""
+        offset = self._progress.offset
+        if offset <= end_offset:
+            return
+        passed = stored_at(self._log, offset - 1)
+        self._check_truncation()
+        if passed is not None:
+            self._file.store([last_record(passed.offset, checksum_of(passed))])
+        self._file.apply([Change(end_offset, offset - 1, ARCHIVED)])

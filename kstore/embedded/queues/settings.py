@@ -1,0 +1,62 @@
+"""The options of a queue, and their checks."""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from math import ceil
+from typing import NamedTuple, TypedDict
+
+from kstore._native.queues.deliveries import UNLIMITED, Deliveries
+from kstore.embedded.reading.isolation import READ_UNCOMMITTED, Isolation
+from kstore.times import Duration, seconds_of
+
+LARGEST_COUNT = 2**31 - 1
+
+
+class QueueOptions(TypedDict, total=False):
+    max_deliveries: int
+    retry_delay_s: Duration | Sequence[Duration]
+    lock_s: Duration | None
+    max_unfinished: int
+    flush: bool
+    isolation: Isolation
+
+
+class Settings(NamedTuple):
+    new_deliveries: Callable[[int], Deliveries]  # for a start offset
+    flush: bool
+    isolation: Isolation
+
+
+def settings_of(options: QueueOptions) -> Settings:
+    """Raises TypeError and ValueError."""
+    for name in options.keys() - QueueOptions.__annotations__.keys():
+        raise TypeError(f"a queue has no option {name!r}, but {', '.join(QueueOptions.__annotations__)}")
+    delays, lock_s = options.get("retry_delay_s", 0), options.get("lock_s")
+    if isinstance(delays, str | bytes) or not isinstance(delays, Sequence):
+        delays = [delays]  # type: ignore[list-item]  # a text is refused below
+    lock_ms = UNLIMITED if lock_s is None else whole_ms("lock_s", lock_s)
+    if lock_ms == 0:
+        raise ValueError(f"lock_s must be None or above 0, not {lock_s!r}")
+    new_deliveries = partial(
+        Deliveries,
+        max_deliveries=_count_of("max_deliveries", options.get("max_deliveries", 5)),
+        max_unfinished=_count_of("max_unfinished", options.get("max_unfinished", 10_000)),
+        delays_ms=tuple(whole_ms("retry_delay_s", delay) for delay in delays),
+        lock_ms=lock_ms,
+    )
+    return Settings(new_deliveries, bool(options.get("flush")), options.get("isolation", READ_UNCOMMITTED))
+
+
+def whole_ms(name: str, duration: Duration) -> int:
+    seconds = seconds_of(name, duration)
+    if seconds is None or not 0 <= seconds * 1000 < UNLIMITED:
+        raise ValueError(f"{name} must be a finite time of at least 0, not {duration!r}")
+    return ceil(seconds * 1000)
+
+
+def _count_of(name: str, value: int) -> int:
+    if not isinstance(value, int):
+        raise TypeError(f"{name} must be an int, not {value!r:.80}")
+    if not 1 <= value <= LARGEST_COUNT:
+        raise ValueError(f"{name} must be in [1, {LARGEST_COUNT}], not {value}")
+    return value
