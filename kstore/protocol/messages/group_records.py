@@ -9,11 +9,10 @@ group-coordinator/src/main/resources/common/message). The others are groups of t
 KIP-932, KIP-1071). consumer_group_records.py has the values of the first; kstore reads only the keys of the others.
 """
 
-from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class OffsetCommitKey(Message, api_key=Api.FETCH, versions="0-1", flexible="none"):
+class OffsetCommitKey(Message, api_key=1, versions="0-1", flexible="none"):
     TABLE = """
         group      string  0-1
         topic      string  0-1
@@ -32,7 +31,7 @@ class OffsetCommitValue(Message, versions="0-4", flexible="4+"):
     """
 
 
-class GroupMetadataKey(Message, api_key=Api.LIST_OFFSETS, versions="2", flexible="none"):
+class GroupMetadataKey(Message, api_key=2, versions="2", flexible="none"):
     TABLE = """
         group  string  2
     """

@@ -14,13 +14,12 @@ from typing import NamedTuple
 
 from kstore._native.buffer import ReadBuffer, WriteBuffer
 from kstore.errors import CorruptRecordError, InvalidRequestError, UnsupportedVersionError
-from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 FRAME_VERSION: int = 1
 
 
-class RegisterBrokerRecord(Message, api_key=Api.PRODUCE, versions="0-4", flexible="0+"):
+class RegisterBrokerRecord(Message, api_key=0, versions="0-4", flexible="0+"):
     TABLE = """
         broker_id                  int32             0+
         is_migrating_zk_broker     bool              2+
@@ -43,21 +42,21 @@ class RegisterBrokerRecord(Message, api_key=Api.PRODUCE, versions="0-4", flexibl
     """
 
 
-class UnregisterBrokerRecord(Message, api_key=Api.FETCH, versions="0", flexible="0+"):
+class UnregisterBrokerRecord(Message, api_key=1, versions="0", flexible="0+"):
     TABLE = """
         broker_id     int32  0+
         broker_epoch  int64  0+
     """
 
 
-class TopicRecord(Message, api_key=Api.LIST_OFFSETS, versions="0", flexible="0+"):
+class TopicRecord(Message, api_key=2, versions="0", flexible="0+"):
     TABLE = """
         name      string  0+
         topic_id  uuid    0+
     """
 
 
-class PartitionRecord(Message, api_key=Api.METADATA, versions="0-2", flexible="0+"):
+class PartitionRecord(Message, api_key=3, versions="0-2", flexible="0+"):
     TABLE = """
         partition_id              int32    0+  = -1
         topic_id                  uuid     0+
@@ -75,7 +74,7 @@ class PartitionRecord(Message, api_key=Api.METADATA, versions="0-2", flexible="0
     """
 
 
-class ConfigRecord(Message, api_key=Api.LEADER_AND_ISR, versions="0", flexible="0+"):
+class ConfigRecord(Message, api_key=4, versions="0", flexible="0+"):
     TABLE = """
         resource_type  int8    0+
         resource_name  string  0+
@@ -84,7 +83,7 @@ class ConfigRecord(Message, api_key=Api.LEADER_AND_ISR, versions="0", flexible="
     """
 
 
-class PartitionChangeRecord(Message, api_key=Api.STOP_REPLICA, versions="0-2", flexible="0+"):
+class PartitionChangeRecord(Message, api_key=5, versions="0-2", flexible="0+"):
     TABLE = """
         partition_id              int32    0+  = -1
         topic_id                  uuid     0+
@@ -100,27 +99,27 @@ class PartitionChangeRecord(Message, api_key=Api.STOP_REPLICA, versions="0-2", f
     """
 
 
-class FenceBrokerRecord(Message, api_key=Api.CONTROLLED_SHUTDOWN, versions="0", flexible="0+"):
+class FenceBrokerRecord(Message, api_key=7, versions="0", flexible="0+"):
     TABLE = """
         id     int32  0+
         epoch  int64  0+
     """
 
 
-class UnfenceBrokerRecord(Message, api_key=Api.OFFSET_COMMIT, versions="0", flexible="0+"):
+class UnfenceBrokerRecord(Message, api_key=8, versions="0", flexible="0+"):
     TABLE = """
         id     int32  0+
         epoch  int64  0+
     """
 
 
-class RemoveTopicRecord(Message, api_key=Api.OFFSET_FETCH, versions="0", flexible="0+"):
+class RemoveTopicRecord(Message, api_key=9, versions="0", flexible="0+"):
     TABLE = """
         topic_id  uuid  0+
     """
 
 
-class DelegationTokenRecord(Message, api_key=Api.FIND_COORDINATOR, versions="0", flexible="0+"):
+class DelegationTokenRecord(Message, api_key=10, versions="0", flexible="0+"):
     TABLE = """
         owner                 string    0+
         requester             string    0+
@@ -132,7 +131,7 @@ class DelegationTokenRecord(Message, api_key=Api.FIND_COORDINATOR, versions="0",
     """
 
 
-class UserScramCredentialRecord(Message, api_key=Api.JOIN_GROUP, versions="0", flexible="0+"):
+class UserScramCredentialRecord(Message, api_key=11, versions="0", flexible="0+"):
     TABLE = """
         name        string  0+
         mechanism   int8    0+
@@ -143,14 +142,14 @@ class UserScramCredentialRecord(Message, api_key=Api.JOIN_GROUP, versions="0", f
     """
 
 
-class FeatureLevelRecord(Message, api_key=Api.HEARTBEAT, versions="0", flexible="0+"):
+class FeatureLevelRecord(Message, api_key=12, versions="0", flexible="0+"):
     TABLE = """
         name           string  0+
         feature_level  int16   0+
     """
 
 
-class ClientQuotaRecord(Message, api_key=Api.SYNC_GROUP, versions="0", flexible="0+"):
+class ClientQuotaRecord(Message, api_key=14, versions="0", flexible="0+"):
     TABLE = """
         entity           []EntityData  0+
             entity_type  string        0+
@@ -161,7 +160,7 @@ class ClientQuotaRecord(Message, api_key=Api.SYNC_GROUP, versions="0", flexible=
     """
 
 
-class ProducerIdsRecord(Message, api_key=Api.DESCRIBE_GROUPS, versions="0", flexible="0+"):
+class ProducerIdsRecord(Message, api_key=15, versions="0", flexible="0+"):
     TABLE = """
         broker_id         int32  0+
         broker_epoch      int64  0+  = -1
@@ -169,7 +168,7 @@ class ProducerIdsRecord(Message, api_key=Api.DESCRIBE_GROUPS, versions="0", flex
     """
 
 
-class BrokerRegistrationChangeRecord(Message, api_key=Api.SASL_HANDSHAKE, versions="0-3", flexible="0+"):
+class BrokerRegistrationChangeRecord(Message, api_key=17, versions="0-3", flexible="0+"):
     TABLE = """
         broker_id               int32   0+
         broker_epoch            int64   0+
@@ -180,7 +179,7 @@ class BrokerRegistrationChangeRecord(Message, api_key=Api.SASL_HANDSHAKE, versio
     """
 
 
-class AccessControlEntryRecord(Message, api_key=Api.API_VERSIONS, versions="0", flexible="0+"):
+class AccessControlEntryRecord(Message, api_key=18, versions="0", flexible="0+"):
     TABLE = """
         id               uuid    0+
         resource_type    int8    0+
@@ -193,52 +192,52 @@ class AccessControlEntryRecord(Message, api_key=Api.API_VERSIONS, versions="0", 
     """
 
 
-class RemoveAccessControlEntryRecord(Message, api_key=Api.CREATE_TOPICS, versions="0", flexible="0+"):
+class RemoveAccessControlEntryRecord(Message, api_key=19, versions="0", flexible="0+"):
     TABLE = """
         id  uuid  0+
     """
 
 
-class NoOpRecord(Message, api_key=Api.DELETE_TOPICS, versions="0", flexible="0+"):
+class NoOpRecord(Message, api_key=20, versions="0", flexible="0+"):
     TABLE = ""
 
 
-class ZkMigrationStateRecord(Message, api_key=Api.DELETE_RECORDS, versions="0", flexible="0+"):
+class ZkMigrationStateRecord(Message, api_key=21, versions="0", flexible="0+"):
     TABLE = """
         zk_migration_state  int8  0+
     """
 
 
-class RemoveUserScramCredentialRecord(Message, api_key=Api.INIT_PRODUCER_ID, versions="0", flexible="0+"):
+class RemoveUserScramCredentialRecord(Message, api_key=22, versions="0", flexible="0+"):
     TABLE = """
         name       string  0+
         mechanism  int8    0+
     """
 
 
-class BeginTransactionRecord(Message, api_key=Api.OFFSET_FOR_LEADER_EPOCH, versions="0", flexible="0+"):
+class BeginTransactionRecord(Message, api_key=23, versions="0", flexible="0+"):
     TABLE = """
         name  string  0+  null 0+ tag 0 0+ = null
     """
 
 
-class EndTransactionRecord(Message, api_key=Api.ADD_PARTITIONS_TO_TXN, versions="0", flexible="0+"):
+class EndTransactionRecord(Message, api_key=24, versions="0", flexible="0+"):
     TABLE = ""
 
 
-class AbortTransactionRecord(Message, api_key=Api.ADD_OFFSETS_TO_TXN, versions="0", flexible="0+"):
+class AbortTransactionRecord(Message, api_key=25, versions="0", flexible="0+"):
     TABLE = """
         reason  string  0+  null 0+ tag 0 0+ = null
     """
 
 
-class RemoveDelegationTokenRecord(Message, api_key=Api.END_TXN, versions="0", flexible="0+"):
+class RemoveDelegationTokenRecord(Message, api_key=26, versions="0", flexible="0+"):
     TABLE = """
         token_id  string  0+
     """
 
 
-class RegisterControllerRecord(Message, api_key=Api.WRITE_TXN_MARKERS, versions="0", flexible="0+"):
+class RegisterControllerRecord(Message, api_key=27, versions="0", flexible="0+"):
     TABLE = """
         controller_id              int32                 0+
         incarnation_id             uuid                  0+
@@ -255,7 +254,7 @@ class RegisterControllerRecord(Message, api_key=Api.WRITE_TXN_MARKERS, versions=
     """
 
 
-class ClearElrRecord(Message, api_key=Api.TXN_OFFSET_COMMIT, versions="0", flexible="0+"):
+class ClearElrRecord(Message, api_key=28, versions="0", flexible="0+"):
     TABLE = """
         topic_name  string  0+
     """
