@@ -604,6 +604,12 @@ class InvalidRegularExpressionError(KafkaError):
     code = 128
 
 
+class RebootstrapRequiredError(KafkaError):
+    """The client has reached another broker or cluster than it expected at this address."""
+
+    code = 129
+
+
 def error_of(code: int, message: str) -> KafkaError:
     """The error with this code, for a response of another broker. Some classes are reached only in this way."""
     for kind in list(globals().values()):

@@ -1,6 +1,6 @@
 """Applies metadata records to an image, and encodes an image as records.
 
-Records that kstore does not use are kept unchanged. A record type that is unknown up to Kafka 4.3 is an error, because
+Records that kstore does not use are kept unchanged. A record type that is unknown up to Kafka 4.4 is an error, because
 its state would be lost. Each change to a partition raises the partition epoch, and a new leader also raises the leader
 epoch (PartitionRegistration.merge). Records between BeginTransaction and EndTransaction take effect together, or not at
 all after AbortTransaction (KIP-868).
@@ -25,9 +25,9 @@ from kstore.protocol.messages import metadata_records as kinds
 from kstore.protocol.messages.metadata_records import decode_record, encode_record
 from kstore.protocol.schema import Message, MessageKind, MessageStruct
 
-# Kafka 3.9 and 4.x support 3.9-IV0. 4.3-IV0 is the newest version whose records kstore knows (MetadataVersion.java).
+# Kafka 3.9 and 4.x support 3.9-IV0. 4.4-IV2 is the newest version whose records kstore knows (MetadataVersion.java).
 METADATA_VERSION_39 = 21
-NEWEST_METADATA_VERSION = 30
+NEWEST_METADATA_VERSION = 33
 DIRECTORIES_FROM = 17  # 3.7-IV2
 ELIGIBLE_LEADERS_FROM = 23  # 4.0-IV1
 
@@ -331,6 +331,7 @@ KEPT: dict[int, tuple[Callable[[MessageStruct], Entity], KeptEffect]] = {
     kinds.UnfenceBrokerRecord.api_key: (lambda record: ("broker", record.id), KeptEffect.ADDS),
     kinds.BrokerRegistrationChangeRecord.api_key: (lambda record: ("broker", record.broker_id), KeptEffect.ADDS),
     kinds.RegisterControllerRecord.api_key: (lambda record: ("controller", record.controller_id), KeptEffect.REPLACES),
+    kinds.UnregisterControllerRecord.api_key: (lambda record: ("controller", record.controller_id), KeptEffect.REMOVES),
     kinds.DelegationTokenRecord.api_key: (lambda record: ("token", record.token_id), KeptEffect.REPLACES),
     kinds.RemoveDelegationTokenRecord.api_key: (lambda record: ("token", record.token_id), KeptEffect.REMOVES),
     kinds.UserScramCredentialRecord.api_key: (

@@ -72,6 +72,10 @@ class LogConfig(NamedTuple):
     local_retention_bytes: int = _DEFAULTS["local_retention_bytes"]
     remote_log_copy_disable: bool = _DEFAULTS["remote_log_copy_disable"]
     remote_log_delete_on_disable: bool = _DEFAULTS["remote_log_delete_on_disable"]
+    remote_copy_lag_ms: int = _DEFAULTS["remote_copy_lag_ms"]
+    remote_copy_lag_bytes: int = _DEFAULTS["remote_copy_lag_bytes"]
+    max_decompressed_message_bytes: int = _DEFAULTS["max_decompressed_message_bytes"]
+    errors_deadletterqueue_group_enable: bool = _DEFAULTS["errors_deadletterqueue_group_enable"]
 
     @property
     def compact(self) -> bool:

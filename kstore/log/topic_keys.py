@@ -1,7 +1,7 @@
 """The configuration keys of a topic, and the broker's keys that give their defaults.
 
-Names, types, defaults and valid values are those of Kafka 3.9 (LogConfig.java); a key that 4.3 knows as well
-means the same there, though its `segment.bytes` begins at 1 MiB. A topic's own value wins over the broker's,
+Names, types, defaults and valid values are those of Kafka 3.9 (LogConfig.java), or of 4.4 for its new keys. The others
+mean the same there, though its `segment.bytes` begins at 1 MiB. A topic's own value wins over the broker's,
 and of the broker's keys the first that is set (ServerTopicConfigSynonyms.java).
 """
 
@@ -21,6 +21,7 @@ _ROWS = (
     ("compression.type", "string", "producer", "uncompressed|zstd|lz4|snappy|gzip|producer"),
     ("compression.zstd.level", "int", "3", "-131072..22"),
     ("delete.retention.ms", "long", "86400000", "0.."),
+    ("errors.deadletterqueue.group.enable", "boolean", "false", "", "newgroups"),
     ("file.delete.delay.ms", "long", "60000", "0.."),
     ("flush.messages", "long", "9223372036854775807", "1.."),
     ("flush.ms", "long", "9223372036854775807", "0.."),
@@ -30,6 +31,7 @@ _ROWS = (
     ("local.retention.bytes", "long", "-2", "-2..", TIERS),
     ("local.retention.ms", "long", "-2", "-2..", TIERS),
     ("max.compaction.lag.ms", "long", "9223372036854775807", "1.."),
+    ("max.decompressed.message.bytes", "int", "2147483639", "1..2147483639", "later"),
     ("max.message.bytes", "int", "1048588", "0.."),
     ("message.downconversion.enable", "boolean", "true", "", MAGIC),
     ("message.format.version", "string", "3.0-IV1", "@version", MAGIC),
@@ -41,6 +43,8 @@ _ROWS = (
     ("min.compaction.lag.ms", "long", "0", "0.."),
     ("min.insync.replicas", "int", "1", "1.."),
     ("preallocate", "boolean", "false", ""),
+    ("remote.copy.lag.bytes", "long", "-1", "-1..", TIERS),
+    ("remote.copy.lag.ms", "long", "0", "-1..", TIERS),
     ("remote.log.copy.disable", "boolean", "false", "", TIERS),
     ("remote.log.delete.on.disable", "boolean", "false", "", TIERS),
     ("remote.storage.enable", "boolean", "false", "", TIERS),
@@ -87,6 +91,7 @@ BROKER_SYNONYMS: dict[str, tuple[tuple[str, int], ...]] = {
     "local.retention.bytes": (("log.local.retention.bytes", 1),),
     "local.retention.ms": (("log.local.retention.ms", 1),),
     "max.compaction.lag.ms": (("log.cleaner.max.compaction.lag.ms", 1),),
+    "max.decompressed.message.bytes": (("max.decompressed.message.bytes", 1),),
     "max.message.bytes": (("message.max.bytes", 1),),
     "message.downconversion.enable": (("log.message.downconversion.enable", 1),),
     "message.format.version": (("log.message.format.version", 1),),
@@ -98,6 +103,8 @@ BROKER_SYNONYMS: dict[str, tuple[tuple[str, int], ...]] = {
     "min.compaction.lag.ms": (("log.cleaner.min.compaction.lag.ms", 1),),
     "min.insync.replicas": (("min.insync.replicas", 1),),
     "preallocate": (("log.preallocate", 1),),
+    "remote.copy.lag.bytes": (("log.remote.copy.lag.bytes", 1),),
+    "remote.copy.lag.ms": (("log.remote.copy.lag.ms", 1),),
     "retention.bytes": (("log.retention.bytes", 1),),
     "retention.ms": (
         ("log.retention.ms", 1),

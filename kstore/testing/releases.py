@@ -11,7 +11,7 @@ from kstore.protocol.api_keys import Api, api_name
 # Releases before 0.11 have only message formats 0 and 1.
 RELEASES = [
     (0, 11),
-    *((major, minor) for major, last in ((1, 1), (2, 8), (3, 9), (4, 3)) for minor in range(last + 1)),
+    *((major, minor) for major, last in ((1, 1), (2, 8), (3, 9), (4, 4)) for minor in range(last + 1)),
 ]
 
 # API -> its changes, as RELEASE:HIGHEST or RELEASE:LOWEST-HIGHEST.
@@ -30,7 +30,7 @@ CHANGES = {
     "DescribeGroups": "0.11:1 2.0:2 2.3:3 2.4:5 4.0:6",
     "ListGroups": "0.11:1 2.0:2 2.4:3 2.6:4 3.8:5",
     "SaslHandshake": "0.11:0 1.0:1",
-    "ApiVersions": "0.11:1 2.0:2 2.4:3 3.9:4",
+    "ApiVersions": "0.11:1 2.0:2 2.4:3 3.9:4 4.4:5",
     "CreateTopics": "0.11:2 2.0:3 2.4:5 2.7:6 2.8:7 4.0:2-7",
     "DeleteTopics": "0.11:1 2.0:2 2.1:3 2.4:4 2.7:5 2.8:6 4.0:1-6",
     "DeleteRecords": "0.11:0 2.0:1 2.6:2",
@@ -40,7 +40,7 @@ CHANGES = {
     "AddOffsetsToTxn": "0.11:0 2.0:1 2.7:2 2.8:3 3.8:4",
     "EndTxn": "0.11:0 2.0:1 2.7:2 2.8:3 3.8:4 4.0:5",
     "WriteTxnMarkers": "0.11:0 2.8:1 4.0:1-1 4.2:1-2",
-    "TxnOffsetCommit": "0.11:0 2.0:1 2.1:2 2.5:3 3.8:4 4.0:5",
+    "TxnOffsetCommit": "0.11:0 2.0:1 2.1:2 2.5:3 3.8:4 4.0:5 4.4:6",
     "DescribeAcls": "0.11:0 2.0:1 2.5:2 3.3:3 4.0:1-3",
     "CreateAcls": "0.11:0 2.0:1 2.5:2 3.3:3 4.0:1-3",
     "DeleteAcls": "0.11:0 2.0:1 2.5:2 3.3:3 4.0:1-3",
@@ -54,7 +54,7 @@ CHANGES = {
     "RenewDelegationToken": "1.1:0 2.0:1 2.5:2 4.0:1-2",
     "ExpireDelegationToken": "1.1:0 2.0:1 2.5:2 4.0:1-2",
     "DescribeDelegationToken": "1.1:0 2.0:1 2.5:2 3.3:3 4.0:1-3",
-    "DeleteGroups": "1.1:0 2.0:1 2.4:2",
+    "DeleteGroups": "1.1:0 2.0:1 2.4:2 4.4:3",
     "ElectLeaders": "2.2:0 2.4:2",
     "IncrementalAlterConfigs": "2.3:0 2.4:1",
     "AlterPartitionReassignments": "2.4:0 4.1:1",

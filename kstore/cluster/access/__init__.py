@@ -1,1 +1,2 @@
-"""ACLs and users, and the decisions on them. Files in dependency order: acl, acl_filter, rules, users, records."""
+"""ACLs and users, and the decisions on them. Files in dependency order: networks, acl, acl_filter, rules, users,
+records."""

@@ -8,6 +8,7 @@ from enum import IntEnum
 from functools import cached_property, lru_cache
 from typing import NamedTuple, Self, cast
 
+from kstore.cluster.access.networks import is_in_network, network_of
 from kstore.errors import InvalidRequestError
 
 WILDCARD = "*"
@@ -109,7 +110,14 @@ class Acl(NamedTuple):
     permission: Permission
 
     def applies_to(self, principal: str, host: str) -> bool:
-        return self.principal in (principal, ALL_USERS) and self.host in (host, WILDCARD)
+        if self.principal not in (principal, ALL_USERS):
+            return False
+        return self.host in (host, WILDCARD) or (self.has_network and is_in_network(host, self.host))
+
+    @property
+    def has_network(self) -> bool:
+        """True if the host is meant as a range of addresses, such as 10.0.0.0/8."""
+        return "/" in self.host
 
     def check(self) -> None:
         """Raises InvalidRequestError if this ACL cannot be stored."""
@@ -126,6 +134,8 @@ class Acl(NamedTuple):
             raise InvalidRequestError(f"the cluster's resource name is {CLUSTER_NAME}, not {name[:100]!r}")
         if ":" not in self.principal:
             raise InvalidRequestError(f"the principal {self.principal[:100]!r} is not of the form User:name")
+        if self.has_network and network_of(self.host) is None:
+            raise InvalidRequestError(f"the host {self.host[:100]!r} is not a range of the form 10.0.0.0/8 or fd00::/8")
 
 
 @lru_cache(maxsize=4096)

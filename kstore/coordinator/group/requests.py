@@ -96,3 +96,4 @@ class CommitRequest(NamedTuple):
     retention_time_ms: int = NO_RETENTION_MS  # versions 2 to 4
     producer: ProducerEpoch | None = None  # if the offsets are part of its transaction
     supports_member_epoch: bool = True  # from version 9 of OffsetCommit on
+    knows_group_errors: bool = False  # STALE_MEMBER_EPOCH and GROUP_ID_NOT_FOUND, from version 6 of TxnOffsetCommit on

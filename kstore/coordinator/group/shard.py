@@ -383,7 +383,8 @@ class GroupShard:
             group = self.state.groups.get(request.group_id)
             if group is None:
                 if request.generation_id >= 0:
-                    raise IllegalGenerationError(f"there is no group {request.group_id!r}")
+                    kind = GroupIdNotFoundError if request.knows_group_errors else IllegalGenerationError
+                    raise kind(f"there is no group {request.group_id!r}")
                 group = self._create_group(request.group_id, context)
             try:
                 committing.commit(group, request, context, ticket)

@@ -69,7 +69,7 @@ LAYOUTS: dict[int, list[Layout]] = {
         )
     ],
     Api.WRITE_TXN_MARKERS: [(others("markers", "markers", "producer_id"), topics(), INDEXES)],
-    Api.TXN_OFFSET_COMMIT: [(topics(), partitions())],
+    Api.TXN_OFFSET_COMMIT: [(topics(has_id=True), partitions())],
     Api.CREATE_ACLS: [(others("creations", "results"),)],
     Api.DELETE_ACLS: [(others("filters", "filter_results"),)],
     Api.DESCRIBE_CONFIGS: [(ALTERED_RESOURCES._replace(response_list="results"),)],

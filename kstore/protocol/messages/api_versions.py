@@ -10,14 +10,16 @@ from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class ApiVersionsRequest(Message, api_key=Api.API_VERSIONS, versions="0-4", flexible="3+"):
+class ApiVersionsRequest(Message, api_key=Api.API_VERSIONS, versions="0-5", flexible="3+"):
     TABLE = """
         client_software_name     string  3+  ignorable
         client_software_version  string  3+  ignorable
+        cluster_id               string  5+  null 5+ = null ignorable
+        node_id                  int32   5+  = -1 ignorable
     """
 
 
-class ApiVersionsResponse(Message, api_key=Api.API_VERSIONS, versions="0-4", flexible="3+"):
+class ApiVersionsResponse(Message, api_key=Api.API_VERSIONS, versions="0-5", flexible="3+"):
     TABLE = """
         error_code                int16                  0+
         api_keys                  []ApiVersion           0+

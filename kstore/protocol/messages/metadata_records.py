@@ -260,6 +260,12 @@ class ClearElrRecord(Message, api_key=28, versions="0", flexible="0+"):
     """
 
 
+class UnregisterControllerRecord(Message, api_key=29, versions="0", flexible="0+"):
+    TABLE = """
+        controller_id  int32  0+
+    """
+
+
 class MetadataRecord(NamedTuple):
     message: Message
     version: int
@@ -294,6 +300,7 @@ RECORD_TYPES: dict[int, type[Message]] = {
         RemoveDelegationTokenRecord,
         RegisterControllerRecord,
         ClearElrRecord,
+        UnregisterControllerRecord,
     )
 }
 

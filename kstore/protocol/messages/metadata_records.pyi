@@ -176,6 +176,9 @@ class RegisterControllerRecord(Message):
 class ClearElrRecord(Message):
     topic_name: str = ...
 
+class UnregisterControllerRecord(Message):
+    controller_id: int = ...
+
 class MetadataRecord(NamedTuple):
     message: Message
     version: int

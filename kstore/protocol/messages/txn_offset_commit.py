@@ -4,7 +4,7 @@ from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class TxnOffsetCommitRequest(Message, api_key=Api.TXN_OFFSET_COMMIT, versions="0-5", flexible="3+"):
+class TxnOffsetCommitRequest(Message, api_key=Api.TXN_OFFSET_COMMIT, versions="0-6", flexible="3+"):
     TABLE = """
         transactional_id                string                             0+
         group_id                        string                             0+
@@ -14,7 +14,8 @@ class TxnOffsetCommitRequest(Message, api_key=Api.TXN_OFFSET_COMMIT, versions="0
         member_id                       string                             3+
         group_instance_id               string                             3+  null 3+ = null
         topics                          []TxnOffsetCommitRequestTopic      0+
-            name                        string                             0+
+            name                        string                             0-5 ignorable
+            topic_id                    uuid                               6+  ignorable
             partitions                  []TxnOffsetCommitRequestPartition  0+
                 partition_index         int32                              0+
                 committed_offset        int64                              0+
@@ -23,11 +24,12 @@ class TxnOffsetCommitRequest(Message, api_key=Api.TXN_OFFSET_COMMIT, versions="0
     """
 
 
-class TxnOffsetCommitResponse(Message, api_key=Api.TXN_OFFSET_COMMIT, versions="0-5", flexible="3+"):
+class TxnOffsetCommitResponse(Message, api_key=Api.TXN_OFFSET_COMMIT, versions="0-6", flexible="3+"):
     TABLE = """
         throttle_time_ms         int32                               0+
         topics                   []TxnOffsetCommitResponseTopic      0+
-            name                 string                              0+
+            name                 string                              0-5 ignorable
+            topic_id             uuid                                6+  ignorable
             partitions           []TxnOffsetCommitResponsePartition  0+
                 partition_index  int32                               0+
                 error_code       int16                               0+

@@ -1,5 +1,5 @@
 # ruff: noqa: E501
-"""Every configuration key of a broker that Kafka 3.9.1 or 4.3.0 defines, as a table.
+"""Every configuration key of a broker that Kafka 3.9.1 or 4.4.0 defines, as a table.
 
 A line holds: name, type, default (`-` none, `''` empty), how it can be changed at run time (`ro` not at all, `broker`
 for one broker, `cluster` for one or all) and the valid values (see kstore/config_def.py). If the two versions differ,
@@ -231,9 +231,11 @@ num.recovery.threads.per.data.dir int 1 cluster 1..
 cordoned.log.dirs list '' broker,4
 log.dir.failure.timeout.ms long 30000 ro 1..
 max.connection.creation.rate int 2147483647 cluster 0..
+max.decompressed.message.bytes int 2147483639 cluster,4 1..2147483639
 """,
     "loop": """
 background.threads int 10 cluster 1..
+group.consumer.assignor.offload.enable boolean true cluster,4,i
 group.coordinator.append.linger.ms int 10 ro -1..
 group.coordinator.background.threads int 2 ro,4 1..
 group.coordinator.threads int 1 ro 1..
@@ -257,11 +259,15 @@ metrics.sample.window.ms long 30000 ro 1..
 telemetry.max.bytes int 1048576 ro 1..
 """,
     "newgroups": """
+errors.deadletterqueue.auto.create.topics.enable boolean false cluster,4
+errors.deadletterqueue.topic.name.prefix string dlq. cluster,4
 group.coordinator.cached.buffer.max.bytes int 1048588 cluster,4 524288..
 group.coordinator.new.enable boolean false ro,3,i
 group.share.assignment.interval.ms int 1000 cluster,4 0..
+group.share.assignor.offload.enable boolean true cluster,4,i
 group.share.assignors list simple ro,4
 group.share.delivery.count.limit int 5 ro 2..10
+group.share.dlq.manager.class.name string org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager ro,4,i
 group.share.enable boolean false ro,3,i
 group.share.heartbeat.interval.ms int 5000 ro 1..
 group.share.initialize.retry.interval.ms int 30000 ro,4,i 1..
@@ -284,7 +290,10 @@ group.share.partition.max.record.locks int 200 ro 100..10000
 group.share.persister.class.name string org.apache.kafka.server.share.persister.DefaultStatePersister ro,4,i
 group.share.record.lock.duration.ms int 30000 ro 1000..3600000
 group.share.session.timeout.ms int 45000 ro 1..
+group.streams.acceptable.recovery.lag long 10000 ro,4,i 0..
 group.streams.assignment.interval.ms int 1000 cluster,4 0..
+group.streams.assignor.offload.enable boolean true cluster,4,i
+group.streams.assignors list sticky ro,4
 group.streams.heartbeat.interval.ms int 5000 ro,4 1..
 group.streams.initial.rebalance.delay.ms int 3000 ro,4 0..
 group.streams.max.assignment.interval.ms int 15000 ro,4 0..
@@ -292,10 +301,16 @@ group.streams.max.heartbeat.interval.ms int 15000 ro,4 1..
 group.streams.max.session.timeout.ms int 60000 ro,4 1..
 group.streams.max.size int 2147483647 ro,4 1..
 group.streams.max.standby.replicas int 2 ro,4 0..
+group.streams.max.warmup.replicas int 20 ro,4,i 0..
 group.streams.min.assignment.interval.ms int 0 ro,4 0..
 group.streams.min.heartbeat.interval.ms int 5000 ro,4 1..
 group.streams.min.session.timeout.ms int 45000 ro,4 1..
+group.streams.min.task.offset.interval.ms int 15000 ro,4,i 1..
 group.streams.num.standby.replicas int 0 ro,4 0..
+group.streams.num.warmup.replicas int 2 ro,4,i 0..
+group.streams.rack.aware.assignment.tags list '' ro,4
+group.streams.task.offset.interval.ms int 60000 ro,4,i 1..
+group.streams.topology.description.plugin.class class - ro,4
 share.coordinator.append.linger.ms int -1 ro,4 -1..
 share.coordinator.cached.buffer.max.bytes int 1048588 cluster,4 524288..
 share.coordinator.cold.partition.snapshot.interval.ms int 300000 ro,4,i 1..
@@ -402,6 +417,8 @@ sasl.login.refresh.window.factor double 0.8 broker
 sasl.login.refresh.window.jitter double 0.05 broker
 sasl.login.retry.backoff.max.ms long 10000 ro
 sasl.login.retry.backoff.ms long 100 ro
+sasl.oauthbearer.allow.unverified.audience boolean false ro,4
+sasl.oauthbearer.allow.unverified.issuer boolean false ro,4
 sasl.oauthbearer.assertion.algorithm string RS256 ro,4 i:ES256|RS256
 sasl.oauthbearer.assertion.claim.aud string - ro,4
 sasl.oauthbearer.assertion.claim.exp.seconds int 300 ro,4 0..86400
@@ -447,6 +464,8 @@ ssl.protocol string TLSv1.3 broker
 follower.fetch.last.tiered.offset.enable boolean false cluster,4
 log.local.retention.bytes long -2 cluster -2..
 log.local.retention.ms long -2 cluster -2..
+log.remote.copy.lag.bytes long -1 cluster,4 -1..
+log.remote.copy.lag.ms long 0 cluster,4 -1..
 remote.fetch.max.wait.ms int 500 cluster 1..
 remote.list.offsets.request.timeout.ms long 30000 cluster,4 1..
 remote.log.index.file.cache.total.size.bytes long 1073741824 cluster 1..

@@ -1,8 +1,9 @@
 """ApiVersions
 
-API 18, versions 0-4
+API 18, versions 0-5
 KIP-511: an unknown version is answered in version 0 with UNSUPPORTED_VERSION and this API's own range
 KIP-584: features (3); features that can be at level 0 from version 4 on (KAFKA-17011)
+KIP-1242: the client names the cluster and the broker that it expects (5)
 Kafka: KafkaApis.handleApiVersionsRequest, ApiVersionsRequest.json
 """
 
@@ -10,7 +11,7 @@ import re
 from functools import lru_cache
 
 from kstore._native.network.connection import Request
-from kstore.errors import InvalidRequestError, UnsupportedVersionError
+from kstore.errors import NONE, InvalidRequestError, RebootstrapRequiredError, UnsupportedVersionError
 from kstore.protocol.api_keys import Api
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kstore.server.apis import APIS, Served
@@ -20,7 +21,9 @@ from kstore.server.responses.respond import respond
 # librdkafka uses compression only if version 0 of Produce is in the range (KAFKA-18659).
 ADVERTISED_LOWEST = {0: 0}
 
+SOFTWARE_FROM = 3
 LEVEL_0_FROM = 4
+NO_NODE = -1
 
 SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
 
@@ -33,10 +36,8 @@ def handle(context: Context, request: Request) -> object:
         )
         return respond(request, body, version=0)
     asked = ApiVersionsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    if request.api_version >= 3 and not (
-        SOFTWARE.fullmatch(asked.client_software_name) and SOFTWARE.fullmatch(asked.client_software_version)
-    ):
-        return respond(request, ApiVersionsResponse(error_code=InvalidRequestError.code))
+    if error_code := refusal_of(context, asked, request.api_version):
+        return respond(request, ApiVersionsResponse(error_code=error_code))
     ranges = ranges_of(tuple(context.backend.apis.items()), may_switch=context.consumer_protocol_switch is not None)
     features = context.backend.features()
     answer = ApiVersionsResponse(
@@ -53,6 +54,18 @@ def handle(context: Context, request: Request) -> object:
         ],
     )
     return respond(request, answer)
+
+
+def refusal_of(context: Context, asked: ApiVersionsRequest, version: int) -> int:
+    """The error code, or NONE."""
+    software = (asked.client_software_name, asked.client_software_version)
+    if version >= SOFTWARE_FROM and not all(map(SOFTWARE.fullmatch, software)):
+        return InvalidRequestError.code
+    if (asked.cluster_id is None) != (asked.node_id == NO_NODE):
+        return InvalidRequestError.code
+    if asked.cluster_id is not None and (asked.cluster_id, asked.node_id) != (context.cluster_id, context.node_id):
+        return RebootstrapRequiredError.code
+    return NONE
 
 
 @lru_cache(maxsize=8)

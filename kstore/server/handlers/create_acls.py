@@ -7,8 +7,9 @@ Kafka: AclApis.handleCreateAcls, CreateAclsRequest.json
 
 from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import Acl
+from kstore.cluster.access.networks import NETWORKS_FROM
 from kstore.cluster.access.records import acl_from_fields
-from kstore.errors import KafkaError
+from kstore.errors import KafkaError, UnsupportedVersionError
 from kstore.protocol.messages.create_acls import CreateAclsRequest, CreateAclsResponse
 from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.context import Context
@@ -23,7 +24,7 @@ def handle(context: Context, request: Request) -> object:
 async def create(context: Context, request: Request, asked: CreateAclsRequest) -> CreateAclsResponse:
     try:
         context.authorizer.require(request, ALTER_CLUSTER)
-        parsed = [parse(creation) for creation in asked.creations]
+        parsed = [parse(creation, context.topics.image.metadata_version) for creation in asked.creations]
         failures = await context.authorizer.acl_store().add([each for each in parsed if isinstance(each, Acl)])
     except KafkaError as error:
         return CreateAclsResponse(results=[result(error)] * len(asked.creations))
@@ -31,10 +32,13 @@ async def create(context: Context, request: Request, asked: CreateAclsRequest) -
     return CreateAclsResponse(results=[result(error) for error in errors])
 
 
-def parse(creation: CreateAclsRequest.AclCreation) -> Acl | KafkaError:
+def parse(creation: CreateAclsRequest.AclCreation, metadata_version: int) -> Acl | KafkaError:
     try:
         acl = acl_from_fields(creation, creation.resource_pattern_type)
         acl.check()
+        if acl.has_network and metadata_version < NETWORKS_FROM:
+            # An older Kafka in the cluster, or later on the directory, would ignore the ACL.
+            raise UnsupportedVersionError(f"the host {acl.host} needs metadata.version {NETWORKS_FROM} (Kafka 4.4)")
     except KafkaError as error:
         return error
     return acl

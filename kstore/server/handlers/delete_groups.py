@@ -1,7 +1,7 @@
 """DeleteGroups
 
-API 42, versions 0-2
-KIP-229: a group without members is deleted with its offsets
+API 42, versions 0-3
+KIP-229: a group without members is deleted with its offsets; error messages (3), which Kafka has for streams groups
 Kafka: KafkaApis.handleDeleteGroupsRequest, GroupCoordinator.handleDeleteGroups, DeleteGroupsRequest.json
 """
 

@@ -1,7 +1,8 @@
 """TxnOffsetCommit
 
-API 28, versions 0-5
+API 28, versions 0-6
 KIP-98, KIP-447 members (3), KIP-890 the broker adds the partition to the transaction (5)
+KIP-1319 topic ids, and the errors of the consumer protocol (6)
 Kafka: KafkaApis.handleTxnOffsetCommitRequest, TxnOffsetCommitRequest.json
 """
 
@@ -35,10 +36,14 @@ if TYPE_CHECKING:
 LOADING_FROM = 2
 ABORTABLE_FROM = 4
 ADDITION_FROM = 5
+IDS_FROM = 6
 
 
 def handle(context: Context, request: Request) -> object:
     asked = TxnOffsetCommitRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    if request.api_version >= IDS_FROM:
+        for topic in asked.topics:
+            topic.name = context.topics.name_of(topic.topic_id)  # type: ignore[assignment]  # None for an unknown id
     denials = denials_of(context.authorizer, request, asked)
     topics = context.topics.image.topics
     offsets = [
@@ -65,6 +70,7 @@ def handle(context: Context, request: Request) -> object:
         generation_id=asked.generation_id,
         offsets=offsets,
         producer=ProducerEpoch(asked.producer_id, asked.producer_epoch),
+        knows_group_errors=request.api_version >= IDS_FROM,
     )
     return TransactionalCommit(context, request, asked.transactional_id, commit, pending).start()
 
@@ -75,7 +81,7 @@ def denials_of(authorizer: Authorizer, request: Request, asked: TxnOffsetCommitR
     denial = authorizer.denial(request, WRITE_TRANSACTIONAL_ID, asked.transactional_id)
     if denial := denial or authorizer.denial(request, READ_GROUP, asked.group_id):
         return dict.fromkeys(topics, denial)
-    return authorizer.denials(request, READ_TOPIC, topics)
+    return authorizer.denials(request, READ_TOPIC, (name for name in topics if name is not None))
 
 
 class TransactionalCommit:
@@ -182,7 +188,8 @@ def answer(
     return TxnOffsetCommitResponse(
         topics=[
             TxnOffsetCommitResponse.TxnOffsetCommitResponseTopic(
-                name=topic.name,
+                name=topic.name or "",
+                topic_id=topic.topic_id,
                 partitions=[
                     TxnOffsetCommitResponse.TxnOffsetCommitResponsePartition(
                         partition_index=partition.partition_index,

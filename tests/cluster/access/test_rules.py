@@ -63,3 +63,21 @@ def test_cache_is_bounded():
         rules.allows(*ALICE, READ_TOPIC, str(number))
     assert len(rules._decisions[READ_TOPIC]) < MAX_CACHED_DECISIONS
     assert len(rules._decisions[WRITE_TOPIC]) == 1
+
+
+@pytest.mark.parametrize(
+    ("network", "inside", "outside"),
+    [
+        ("10.0.0.0/24", "10.0.0.255", "10.0.1.0"),
+        ("10.0.0.9/8", "10.0.0.0", "11.0.0.9"),
+        ("010.000.0.01/32", "10.0.0.1", "8.0.0.1"),
+        ("0.0.0.0/0", "200.1.2.3", "0:0:0:0:0:0:0:1"),
+        ("FD00:00a::/32", "fd00:a:0:0:0:0:0:1", "fd00:b:0:0:0:0:0:1"),
+        ("[fe80::1%2]/+10", "fe80:0:0:0:0:0:0:7", "10.0.0.1"),
+    ],
+)
+def test_range_of_addresses_allows_and_denies(network, inside, outside):
+    allowing, denying = rules_of(f"Read Topic * {network}"), rules_of("All Topic *", f"!Read Topic * {network}")
+    for rules, expected in ((allowing, [True, False]), (denying, [False, True])):
+        assert [rules.allows("User:alice", host, READ_TOPIC, "orders") for host in (inside, outside)] == expected
+        assert [rules.allows_some("User:alice", host, READ_TOPIC) for host in (inside, outside)] == expected

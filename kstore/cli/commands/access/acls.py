@@ -24,6 +24,7 @@ from kstore.cluster.access.acl import (
     java_address,
 )
 from kstore.cluster.access.acl_filter import AclFilter
+from kstore.cluster.access.networks import network_of
 from kstore.protocol.messages.create_acls import CreateAclsRequest
 from kstore.protocol.messages.delete_acls import DeleteAclsRequest
 from kstore.protocol.messages.describe_acls import DescribeAclsRequest, DescribeAclsResponse
@@ -80,7 +81,7 @@ def add_selection(parser: argparse.ArgumentParser, *, is_complete: bool) -> None
         )
     group.add_argument("--cluster", action="store_true", help="the cluster itself")
     group.add_argument("--prefixed", action="store_true", help="the names of the resources are prefixes")
-    group.add_argument("--host", type=host, metavar="IP", help="the client's address; default: all", **repeated)
+    group.add_argument("--host", type=host, metavar="IP", help="an address or a CIDR range; default: all", **repeated)
     kind = group.add_mutually_exclusive_group()
     kind.add_argument(
         "--allow",
@@ -104,10 +105,12 @@ def operation(text: str) -> Operation:
 
 
 def host(text: str) -> str:
+    if network_of(text) is not None:
+        return text
     try:
         return text if text == WILDCARD else java_address(str(ipaddress.ip_address(text)))
     except ValueError:
-        raise argparse.ArgumentTypeError(f"{text!r} is no IP address; ACLs know neither names nor networks") from None
+        raise argparse.ArgumentTypeError(f"{text!r} is no IP address and no range; ACLs know no names") from None
 
 
 def patterns_of(options: argparse.Namespace, default: PatternType) -> list[Pattern]:

@@ -13,7 +13,8 @@ from kstore.errors import IllegalGenerationError, StaleMemberEpochError, Unsuppo
 def check_commit(group: ConsumerGroup, request: CommitRequest, topics: Topics) -> None:
     """Checks a commit that claims to come from a member. Raises KafkaError."""
     member_id, epoch = request.member_id, request.generation_id
-    has_generations = group.validate_member(member_id).classic is not None or request.producer is not None
+    is_old_producer = request.producer is not None and not request.knows_group_errors
+    has_generations = group.validate_member(member_id).classic is not None or is_old_producer
     if not has_generations and not request.supports_member_epoch:
         raise UnsupportedVersionError("a member of the consumer protocol needs version 9 of OffsetCommit")
     assignment = group.assignments[member_id]

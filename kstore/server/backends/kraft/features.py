@@ -40,7 +40,7 @@ def check_features(finalized: Mapping[str, int], controller: ControllerAddress) 
         )
     if level > NEWEST_METADATA_VERSION:
         raise ConfigError(
-            f"the cluster has {METADATA_VERSION}={level}, and kstore knows up to {NEWEST_METADATA_VERSION} (Kafka 4.3);"
+            f"the cluster has {METADATA_VERSION}={level}, and kstore knows up to {NEWEST_METADATA_VERSION} (Kafka 4.4);"
             " use a newer kstore"
         )
     too_high = sorted(name for name, level in finalized.items() if level > SUPPORTED.get(name, NOT_SERVED).highest)
