@@ -71,6 +71,8 @@ test: judges ## all tests but the slow ones
 test-long: judges ## the tests of `make test`, with many more random cases
 	KSTORE_LONG=1 $(PARALLEL_PYTEST) $(QUICK_TESTS)
 
+# Kafka 4.3 judges here, and 4.4 in `make test`. KSTORE_KAFKA_4 chooses the other one for either.
+test-slow: export KSTORE_KAFKA_4 ?= 4.3.0
 test-slow: judges ## the tests that `make test` leaves out, except those of `make wheel-test`
 	$(PARALLEL_PYTEST) -m slow --ignore tests/setup/test_wheels.py
 
@@ -111,7 +113,7 @@ cluster-test: $(VENV)/.test ## clusters on a real ZooKeeper
 	$(BIN)/pytest -q tests/zk tests/chaos
 
 # Three brokers under load and random faults for MINUTES. SEED=n repeats an earlier run. BESIDE_KAFKA=1 makes one of
-# the three an Apache Kafka broker. KRAFT=1 puts three controllers of Kafka 4.3 in place of ZooKeeper. A failure leaves
+# the three an Apache Kafka broker. KRAFT=1 puts three controllers of Kafka 4.4 in place of ZooKeeper. A failure leaves
 # all directories and logs, and says where.
 chaos: $(VENV)/.test ## three brokers under random faults: MINUTES=n
 	@$(PYTHON) tests/setup/prepare.py packages jars
@@ -130,7 +132,7 @@ transaction-test: $(VENV)/.test ## transactions with all clients and faults
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/pytest -q tests/server/transactions tests/interop/test_transactions.py tests/zk/test_transactions.py
 
-# Three brokers under a controller of Kafka 4.3, with its defaults. Needs Go. ONLY=TestTxnEtl selects tests.
+# Three brokers under a controller of Kafka 4.4, with its defaults. Needs Go. ONLY=TestTxnEtl selects tests.
 franz-go-test: $(VENV)/.test ## franz-go's own tests with Kafka 4's defaults
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(if $(ONLY),KSTORE_GO_TESTS='$(ONLY)') $(BIN)/pytest -q -s tests/kraft/test_franz_go.py

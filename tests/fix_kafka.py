@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.judge.home import KAFKA_4
 from tests.judge.kafka import KafkaBroker, SharedZooKeeper, ZooKeeper
 from tests.judge.tools import KafkaTools
 
@@ -33,9 +34,9 @@ def tools_39() -> Iterator[KafkaTools]:
 
 
 @pytest.fixture(scope="session")
-def tools_43() -> Iterator[KafkaTools]:
-    """Kafka 4.3.0's command-line tools, in one JVM."""
-    tools = KafkaTools("4.3.0")
+def tools_4() -> Iterator[KafkaTools]:
+    """Kafka 4.x's command-line tools, in one JVM."""
+    tools = KafkaTools(KAFKA_4)
     yield tools
     tools.close()
 
@@ -50,10 +51,10 @@ def kafka_39(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
 
 
 @pytest.fixture(scope="session")
-def kafka_43(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
-    """A Kafka 4.3.0 broker in KRaft mode, shared by the session."""
+def kafka_4(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
+    """A Kafka 4.x broker in KRaft mode, shared by the session."""
     with KafkaBroker(
-        "4.3.0", tmp_path_factory.mktemp("kafka-43") / "data", overrides=SHARED_KAFKA, log_level="WARN"
+        KAFKA_4, tmp_path_factory.mktemp("kafka-4") / "data", overrides=SHARED_KAFKA, log_level="WARN"
     ) as broker:
         yield broker
 

@@ -10,6 +10,7 @@ from kstore._native.batches.builder import BatchBuilder, control_batch, empty_ba
 from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.index import OffsetIndex, TimeIndex
+from tests.judge.home import KAFKA_4
 from tests.judge.tools import KafkaTools
 from tests.marks import slow
 
@@ -99,12 +100,12 @@ def write_everything(directory: Path) -> list[RecordBatch]:
     return list(FileRecords(writer.log.path, writable=False).scan())
 
 
-@pytest.mark.parametrize("version", [slow("3.9.1"), "4.3.0"])
+@pytest.mark.parametrize("version", [slow("3.9.1"), KAFKA_4])
 def test_dump_log_segments_reads_every_kind_of_batch(
-    version: str, tools_39: KafkaTools, tools_43: KafkaTools, tmp_path: Path
+    version: str, tools_39: KafkaTools, tools_4: KafkaTools, tmp_path: Path
 ) -> None:
     batches = write_everything(tmp_path)
-    tools = tools_39 if version == "3.9.1" else tools_43
+    tools = tools_39 if version == "3.9.1" else tools_4
     printed = tools.assert_partition_is_sound(tmp_path)
     dumped = [dict(re.findall(r"(\w+): (\S+)", line)) for line in printed.splitlines() if "baseOffset:" in line]
     ours = [

@@ -11,6 +11,7 @@ from kstore.cluster.registrations import registrations
 from kstore.model import TopicPartition
 from kstore.steps import finish
 from tests.chaos.cluster import Broker, Cluster, State, UnknownError, eventually
+from tests.judge.home import KAFKA_4
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kraft import Controller, Quorum
 
@@ -20,7 +21,7 @@ SETTINGS = {"listener.security.protocol.map": "CLIENTS:PLAINTEXT,BROKERS:PLAINTE
 
 
 class KraftCluster(Cluster):
-    def __init__(self, directory: Path, *, voters: int = 1, version: str = "4.3.0", **options: Any) -> None:
+    def __init__(self, directory: Path, *, voters: int = 1, version: str = KAFKA_4, **options: Any) -> None:
         self.quorum = Quorum(version, directory / "controllers", size=voters)
         self._log, self._follower, self._image = b"", MetadataFollower(), ClusterImage()
         super().__init__(directory, self.quorum.controllers, **options)

@@ -22,6 +22,7 @@ from tests.chaos.kraft_cluster import KraftCluster
 from tests.chaos.load import Where, Worker
 from tests.chaos.story import Story, full_load, transactional_load
 from tests.chaos.transactional_load import JavaTransactions
+from tests.judge.home import KAFKA_4
 
 pytestmark = [pytest.mark.kafka, pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -30,7 +31,7 @@ def with_java(history: History, where: Where) -> list[Worker]:
     return [*transactional_load(history, where), JavaTransactions(history, "java", where)]
 
 
-@pytest.mark.parametrize("version", ["4.3.0", "3.9.1"])
+@pytest.mark.parametrize("version", [KAFKA_4, "3.9.1"])
 def test_nothing_is_lost_or_doubled_by_faults_of_brokers_and_controllers(tmp_path: Path, version: str) -> None:
     faults = (
         Kill(leader_of("orders")),

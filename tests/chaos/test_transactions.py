@@ -18,6 +18,7 @@ from tests.chaos.network import Network
 from tests.chaos.transactional_load import JavaTransactions
 from tests.fix_kstore import StartKstore
 from tests.judge.features import set_transaction_version
+from tests.judge.home import KAFKA_4
 from tests.judge.java import free_port, wait_until
 from tests.judge.kstore import KstoreServer
 
@@ -79,7 +80,7 @@ def test_late_requests_end_no_transaction_at_version_2(start_kstore: StartKstore
 
 def check_history_at_version_2(start_kstore: StartKstore, rounds: int) -> None:
     with Network(pids=dict) as network:
-        scene = Scene(start_kstore, network, transaction_version=2, java="4.3.0")
+        scene = Scene(start_kstore, network, transaction_version=2, java=KAFKA_4)
 
         def kill_and_disconnect() -> None:
             for _ in range(rounds):

@@ -13,6 +13,7 @@ from kstore.cli.values.internal_topics import Decoded, decode, decode_group, dec
 from tests.cli.run import Kstore
 from tests.cli.test_groups import member
 from tests.golden.golden import GOLDEN, KRAFT
+from tests.judge.home import KAFKA_4
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
 from tests.judge.tools import KafkaTools
@@ -22,7 +23,7 @@ from tests.judge.tools import KafkaTools
     params=[
         "kstore_server",
         pytest.param("kafka_39", marks=[pytest.mark.kafka, pytest.mark.slow]),
-        pytest.param("kafka_43", marks=pytest.mark.kafka),
+        pytest.param("kafka_4", marks=pytest.mark.kafka),
     ]
 )
 def broker(request: pytest.FixtureRequest) -> KstoreServer | KafkaBroker:
@@ -83,12 +84,12 @@ def test_deleted_group_is_a_tombstone(kstore: Kstore, broker: KstoreServer | Kaf
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize("version", ["3.9.1", "4.3.0"])
+@pytest.mark.parametrize("version", ["3.9.1", KAFKA_4])
 def test_offsets_are_decoded_like_in_kafka(
     kstore: Kstore, request: pytest.FixtureRequest, topic: str, version: str
 ) -> None:
-    broker: KafkaBroker = request.getfixturevalue("kafka_39" if version == "3.9.1" else "kafka_43")
-    tools: KafkaTools = request.getfixturevalue("tools_39" if version == "3.9.1" else "tools_43")
+    broker: KafkaBroker = request.getfixturevalue("kafka_39" if version == "3.9.1" else "kafka_4")
+    tools: KafkaTools = request.getfixturevalue("tools_39" if version == "3.9.1" else "tools_4")
     kstore("topics", "create", topic, "--partitions", 2, "-b", broker.bootstrap)
     with member(broker.bootstrap, f"group-of-{topic}", topic) as consumer:
         consumer.commit(offsets=[TopicPartition(topic, 0, 7), TopicPartition(topic, 1, 8)], asynchronous=False)
@@ -116,11 +117,11 @@ def test_transaction_states_are_decoded(kstore: Kstore, name: str) -> None:
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize("version", ["3.9.1", "4.3.0"])
+@pytest.mark.parametrize("version", ["3.9.1", KAFKA_4])
 def test_transactions_are_decoded_like_in_kafka(
     kstore: Kstore, request: pytest.FixtureRequest, version: str, tmp_path: Path
 ) -> None:
-    tools: KafkaTools = request.getfixturevalue("tools_39" if version == "3.9.1" else "tools_43")
+    tools: KafkaTools = request.getfixturevalue("tools_39" if version == "3.9.1" else "tools_4")
     log = tmp_path / "00000000000000000000.log"
     directory = tmp_path / "__transaction_state-0"
     directory.mkdir()

@@ -196,7 +196,7 @@ def test_output_matches_kafkas_tool(
 
 
 @pytest.mark.parametrize(
-    "bootstrap", ["kstore_server", pytest.param("kafka_43", marks=pytest.mark.kafka)], indirect=True
+    "bootstrap", ["kstore_server", pytest.param("kafka_4", marks=pytest.mark.kafka)], indirect=True
 )
 def test_all_commands_work_with_a_group_of_the_consumer_protocol(
     kstore: Kstore, bootstrap: str, filled: str, group: str

@@ -18,6 +18,7 @@ from kstore.cli.logs import batches
 from kstore.cli.logs.batches import Damage, walk
 from tests.cli.run import Kstore
 from tests.golden.golden import ALL, GOLDEN, KRAFT, GoldenPartition, golden
+from tests.judge.home import KAFKA_4
 from tests.judge.tools import KafkaTools
 from tests.marks import slow
 
@@ -165,13 +166,13 @@ NAMES = {
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize("version", [slow("3.9.1"), "4.3.0"])
+@pytest.mark.parametrize("version", [slow("3.9.1"), KAFKA_4])
 def test_indexes_and_snapshots_match_dump_log_segments(
-    kstore: Kstore, tools_39: KafkaTools, tools_43: KafkaTools, version: str, tmp_path: Path
+    kstore: Kstore, tools_39: KafkaTools, tools_4: KafkaTools, version: str, tmp_path: Path
 ) -> None:
     directory = tmp_path / "data"
-    shutil.copytree(GOLDEN / f"kafka-{version}", directory)
-    tools = tools_39 if version == "3.9.1" else tools_43
+    shutil.copytree(GOLDEN / ("kafka-3.9.1" if version == "3.9.1" else "kafka-4.3.0"), directory)
+    tools = tools_39 if version == "3.9.1" else tools_4
     compared = set()
     for file in sorted(directory.glob("*-*/*")):
         if file.suffix not in (".index", ".timeindex", ".txnindex", ".snapshot"):

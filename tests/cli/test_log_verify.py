@@ -26,6 +26,7 @@ from tests.cli.run import Kstore, Ran
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
 from tests.golden.golden import GOLDEN, KRAFT
+from tests.judge.home import KAFKA_4
 from tests.log.build import NOW, append, batch, marker, open_log
 from tests.log.cleaner.compacted import COMPACT, clean, roll
 from tests.log.cleaner.compacted import write as write_records
@@ -216,7 +217,7 @@ def test_no_damage_is_reported_while_compacting(kstore: Kstore, start_kstore: St
 
 @pytest.mark.kafka
 @pytest.mark.slow
-@pytest.mark.parametrize("version", ["3.9.1", "4.3.0"])
+@pytest.mark.parametrize("version", ["3.9.1", KAFKA_4])
 def test_running_kafka_has_no_damage(kstore: Kstore, start_kafka: StartKafka, tmp_path: Path, version: str) -> None:
     broker = start_kafka(version, tmp_path / "kafka", overrides={"log.segment.bytes": "1048576"})
     for _ in while_filling(broker.bootstrap, 20_000):

@@ -13,6 +13,7 @@ from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.protocol.messages.metadata_records import ConfigRecord
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
+from tests.judge.home import KAFKA_4
 from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
@@ -80,8 +81,8 @@ def image_of(directory: Path) -> ClusterImage:
     [
         ("3.9.1", "stop", "log"),
         slow("3.9.1", "kill", "file"),
-        slow("4.3.0", "stop", "file"),
-        slow("4.3.0", "kill", "log"),
+        slow(KAFKA_4, "stop", "file"),
+        slow(KAFKA_4, "kill", "log"),
     ],
 )
 def test_kafka_and_kstore_alternate_on_one_directory(
@@ -129,7 +130,7 @@ def test_kafka_and_kstore_alternate_on_one_directory(
     assert read(tools, last, "late", 1) == ["l"]
 
 
-@pytest.mark.parametrize("version", ["3.9.1", slow("4.3.0")])
+@pytest.mark.parametrize("version", ["3.9.1", slow(KAFKA_4)])
 def test_kafka_skips_the_damaged_end_that_kstore_set_aside(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, version: str
 ) -> None:
@@ -170,7 +171,7 @@ def broker_listeners(broker: KafkaBroker) -> dict[str, str]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("version", "how"), [("3.9.1", "stop"), ("4.3.0", "stop"), ("4.3.0", "kill")])
+@pytest.mark.parametrize(("version", "how"), [("3.9.1", "stop"), (KAFKA_4, "stop"), (KAFKA_4, "kill")])
 def test_kstore_and_then_kafka_start_on_a_directory_of_kafka(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, version: str, how: str
 ) -> None:
@@ -217,7 +218,7 @@ def written(image: ClusterImage, directory: Path) -> list[int]:
     return [index for index in partitions if (directory / f"letters-{index}" / f"{0:020}.log").stat().st_size]
 
 
-@pytest.mark.parametrize("version", [slow("3.9.1"), "4.3.0"])
+@pytest.mark.parametrize("version", [slow("3.9.1"), KAFKA_4])
 def test_kafka_starts_on_a_snapshot_of_kstore(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, version: str
 ) -> None:
@@ -250,13 +251,13 @@ def test_kafka_starts_on_a_snapshot_of_kstore(
 
 
 def test_both_versions_of_dump_log_decode_the_metadata_log(
-    start_kstore: StartKstore, tools_39: KafkaTools, tools_43: KafkaTools
+    start_kstore: StartKstore, tools_39: KafkaTools, tools_4: KafkaTools
 ) -> None:
     kstore = start_kstore()
     make(tools_39, kstore, "letters", "a\n", "--config", "retention.ms=-1")
     kstore.stop()
     directory = kstore.log_directory / "__cluster_metadata-0"
-    for tools in (tools_39, tools_43):
+    for tools in (tools_39, tools_4):
         tools.assert_partition_is_sound(directory)
         printed = tools.dump_log(
             directory / f"{0:020}.log", deep=False, arguments=["--cluster-metadata-decoder", "--skip-record-metadata"]

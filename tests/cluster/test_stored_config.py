@@ -21,6 +21,7 @@ from tests.cluster.images import apply_messages
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
 from tests.golden.golden import golden
+from tests.judge.home import KAFKA_4
 from tests.judge.tools import KafkaTools
 from tests.marks import slow
 
@@ -125,7 +126,7 @@ def take_snapshot(directory: Path) -> None:
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize(("version", "has_snapshot"), [slow("3.9.1", False), slow("4.3.0", False), ("4.3.0", True)])
+@pytest.mark.parametrize(("version", "has_snapshot"), [slow("3.9.1", False), slow(KAFKA_4, False), (KAFKA_4, True)])
 def test_kafka_starts_with_extreme_values_of_each_key(
     start_kafka: StartKafka, tmp_path: Path, tools_39: KafkaTools, version: str, has_snapshot: bool
 ) -> None:
@@ -155,7 +156,7 @@ def test_kstore_makes_small_segment_bytes_of_kafka_39_portable(
     before = tools_39.configs(server.bootstrap, "--describe", *topic)
     server.stop()
 
-    kafka = start_kafka("4.3.0", directory, overrides={"log.retention.ms": "-1"})
+    kafka = start_kafka(KAFKA_4, directory, overrides={"log.retention.ms": "-1"})
     assert "segment.bytes=1048576" in tools_39.configs(kafka.bootstrap, "--describe", *topic)
     kafka.stop()
 

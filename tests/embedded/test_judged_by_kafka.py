@@ -10,12 +10,13 @@ import kstore
 from kstore.log.storage.directory import TRUNCATION_MARK
 from tests.fix_broker import Client, batch, records_in
 from tests.fix_kafka import StartKafka
+from tests.judge.home import KAFKA_4
 from tests.judge.tools import KafkaTools
 from tests.marks import slow
 
 pytestmark = pytest.mark.kafka
 
-VERSIONS = pytest.mark.parametrize("version", [slow("3.9.1"), "4.3.0"])
+VERSIONS = pytest.mark.parametrize("version", [slow("3.9.1"), KAFKA_4])
 
 
 def served(client: Client, topic: str, partition: int = 0) -> list[tuple[int, int, bytes | None, bytes | None]]:
@@ -88,7 +89,7 @@ def test_kafka_serves_a_log_that_a_store_took_in(version: str, tmp_path: Path, s
 
 @VERSIONS
 def test_kafkas_tool_reads_every_file_of_a_log(version: str, tmp_path: Path, request: pytest.FixtureRequest) -> None:
-    tools = request.getfixturevalue("tools_39" if version == "3.9.1" else "tools_43")
+    tools = request.getfixturevalue("tools_39" if version == "3.9.1" else "tools_4")
     assert isinstance(tools, KafkaTools)
     with kstore.Log.open(tmp_path, compression="snappy", segment_bytes=4000, index_interval_bytes=300) as log:
         for i in range(50):

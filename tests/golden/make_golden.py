@@ -163,7 +163,7 @@ def as_text(value: Any, indent: str = "") -> str:
 def main() -> None:
     with tempfile.TemporaryDirectory() as name:
         workplace = Path(name)
-        for version in home.VERSIONS:
+        for version in ("3.9.1", "4.3.0"):
             make_kraft(version, workplace)
         make_zookeeper(workplace)
         make_old_formats(workplace)

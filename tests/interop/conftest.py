@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.judge.home import KAFKA_4
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
 from tests.judge.topics import create_topic
@@ -25,7 +26,7 @@ SUBJECT = os.environ.get("KSTORE_INTEROP", "")
 
 @pytest.fixture(scope="session")
 def broker(request: pytest.FixtureRequest) -> Broker:
-    name = {"kafka-3.9.1": "kafka_39", "kafka-4.3.0": "kafka_43"}.get(SUBJECT, "kstore_server")
+    name = {"kafka-3.9.1": "kafka_39", f"kafka-{KAFKA_4}": "kafka_4"}.get(SUBJECT, "kstore_server")
     found: Broker = request.getfixturevalue(name)
     return found
 

@@ -1,5 +1,5 @@
 """Each option of producers, consumers and topics does what Kafka's documentation says of it: Kafka's own Java clients,
-3.9.1 and 4.3.0, against a broker behind a relay that sees what goes over the wire, and may hold or lose it.
+3.9.1 and 4.x, against a broker behind a relay that sees what goes over the wire, and may hold or lose it.
 
 ProducerOptions.java and ConsumerOptions.java throw where an option has no effect; Relay.java is what stands between.
 Options whose effect other files show are not repeated here: group.instance.id in test_confluent_groups,
@@ -61,7 +61,7 @@ def relayed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Relayed]:
         yield found
 
 
-@pytest.fixture(params=[slow("tools_39"), "tools_43"])
+@pytest.fixture(params=[slow("tools_39"), "tools_4"])
 def tools(request: pytest.FixtureRequest) -> KafkaTools:
     found: KafkaTools = request.getfixturevalue(request.param)
     return found

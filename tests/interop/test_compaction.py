@@ -17,6 +17,7 @@ from kstore.log.storage.checkpoint_file import read_offsets
 from kstore.model import TopicPartition
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
+from tests.judge.home import KAFKA_4
 from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
@@ -132,7 +133,7 @@ def wait_until_clean(broker: KafkaBroker | KstoreServer, offset: int) -> None:
     )
 
 
-@pytest.mark.parametrize("version", [slow("3.9.1"), "4.3.0"])
+@pytest.mark.parametrize("version", [slow("3.9.1"), KAFKA_4])
 def test_kafka_and_kstore_leave_the_same_of_a_log_of_kstore(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, tmp_path: Path, version: str
 ) -> None:
@@ -203,7 +204,7 @@ def assert_sound_but_for_holes(tools: KafkaTools, directory: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", ["3.9.1", "4.3.0"])
+@pytest.mark.parametrize("version", ["3.9.1", KAFKA_4])
 def test_kafka_and_kstore_leave_the_same_of_a_log_of_kafka(
     start_kstore: StartKstore, start_kafka: StartKafka, tmp_path: Path, version: str
 ) -> None:

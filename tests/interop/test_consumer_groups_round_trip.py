@@ -14,6 +14,7 @@ from kstore.protocol.messages.update_features import UpdateFeaturesRequest
 from tests.coordinator.group.consumer.members import classic_protocols
 from tests.fix_broker import records_in
 from tests.judge.heartbeats import JOIN, LONG_MS, SETTINGS, GroupClient
+from tests.judge.home import KAFKA_4
 from tests.judge.java import wait_until
 from tests.judge.members import PARTITIONS, Members
 
@@ -119,7 +120,7 @@ def test_members_keep_their_partitions_from_kstore_to_kafka_and_back(start_kstor
         members.settle()
         leave_unfinished_groups(server, "kstore")
         owners = members.owners()
-        kafka = hand_over(server, lambda: start_kafka("4.3.0", server.log_directory, port=server.port, overrides=LIVE))
+        kafka = hand_over(server, lambda: start_kafka(KAFKA_4, server.log_directory, port=server.port, overrides=LIVE))
         assert members.owners() == owners
 
         members.start("librdkafka")

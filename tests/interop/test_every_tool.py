@@ -1,4 +1,4 @@
-"""Each command-line tool of Kafka 3.9.1 and 4.3.0 with its usual arguments, against Kafka of its version and kstore.
+"""Each command-line tool of Kafka 3.9.1 and 4.x with its usual arguments, against Kafka of its version and kstore.
 
 The exit status and the output are the same. Refusals are compared by their exceptions, because each broker has words of
 its own. One JVM runs all tools of a version.
@@ -16,15 +16,16 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from tests.judge.home import KAFKA_4
 from tests.judge.java import ToolResult
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
-from tests.judge.tools import KafkaTools
+from tests.judge.tools import KafkaTools, config_command
 from tests.marks import slow
 
 pytestmark = pytest.mark.kafka
 
-# By the names that their shell scripts have: the main class in 4.3.0, and in 3.9.1 where it is another one.
+# By the names that their shell scripts have: the main class in 4.x, and in 3.9.1 where it is another one.
 TOOLS = {
     "acls": ("org.apache.kafka.tools.AclCommand", "kafka.admin.AclCommand"),
     "broker-api-versions": (
@@ -33,7 +34,7 @@ TOOLS = {
     ),
     "client-metrics": ("org.apache.kafka.tools.ClientMetricsCommand",),
     "cluster": ("org.apache.kafka.tools.ClusterTool",),
-    "configs": ("kafka.admin.ConfigCommand",),
+    "configs": (config_command(KAFKA_4), config_command("3.9.1")),
     "console-consumer": ("org.apache.kafka.tools.consumer.ConsoleConsumer",),
     "console-producer": ("org.apache.kafka.tools.ConsoleProducer", "kafka.tools.ConsoleProducer"),
     "consumer-groups": ("org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",),
@@ -55,7 +56,7 @@ TOOLS = {
     "transactions": ("org.apache.kafka.tools.TransactionsCommand",),
 }
 
-# The tools of 4.3.0 that 3.9.1 does not have.
+# The tools of 4.x that 3.9.1 does not have.
 NEW_IN_43 = ("groups", "share-groups", "streams-groups")
 
 TOPIC, GROUP, PLAN, RECORDS, CONFIG = "$TOPIC", "$GROUP", "$PLAN", "$RECORDS", "$CONFIG"
@@ -214,9 +215,9 @@ def in_order(value: Any) -> Any:
     return sorted(map(in_order, value), key=repr) if isinstance(value, list) else value
 
 
-@pytest.fixture(params=[slow("3.9.1"), "4.3.0"])
+@pytest.fixture(params=[slow("3.9.1"), KAFKA_4])
 def tools(request: pytest.FixtureRequest) -> KafkaTools:
-    found: KafkaTools = request.getfixturevalue({"3.9.1": "tools_39", "4.3.0": "tools_43"}[request.param])
+    found: KafkaTools = request.getfixturevalue({"3.9.1": "tools_39", KAFKA_4: "tools_4"}[request.param])
     return found
 
 
@@ -225,7 +226,7 @@ def places(
     tools: KafkaTools, request: pytest.FixtureRequest, kstore_server: KstoreServer, tmp_path: Path
 ) -> tuple[Place, Place]:
     """Kafka of the tools' version and kstore, with topics and groups of the same names."""
-    kafka: KafkaBroker = request.getfixturevalue({"3.9.1": "kafka_39", "4.3.0": "kafka_43"}[tools.version])
+    kafka: KafkaBroker = request.getfixturevalue({"3.9.1": "kafka_39", KAFKA_4: "kafka_4"}[tools.version])
     topic = f"tools-{uuid.uuid4().hex[:12]}"
     plan = {"version": 1, "partitions": [{"topic": topic, "partition": 0, "replicas": [1]}]}
     records = {"version": 1, "partitions": [{"topic": topic, "partition": 1, "offset": 0}]}
@@ -250,7 +251,7 @@ def run(tools: KafkaTools, place: Place, line: str) -> ToolResult:
         at = 1 if tool == "cluster" else 0
         words[at:at] = ["--bootstrap-server", place.bootstrap]
     stdin = "k:a\nk:b\nk:c\n" if line.endswith("<") else ""
-    return tools.server.run(mains[0] if tools.version == "4.3.0" else mains[-1], *words, stdin=stdin, check=False)
+    return tools.server.run(mains[0] if tools.version == KAFKA_4 else mains[-1], *words, stdin=stdin, check=False)
 
 
 def test_tools_print_the_same(tools: KafkaTools, places: tuple[Place, Place]) -> None:

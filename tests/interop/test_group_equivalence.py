@@ -1,4 +1,4 @@
-"""Kafka 3.9.1 or 4.3.0 and kstore give the same responses to the same group requests, including delayed responses.
+"""Kafka 3.9.1 or 4.x and kstore give the same responses to the same group requests, including delayed responses.
 
 Each process of a group has a connection of its own to both brokers. After each step everything is waited for that is
 answered by either, and the groups are described the same by both; then the answers are compared whole, but for member
@@ -34,6 +34,7 @@ from kafka.protocol.consumer import (
 from kafka.protocol.metadata import FindCoordinatorRequest
 
 from tests.fix_groups import subscription
+from tests.judge.home import KAFKA_4
 from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
@@ -448,7 +449,7 @@ class Player:
             leave(self.pair, free[0], 5, label="", instance=instance)
 
 
-@pytest.fixture(scope="module", params=[slow("3.9.1"), "4.3.0"])
+@pytest.fixture(scope="module", params=[slow("3.9.1"), KAFKA_4])
 def ports(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[int, int]]:
     directory = tmp_path_factory.mktemp("groups")
     with (

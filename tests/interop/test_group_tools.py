@@ -1,4 +1,4 @@
-"""Kafka's own group tools and consumers in groups, 3.9.1 and 4.3.0, against a running broker."""
+"""Kafka's own group tools and consumers in groups, 3.9.1 and 4.x, against a running broker."""
 
 import re
 from collections.abc import Iterator
@@ -14,7 +14,7 @@ from tests.marks import slow
 pytestmark = pytest.mark.kafka
 
 
-@pytest.fixture(params=["tools_39", slow("tools_43")])
+@pytest.fixture(params=["tools_39", slow("tools_4")])
 def tools(request: pytest.FixtureRequest) -> KafkaTools:
     found: KafkaTools = request.getfixturevalue(request.param)
     return found

@@ -17,6 +17,7 @@ from kstore.coordinator.group.classic.records import StoredGroup, group_record
 from kstore.coordinator.group.records import GroupKey, read_key
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
+from tests.judge.home import KAFKA_4
 from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
@@ -123,7 +124,7 @@ def assert_dump_is_sound(tools: KafkaTools, broker: Broker) -> None:
     assert "Error" not in printed
 
 
-@pytest.mark.parametrize(("version", "how"), [("3.9.1", "stop"), slow("4.3.0", "stop"), slow("4.3.0", "kill")])
+@pytest.mark.parametrize(("version", "how"), [("3.9.1", "stop"), slow(KAFKA_4, "stop"), slow(KAFKA_4, "kill")])
 def test_kafka_goes_on_with_kstores_groups_and_kstore_with_kafkas(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, version: str, how: str
 ) -> None:
@@ -171,7 +172,7 @@ def test_kafka_43_loads_consumer_groups_that_classic_members_have_taken_over(
 ) -> None:
     """An earlier kstore has replaced the group `earlier` without tombstones."""
     one_partition = KSTORE | {"offsets.topic.num.partitions": "1"}
-    kafka = start_kafka("4.3.0", overrides=one_partition)
+    kafka = start_kafka(KAFKA_4, overrides=one_partition)
     create(kafka)
     groups = ("today", "earlier")
     members = [member_of(kafka, group, "consumer") for group in groups]

@@ -1,4 +1,4 @@
-"""Kafka's own Java clients, 3.9.1 and 4.3.0: what JavaClient.java does throws where the broker does not behave."""
+"""Kafka's own Java clients, 3.9.1 and 4.x: what JavaClient.java does throws where the broker does not behave."""
 
 import uuid
 
@@ -11,7 +11,7 @@ from tests.marks import slow
 pytestmark = pytest.mark.kafka
 
 
-@pytest.fixture(params=[slow("tools_39"), "tools_43"])
+@pytest.fixture(params=[slow("tools_39"), "tools_4"])
 def tools(request: pytest.FixtureRequest) -> KafkaTools:
     found: KafkaTools = request.getfixturevalue(request.param)
     return found

@@ -1,4 +1,4 @@
-"""Kafka's own command-line tools, 3.9.1 and 4.3.0, against a running broker. Those about groups: test_group_tools."""
+"""Kafka's own command-line tools, 3.9.1 and 4.x, against a running broker. Those about groups: test_group_tools."""
 
 import json
 import re
@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.interop.conftest import Broker, NewTopic
+from tests.judge.home import KAFKA_4
 from tests.judge.java import JudgeError, wait_until
 from tests.judge.tools import KafkaTools
 from tests.marks import slow
@@ -15,7 +16,7 @@ from tests.marks import slow
 pytestmark = pytest.mark.kafka
 
 
-@pytest.fixture(params=[slow("tools_39"), "tools_43"])
+@pytest.fixture(params=[slow("tools_39"), "tools_4"])
 def tools(request: pytest.FixtureRequest) -> KafkaTools:
     found: KafkaTools = request.getfixturevalue(request.param)
     return found
@@ -141,7 +142,7 @@ def test_verifiable_producer(tools: KafkaTools, bootstrap: str, new_topic: NewTo
 
 
 def test_versions_are_shown(tools: KafkaTools, bootstrap: str) -> None:
-    main = {"3.9.1": "kafka.admin.BrokerApiVersionsCommand", "4.3.0": "org.apache.kafka.tools.BrokerApiVersionsCommand"}
+    main = {"3.9.1": "kafka.admin.BrokerApiVersionsCommand", KAFKA_4: "org.apache.kafka.tools.BrokerApiVersionsCommand"}
     printed = tools.run(main[tools.version], "--bootstrap-server", bootstrap)
     assert re.search(r"Produce\(0\): 0 to \d+", printed)
     assert "ERROR" not in printed

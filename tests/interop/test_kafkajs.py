@@ -38,7 +38,7 @@ def test_each_broker_of_a_cluster(subscribe: Subscribe) -> None:
 
 @pytest.mark.kafka
 def test_kafka_works_only_with_zookeeper(
-    subscribe: Subscribe, kafka_39_zookeeper: KafkaBroker, kafka_43: KafkaBroker
+    subscribe: Subscribe, kafka_39_zookeeper: KafkaBroker, kafka_4: KafkaBroker
 ) -> None:
     assert subscribe(kafka_39_zookeeper.bootstrap, "kafkajs-new") == "consumed"
-    assert subscribe(kafka_43.bootstrap, "kafkajs-new") == "UNKNOWN_TOPIC_OR_PARTITION"
+    assert subscribe(kafka_4.bootstrap, "kafkajs-new") == "UNKNOWN_TOPIC_OR_PARTITION"

@@ -18,6 +18,7 @@ from kstore.model import TopicPartition as Key
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
 from tests.judge.features import set_transaction_version
+from tests.judge.home import KAFKA_4
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
 from tests.marks import slow
@@ -105,15 +106,15 @@ def committed_values(broker: Broker) -> list[str]:
         slow("3.9.1", "kstore", None),
         ("3.9.1", "kstore", True),
         slow("3.9.1", "kstore", False),
-        slow("4.3.0", "kstore", None),
-        slow("4.3.0", "kstore", True),
-        slow("4.3.0", "kstore", False),
+        slow(KAFKA_4, "kstore", None),
+        slow(KAFKA_4, "kstore", True),
+        slow(KAFKA_4, "kstore", False),
         slow("kstore", "3.9.1", None),
         slow("kstore", "3.9.1", True),
         slow("kstore", "3.9.1", False),
-        slow("kstore", "4.3.0", None),
-        ("kstore", "4.3.0", True),
-        slow("kstore", "4.3.0", False),
+        slow("kstore", KAFKA_4, None),
+        ("kstore", KAFKA_4, True),
+        slow("kstore", KAFKA_4, False),
     ],
     ids=lambda value: {None: "ongoing", True: "prepare-commit", False: "prepare-abort"}.get(value),
 )
@@ -132,7 +133,7 @@ def test_open_transaction_ends(start: Start, tmp_path: Path, before: str, after:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("after", "level"), [("4.3.0", 2), ("3.9.1", 0)])
+@pytest.mark.parametrize(("after", "level"), [(KAFKA_4, 2), ("3.9.1", 0)])
 def test_kafka_starts_after_transactions_of_version_2(start: Start, tmp_path: Path, after: str, level: int) -> None:
     """Kafka 3.9 needs the feature at level 0 again."""
     directory = tmp_path / "data"

@@ -9,6 +9,7 @@ import pytest
 from kstore.cli.main import main
 from tests.fix_broker import Client, StartBroker, batch, fetch_request
 from tests.fix_kafka import StartKafka
+from tests.judge.home import KAFKA_4
 from tests.judge.java import free_port, wait_until
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
@@ -20,7 +21,7 @@ from tests.server.quotas.requests import alter, describe, entry, produce_delay_m
 
 pytestmark = pytest.mark.kafka
 
-VERSIONS = ["3.9.1", "4.3.0"]
+VERSIONS = ["3.9.1", KAFKA_4]
 # The entities that apply to an anonymous client with the id "app", strongest first.
 LEVELS = [
     f"{user} {client_id}".strip()
@@ -44,7 +45,7 @@ def new_topic(port: int) -> str:
     return name
 
 
-@pytest.fixture(params=["kafka_39", "kafka_43"])
+@pytest.fixture(params=["kafka_39", "kafka_4"])
 def ports(request: pytest.FixtureRequest, start_broker: StartBroker) -> Iterator[tuple[int, int]]:
     """The ports of a shared Kafka and of kstore. Kafka's quotas are removed at the end."""
     port = request.getfixturevalue(request.param).port

@@ -70,7 +70,7 @@ Start = Callable[..., Program]
 Send = Callable[..., str]
 
 
-@pytest.fixture(params=["tools_39", slow("tools_43")])
+@pytest.fixture(params=["tools_39", slow("tools_4")])
 def tools(request: pytest.FixtureRequest) -> KafkaTools:
     found: KafkaTools = request.getfixturevalue(request.param)
     return found

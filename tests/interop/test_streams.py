@@ -11,6 +11,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from tests.fix_kstore import StartKstore
 from tests.judge.features import set_transaction_version
+from tests.judge.home import KAFKA_4
 from tests.judge.java import java_command, wait_until
 from tests.marks import slow
 
@@ -63,7 +64,7 @@ def send_lines(producer: Producer) -> Counter[str]:
     return sent
 
 
-@pytest.mark.parametrize(("version", "level"), [slow("3.9.1", 0), ("4.3.0", 2)])
+@pytest.mark.parametrize(("version", "level"), [slow("3.9.1", 0), (KAFKA_4, 2)])
 def test_words_are_counted_exactly_once(
     start_kstore: StartKstore, start_word_count: Callable[[str, str], WordCount], version: str, level: int
 ) -> None:

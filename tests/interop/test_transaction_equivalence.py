@@ -35,6 +35,7 @@ from tests.fix_broker import Client
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
 from tests.judge.features import set_transaction_version
+from tests.judge.home import KAFKA_4
 from tests.judge.topics import create_topic
 from tests.judge.wire_client import WireClient, batch, message
 from tests.marks import amount
@@ -396,7 +397,7 @@ def test_same_requests_get_same_answers(pair: Callable[[str], tuple[Side, Side]]
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_same_answers_in_transaction_version_2(pair: Callable[[str], tuple[Side, Side]], seed: int) -> None:
-    kafka, kstore = pair("4.3.0")
+    kafka, kstore = pair(KAFKA_4)
     set_transaction_version(kstore.port, 2)
     steps = Steps(kafka, kstore, seed, has_epoch_per_transaction=True)
     steps.run()

@@ -9,6 +9,7 @@ from tests.fix_broker import Client
 from tests.fix_kstore import StartKstore
 from tests.judge.copiers import Copiers, copy_during, expected_copies, fill_input, read_copies
 from tests.judge.features import set_transaction_version
+from tests.judge.home import KAFKA_4
 from tests.judge.java import java_command
 from tests.judge.members import go_program
 from tests.marks import slow
@@ -20,7 +21,7 @@ pytestmark = [pytest.mark.kafka, pytest.mark.timeout(300)]
 RECORDS = 15_000
 
 
-@pytest.mark.parametrize(("client", "level"), [slow("3.9.1", 0), ("4.3.0", 2)])
+@pytest.mark.parametrize(("client", "level"), [slow("3.9.1", 0), (KAFKA_4, 2)])
 def test_every_record_is_copied_exactly_once_while_the_broker_is_killed(
     start_kstore: StartKstore, client: str, level: int
 ) -> None:

@@ -24,9 +24,9 @@ TOPIC, GROUP = "versions-of-43", "group-of-43"
 
 # Once for each worker, like the brokers: a worker may run the tests of this module in several parts.
 @pytest.fixture(scope="session")
-def pair(kafka_43: KafkaBroker, kstore_server: KstoreServer) -> Iterator[Pair]:
+def pair(kafka_4: KafkaBroker, kstore_server: KstoreServer) -> Iterator[Pair]:
     """Both with a topic that has records, and a group that has a coordinator."""
-    pair = Pair(kafka_43.port, kstore_server.port)
+    pair = Pair(kafka_4.port, kstore_server.port)
     for side in (pair.kafka, pair.kstore):
         create_topic(side.client, TOPIC, 2)
         wait_until(partial(leads, side), timeout=20, what=f"{side.name} leads {TOPIC}")

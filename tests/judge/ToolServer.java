@@ -11,7 +11,8 @@ import java.lang.reflect.InvocationTargetException;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.List;
-import org.apache.kafka.common.utils.Exit;
+import org.apache.kafka.common.utils.*; // Exit, up to Kafka 4.3
+import org.apache.kafka.common.utils.internals.*; // Exit, from Kafka 4.4 on
 
 /**
  * Runs Kafka's command-line tools one after the other in one JVM, because a JVM costs a second to start.

@@ -18,6 +18,8 @@ from tests.judge.java import JudgeError, class_archive
 from tests.judge.kafka import KafkaBroker, ZooKeeper
 from tests.judge.tools import KafkaTools
 
+JUDGES = (home.VERSIONS[0], home.KAFKA_4)
+
 
 def use(broker: KafkaBroker, tools: KafkaTools) -> None:
     with broker:
@@ -60,7 +62,7 @@ def build(version: str) -> None:
 def main() -> None:
     if home.why_kafka_cannot_run() is None:
         with ProcessPoolExecutor() as pool:
-            list(pool.map(build, [version for version in home.VERSIONS if not class_archive(version).exists()]))
+            list(pool.map(build, [version for version in JUDGES if not class_archive(version).exists()]))
 
 
 if __name__ == "__main__":

@@ -11,7 +11,9 @@ from pathlib import Path
 REPOSITORY = Path(__file__).resolve().parents[2]
 JUDGE = Path(__file__).resolve().parent
 SEED = REPOSITORY / "tests" / "interop" / "seed"  # small Java programs of users, compiled beside the judge's own
-VERSIONS = ("3.9.1", "4.3.0")
+VERSIONS = ("3.9.1", "4.3.0", "4.4.0")
+# The release of Kafka 4 that judges. `make test-slow` chooses the one before.
+KAFKA_4 = os.environ.get("KSTORE_KAFKA_4", VERSIONS[-1])
 ARTIFACTS = ("kafka_2.13", "kafka-tools", "kafka-streams")  # as in pom.xml
 
 

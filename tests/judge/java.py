@@ -138,9 +138,9 @@ def compiled_tool_server(version: str) -> Path:
     classes.mkdir(exist_ok=True)
     # Each rename is atomic, because several test processes may do this at once. ToolServer's class comes last, and
     # marks the build as complete.
-    for file in sorted(staging.iterdir(), key=lambda file: file.name == compiled.name):
+    for file in sorted(staging.glob("*.class"), key=lambda file: file.name == compiled.name):
         file.replace(classes / file.name)
-    staging.rmdir()
+    shutil.rmtree(staging)
     return classes
 
 

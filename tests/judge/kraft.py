@@ -1,6 +1,6 @@
 """Apache Kafka's KRaft controllers as processes of their own, and the settings of brokers under them.
 
-with Quorum("4.3.0", tmp_path / "controllers") as quorum:
+with Quorum(KAFKA_4, tmp_path / "controllers") as quorum:
     KstoreServer(tmp_path / "data", overrides=quorum.broker_settings(1)).start()
 """
 

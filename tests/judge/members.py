@@ -10,6 +10,7 @@ from pathlib import Path
 
 from confluent_kafka import Producer
 
+from tests.judge.home import KAFKA_4
 from tests.judge.java import java_command, wait_until
 
 PARTITIONS = 6
@@ -35,7 +36,7 @@ class Members:
     def start(self, client, protocol="consumer"):
         """Starts a member with `librdkafka`, `java` (4.3) or `franz-go`, and returns its name."""
         if client == "java":
-            command = [*java_command("4.3.0", heap="128m", log_level="OFF"), "GroupMember"]
+            command = [*java_command(KAFKA_4, heap="128m", log_level="OFF"), "GroupMember"]
         elif client == "franz-go":
             command = [go_program("member", self._directory)]
         else:

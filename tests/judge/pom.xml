@@ -44,7 +44,7 @@
       <activation>
         <property>
           <name>kafka.version</name>
-          <value>4.3.0</value>
+          <value>!3.9.1</value>
         </property>
       </activation>
       <dependencies>

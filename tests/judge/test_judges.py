@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.fix_kafka import StartKafka
+from tests.judge.home import KAFKA_4
 from tests.judge.java import JudgeError
 from tests.judge.kafka import KafkaBroker
 from tests.judge.tools import KafkaTools
@@ -13,7 +14,7 @@ pytestmark = pytest.mark.kafka
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", ["3.9.1", "4.3.0"])
+@pytest.mark.parametrize("version", ["3.9.1", KAFKA_4])
 def test_records_survive_a_stop_and_a_kill_of_kafka(
     start_kafka: StartKafka, tools_39: KafkaTools, version: str
 ) -> None:
@@ -35,7 +36,7 @@ def test_kafka_runs_in_zookeeper_mode(kafka_39_zookeeper: KafkaBroker, tools_39:
 
 @pytest.mark.slow
 def test_dump_of_both_versions_finds_kafkas_files_sound(
-    start_kafka: StartKafka, tools_39: KafkaTools, tools_43: KafkaTools
+    start_kafka: StartKafka, tools_39: KafkaTools, tools_4: KafkaTools
 ) -> None:
     broker = start_kafka("3.9.1")
     tools_39.producer_performance(
@@ -44,7 +45,7 @@ def test_dump_of_both_versions_finds_kafkas_files_sound(
     broker.stop()  # while Kafka runs, its preallocated indexes end in zeros, which are no order
     directory = broker.partition_directory("sound")
     assert "lastOffset: 1999" in tools_39.assert_partition_is_sound(directory)
-    assert "lastOffset: 1999" in tools_43.assert_partition_is_sound(directory)
+    assert "lastOffset: 1999" in tools_4.assert_partition_is_sound(directory)
 
 
 def test_dump_complains_about_a_damaged_log(kafka_39: KafkaBroker, tools_39: KafkaTools, tmp_path: Path) -> None:

@@ -5,15 +5,20 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from tests.judge.home import KAFKA_4
 from tests.judge.java import JudgeError, ToolServer, java_command
 
-DUMP_CLASS = {"3.9.1": "kafka.tools.DumpLogSegments", "4.3.0": "org.apache.kafka.tools.DumpLogSegments"}
+DUMP_CLASS = {"3.9.1": "kafka.tools.DumpLogSegments", KAFKA_4: "org.apache.kafka.tools.DumpLogSegments"}
 # Patterns in the output of DumpLogSegments for a damaged file. Its exit code is 0 even then.
 DUMP_COMPLAINTS = re.compile(
     r"Mismatches in|Non-consecutive|timestamp mismatch|Index timestamp|larger than .* indexed|isvalid: false"
     r"|Found (?:timestamp|out of order)|No log file|Invalid|corrupt|Exception|trailing bytes|not found",
     re.IGNORECASE,
 )
+
+
+def config_command(version: str) -> str:
+    return f"{'kafka.admin' if version < '4.4' else 'org.apache.kafka.tools'}.ConfigCommand"
 
 
 class KafkaTools:
@@ -53,7 +58,7 @@ class KafkaTools:
         return self._admin("org.apache.kafka.tools.TopicCommand", bootstrap, arguments, options)
 
     def configs(self, bootstrap: str, *arguments: object, **options: object) -> str:
-        return self._admin("kafka.admin.ConfigCommand", bootstrap, arguments, options)
+        return self._admin(config_command(self.version), bootstrap, arguments, options)
 
     def delete_records(self, bootstrap: str, offsets_file: Path, **options: object) -> str:
         arguments = ("--offset-json-file", offsets_file)

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.judge.home import KAFKA_4
 from tests.judge.kraft import Quorum
 from tests.kraft.members import StartQuorum
 
@@ -14,6 +15,6 @@ def start_quorum(tmp_path: Path) -> Iterator[StartQuorum]:
     """`start_quorum(version, **options of Quorum)` starts controllers, which are killed after the test."""
     numbers = count()
     with ExitStack() as stack:
-        yield lambda version="4.3.0", **options: stack.enter_context(
+        yield lambda version=KAFKA_4, **options: stack.enter_context(
             Quorum(version, tmp_path / f"controllers-{next(numbers)}", **options)
         )

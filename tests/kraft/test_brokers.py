@@ -12,6 +12,7 @@ import pytest
 from confluent_kafka import Consumer, KafkaException, Producer
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions
 
+from tests.judge.home import KAFKA_4
 from tests.judge.java import free_port
 from tests.judge.kraft import Quorum
 from tests.judge.tools import KafkaTools
@@ -34,7 +35,7 @@ pytestmark = pytest.mark.kafka
 
 @pytest.fixture(scope="module")
 def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
-    with Quorum("4.3.0", tmp_path_factory.mktemp("controllers")) as started:
+    with Quorum(KAFKA_4, tmp_path_factory.mktemp("controllers")) as started:
         yield started
 
 
@@ -159,33 +160,33 @@ def test_a_killed_leader_is_replaced_and_catches_up(members: list[Member], topic
     wait_for_same_logs(members, topic)
 
 
-def test_a_reassignment_moves_a_replica(members: list[Member], tools_43: KafkaTools, tmp_path: Path) -> None:
+def test_a_reassignment_moves_a_replica(members: list[Member], tools_4: KafkaTools, tmp_path: Path) -> None:
     topic, file = unique_name(), tmp_path / "move.json"
     create_topic(members, topic, [[1, 2]])
     ledger = write(members, topic)
     file.write_text(json.dumps({"version": 1, "partitions": [{"topic": topic, "partition": 0, "replicas": [3, 2]}]}))
     main = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"
-    tools_43.run(main, "--bootstrap-server", bootstrap(members), "--execute", "--reassignment-json-file", file)
+    tools_4.run(main, "--bootstrap-server", bootstrap(members), "--execute", "--reassignment-json-file", file)
     wait_for_leader(members, topic, 3)
     eventually(members[0].partition_directory(topic).exists, wanted=lambda found: not found)
     assert consumed(members, topic, 100) == ledger.acknowledged
 
 
-def test_quotas_and_users_come_from_the_metadata_log(members: list[Member], tools_43: KafkaTools) -> None:
+def test_quotas_and_users_come_from_the_metadata_log(members: list[Member], tools_4: KafkaTools) -> None:
     user = ("--entity-type", "users", "--entity-name", "alice")
     for config in ("producer_byte_rate=1000", "SCRAM-SHA-256=[password=secret]"):
-        tools_43.configs(members[0].bootstrap, "--alter", "--add-config", config, *user)
+        tools_4.configs(members[0].bootstrap, "--alter", "--add-config", config, *user)
     eventually(
-        lambda: tools_43.configs(members[2].bootstrap, "--describe", *user),
+        lambda: tools_4.configs(members[2].bootstrap, "--describe", *user),
         wanted=lambda text: "producer_byte_rate=1000" in text and "SCRAM-SHA-256" in text,
     )
 
 
-def test_a_feature_that_kstore_lacks_cannot_be_turned_on(members: list[Member], tools_43: KafkaTools) -> None:
-    listed = features(tools_43, "--bootstrap-server", members[0].bootstrap, "describe")
+def test_a_feature_that_kstore_lacks_cannot_be_turned_on(members: list[Member], tools_4: KafkaTools) -> None:
+    listed = features(tools_4, "--bootstrap-server", members[0].bootstrap, "describe")
     assert re.search(r"transaction.version.*FinalizedVersionLevel: 2", listed)
     with pytest.raises(Exception, match=r"does not support|only supports"):
-        features(tools_43, "--bootstrap-server", members[0].bootstrap, "upgrade", "--feature", "share.version=1")
+        features(tools_4, "--bootstrap-server", members[0].bootstrap, "upgrade", "--feature", "share.version=1")
 
 
 def test_cluster_status_shows_the_quorum(members: list[Member], quorum: Quorum) -> None:

@@ -16,11 +16,12 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 
+from tests.judge.home import KAFKA_4
 from tests.judge.java import free_port
 from tests.judge.kraft import FEATURES_OFF, Controller, Quorum
 from tests.judge.process import MetadataProbe
 from tests.judge.secured_listeners import Pki
-from tests.judge.tools import KafkaTools
+from tests.judge.tools import KafkaTools, config_command
 from tests.kraft.members import StartQuorum, admin_of, errors_of, features, kstore_member, refusal, running
 from tests.zk.members import (
     Ledger,
@@ -58,19 +59,19 @@ def active(quorum: Quorum) -> Controller:
 
 
 def test_the_command_in_the_refusal_turns_off_what_kstore_lacks(
-    start_quorum: StartQuorum, tools_43: KafkaTools, tmp_path: Path
+    start_quorum: StartQuorum, tools_4: KafkaTools, tmp_path: Path
 ) -> None:
     server = kstore_member(tmp_path, 1, start_quorum(features=()))
     line = refusal(server)
     assert "share.version=1 and streams.version=1" in line
     assert "share consumers stop working" in line
     assert not (server.log_directory / "meta.properties").exists()
-    features(tools_43, *shlex.split(line.partition("kafka-features.sh")[2]))
+    features(tools_4, *shlex.split(line.partition("kafka-features.sh")[2]))
     with running(server) as members:
         assert_replicates(members, "orders")
 
 
-@pytest.mark.parametrize(("version", "dynamic"), [("4.3.0", False), ("4.3.0", True), ("3.9.1", False), ("3.9.1", True)])
+@pytest.mark.parametrize(("version", "dynamic"), [(KAFKA_4, False), (KAFKA_4, True), ("3.9.1", False), ("3.9.1", True)])
 def test_brokers_follow_a_new_leader_of_the_controllers(
     start_quorum: StartQuorum, tmp_path: Path, version: str, dynamic: bool
 ) -> None:
@@ -91,7 +92,7 @@ def test_brokers_follow_a_new_leader_of_the_controllers(
 
 @pytest.mark.parametrize("level", [0, 1, 2])
 def test_transactions_of_the_java_producer_at_each_version(
-    start_quorum: StartQuorum, tools_43: KafkaTools, tmp_path: Path, level: int
+    start_quorum: StartQuorum, tools_4: KafkaTools, tmp_path: Path, level: int
 ) -> None:
     quorum = start_quorum(features=(*FEATURES_OFF, f"transaction.version={level}"))
     with running(*(kstore_member(tmp_path, number, quorum) for number in (1, 2, 3))) as members:
@@ -99,7 +100,7 @@ def test_transactions_of_the_java_producer_at_each_version(
         load = ("--topic", "orders", "--num-records", 200, "--record-size", 10, "--throughput", 200)
         transactions = ("--transactional-id", "writer", "--transaction-duration-ms", 100)
         servers = ("--bootstrap-server", members[0].bootstrap)
-        tools_43.run("org.apache.kafka.tools.ProducerPerformance", *load, *transactions, *servers)
+        tools_4.run("org.apache.kafka.tools.ProducerPerformance", *load, *transactions, *servers)
         assert len(consumed(members, "orders", 200)) == 200
         wait_for_same_logs(members, "orders")
         assert errors_of(*members) == []
@@ -133,23 +134,23 @@ def test_a_broker_starts_from_a_snapshot(start_quorum: StartQuorum, tmp_path: Pa
 
 
 def test_a_value_that_kstore_cannot_use_is_logged(
-    start_quorum: StartQuorum, tools_43: KafkaTools, tmp_path: Path
+    start_quorum: StartQuorum, tools_4: KafkaTools, tmp_path: Path
 ) -> None:
     quorum = start_quorum()
     with running(kstore_member(tmp_path, 1, quorum)) as members:
         words = ("--alter", "--entity-type", "brokers", "--entity-default", "--add-config", "log.retention.ms=long")
-        tools_43.run("kafka.admin.ConfigCommand", "--bootstrap-controller", quorum.bootstrap, *words)
+        tools_4.run(config_command(KAFKA_4), "--bootstrap-controller", quorum.bootstrap, *words)
         eventually(members[0].log_text, wanted=lambda text: "has no effect" in text and "log.retention.ms" in text)
         members[0].stop()
         members[0].start()
         assert_replicates(members, "orders")
 
 
-def test_an_unregistered_broker_stops(start_quorum: StartQuorum, tools_43: KafkaTools, tmp_path: Path) -> None:
+def test_an_unregistered_broker_stops(start_quorum: StartQuorum, tools_4: KafkaTools, tmp_path: Path) -> None:
     quorum = start_quorum()
     with running(kstore_member(tmp_path, 1, quorum)) as (member,):
         main = "org.apache.kafka.tools.ClusterTool"
-        tools_43.run(main, "unregister", "--bootstrap-controller", quorum.bootstrap, "--id", 1)
+        tools_4.run(main, "unregister", "--bootstrap-controller", quorum.bootstrap, "--id", 1)
         assert member.wait_for_end() != 0
         assert "was unregistered" in member.log_text()
 
@@ -172,7 +173,7 @@ def test_the_controller_authorizes_a_client_behind_tls_and_sasl(tmp_path: Path) 
         "sasl.mechanism.inter.broker.protocol": "PLAIN",
         "listener.name.clients.plain.sasl.jaas.config": login,
     }
-    quorum = Quorum("4.3.0", tmp_path / "controllers", overrides=secured)
+    quorum = Quorum(KAFKA_4, tmp_path / "controllers", overrides=secured)
     server = kstore_member(tmp_path, 1, quorum, secured | own)
     server.port = port
     sasl = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.password": "secret"}
@@ -219,19 +220,19 @@ def test_a_replica_stays_an_eligible_leader_after_a_clean_stop(start_quorum: Sta
 
 
 def test_the_isr_grows_after_a_change_of_the_minimum_has_cleared_the_eligible_leaders(
-    start_quorum: StartQuorum, tools_43: KafkaTools, tmp_path: Path
+    start_quorum: StartQuorum, tools_4: KafkaTools, tmp_path: Path
 ) -> None:
     quorum = start_quorum()
     with running(*(kstore_member(tmp_path, number, quorum) for number in (1, 2))) as (one, two):
         create_topic([one], "orders", [[1, 2]], min_insync_replicas="2")
         two.stop()
-        tools_43.configs(one.bootstrap, "--alter", "--topic", "orders", "--add-config", "min.insync.replicas=1")
+        tools_4.configs(one.bootstrap, "--alter", "--topic", "orders", "--add-config", "min.insync.replicas=1")
         two.start()
         wait_for_isr([one], "orders", {1, 2})
 
 
 def test_a_new_broker_waits_for_the_first_election_of_the_controllers(tmp_path: Path) -> None:
-    quorum = Quorum("4.3.0", tmp_path / "controllers", size=3)
+    quorum = Quorum(KAFKA_4, tmp_path / "controllers", size=3)
     server = kstore_member(tmp_path, 1, quorum)
     try:
         quorum.controllers[0].start()

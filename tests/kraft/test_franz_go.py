@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.judge import home
+from tests.judge.home import KAFKA_4
 from tests.judge.kraft import Quorum
 from tests.judge.kstore import KstoreServer
 from tests.kraft.members import errors_of, running
@@ -51,7 +52,7 @@ def run_go_tests(seeds: str, pattern: str, output: Path) -> dict[str, set[str]]:
 @pytest.mark.timeout(1500)
 def test_franz_go_passes_its_own_tests(tmp_path: Path) -> None:
     output = tmp_path / "franz-go.txt"
-    with Quorum("4.3.0", tmp_path / "controllers", overrides=SESSIONS) as quorum:
+    with Quorum(KAFKA_4, tmp_path / "controllers", overrides=SESSIONS) as quorum:
         servers = [
             KstoreServer(tmp_path / f"broker-{number}", overrides=quorum.broker_settings(number) | SESSIONS)
             for number in (1, 2, 3)

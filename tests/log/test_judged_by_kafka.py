@@ -1,4 +1,4 @@
-"""DumpLogSegments of Kafka 3.9.1 and 4.3.0 reads every kind of file that the log writes, without a complaint."""
+"""DumpLogSegments of Kafka 3.9.1 and 4.x reads every kind of file that the log writes, without a complaint."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -11,6 +11,7 @@ from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.append import COORDINATOR
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
+from tests.judge.home import KAFKA_4
 from tests.judge.tools import KafkaTools
 from tests.log.build import NOW, append, batch, crash, marker, open_log
 from tests.marks import slow
@@ -20,9 +21,9 @@ pytestmark = pytest.mark.kafka
 SMALL = LogConfig(segment_bytes=4000, index_interval_bytes=300)
 
 
-@pytest.fixture(params=[slow("3.9.1"), "4.3.0"])
+@pytest.fixture(params=[slow("3.9.1"), KAFKA_4])
 def tools(request: pytest.FixtureRequest) -> KafkaTools:
-    found = request.getfixturevalue("tools_39" if request.param == "3.9.1" else "tools_43")
+    found = request.getfixturevalue("tools_39" if request.param == "3.9.1" else "tools_4")
     assert isinstance(found, KafkaTools)
     return found
 

@@ -15,6 +15,7 @@ import kstore
 from kstore.cli.main import main
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
+from tests.judge.home import KAFKA_4
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
 from tests.marks import slow
@@ -114,7 +115,7 @@ def test_library_and_commands_read_it(directory: Path, capsys: pytest.CaptureFix
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize("version", ["3.9.1", slow("4.3.0")])
+@pytest.mark.parametrize("version", ["3.9.1", slow(KAFKA_4)])
 def test_kafka_starts_on_it_after_todays_broker(
     tmp_path: Path, start_kstore: StartKstore, start_kafka: StartKafka, version: str
 ) -> None:

@@ -24,6 +24,7 @@ from tests.judge.java import java_command
 from tests.marks import slow
 from tests.protocol.values import fields_of, random_message, versions_of
 
+NEWEST = home.VERSIONS[-1]
 SEEDS = 10
 APIS = {key: messages.schema(key) for key in messages.declared_api_keys()}
 GROUP_RECORDS = [OffsetCommitKey, OffsetCommitValue, GroupMetadataKey, GroupMetadataValue]
@@ -34,6 +35,7 @@ NOT_IN_39 = {
     "RegisterBrokerRecord": 4,
     "BrokerRegistrationChangeRecord": 3,
     "ClearElrRecord": 0,
+    "UnregisterControllerRecord": 0,
     # 3.9 has version 4 without the topic's id.
     "OffsetCommitValue": 4,
     # By the names of the APIs.
@@ -49,6 +51,8 @@ NOT_IN_39 = {
     "DescribeLogDirs": 5,
     "DescribeCluster": 2,
     "AlterPartitionReassignments": 1,
+    "ApiVersions": 5,
+    "DeleteGroups": 3,
     "EndTxn": 5,
     "TxnOffsetCommit": 5,
     "ConsumerGroupHeartbeat": 1,
@@ -58,8 +62,8 @@ NOT_IN_39 = {
     # It had another name.
     "ListConfigResources": 0,
 }
-# The oldest version of each message that Kafka 4.3 still knows.
-OLDEST_IN_43 = {
+# The oldest version of each message that Kafka 4 still knows.
+OLDEST_IN_4 = {
     "ListOffsets": 1,
     "OffsetCommit": 2,
     "OffsetFetch": 1,
@@ -97,7 +101,7 @@ def judged_by(version: str) -> list[tuple[type[Message], int]]:
             (message, number) for message, number in both if number < NOT_IN_39.get(api.sub("", message.__name__), 99)
         ]
     return [
-        (message, number) for message, number in both if number >= OLDEST_IN_43.get(api.sub("", message.__name__), 0)
+        (message, number) for message, number in both if number >= OLDEST_IN_4.get(api.sub("", message.__name__), 0)
     ]
 
 
@@ -113,7 +117,7 @@ def kafka_name(message: type[Message]) -> str:
 
 def kafka_version(kafka: str, message: type[Message], version: int) -> int:
     """The version of a group record's key is its type; 4.3 has it beside the message, whose version is 0."""
-    return 0 if kafka == "4.3.0" and message in (OffsetCommitKey, GroupMetadataKey) else version
+    return 0 if kafka == NEWEST and message in (OffsetCommitKey, GroupMetadataKey) else version
 
 
 def camel(name: str) -> str:
@@ -127,6 +131,8 @@ def assert_same(message: type[Message], ours: Any, theirs: Any, version: int, st
     seen = set()
     for field in fields_of(message, version, struct):
         value, name = getattr(ours, field.name), camel(field.name)
+        if name == "generationId" and name not in theirs:
+            name = "generationIdOrMemberEpoch"  # TxnOffsetCommit since Kafka 4.4
         place = f"{where}.{field.name}"
         if field.type == "records" and value is not None:
             name, value = f"{name}SizeInBytes", len(value)
@@ -161,7 +167,7 @@ def as_json(value: Any) -> Any:
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize("kafka", [slow("3.9.1"), "4.3.0"])
+@pytest.mark.parametrize("kafka", [slow("3.9.1"), NEWEST])
 def test_kafka_reads_and_writes_the_same_bytes(kafka: str) -> None:
     cases = [
         (
@@ -201,6 +207,6 @@ def test_kafka_judges_every_message_and_version() -> None:
     ours = set(versions_of(APIS))
     for record in RECORDS:
         ours |= {(record, version) for version in range(record.min_version, record.max_version + 1)}
-    assert set(judged_by("3.9.1")) | set(judged_by("4.3.0")) == ours
+    assert set(judged_by("3.9.1")) | set(judged_by(NEWEST)) == ours
     assert len(judged_by("3.9.1")) >= 258
-    assert len(judged_by("4.3.0")) >= 245
+    assert len(judged_by(NEWEST)) >= 245

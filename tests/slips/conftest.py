@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.judge.home import KAFKA_4
 from tests.judge.kraft import Quorum
 from tests.kraft import members as kraft
 from tests.slips.site import ALONE, ZOOKEEPER, Broker, Site
@@ -16,7 +17,7 @@ FIRST_IDS = count(1000, 3)
 @pytest.fixture(scope="package")
 def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
     may_tier = {"remote.log.storage.system.enable": "true"}
-    with Quorum("4.3.0", tmp_path_factory.mktemp("controllers"), overrides=may_tier) as started:
+    with Quorum(KAFKA_4, tmp_path_factory.mktemp("controllers"), overrides=may_tier) as started:
         yield started
 
 

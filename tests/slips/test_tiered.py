@@ -12,7 +12,9 @@ from kstore.cluster.metadata_log.metadata_log import MetadataLog
 from kstore.cluster.topic_changes import config_records
 from kstore.errors import ConfigError
 from kstore.log.dirs.meta_properties import read_meta_properties
+from tests.judge.home import KAFKA_4
 from tests.judge.kstore import KstoreServer
+from tests.judge.tools import config_command
 from tests.kraft.members import refusal
 from tests.slips.cases import CLUSTERS, cases
 from tests.slips.site import KRAFT
@@ -49,7 +51,7 @@ def make_tiered(site, request):
     if site.kind == KRAFT:
         words = ("--alter", "--topic", site.topic, "--add-config", "remote.storage.enable=true")
         address = request.getfixturevalue("quorum").bootstrap
-        request.getfixturevalue("tools_43").run("kafka.admin.ConfigCommand", "--bootstrap-controller", address, *words)
+        request.getfixturevalue("tools_4").run(config_command(KAFKA_4), "--bootstrap-controller", address, *words)
         return
     client = KazooClient(site.victim.overrides["zookeeper.connect"])
     client.start(30)

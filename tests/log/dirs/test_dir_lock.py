@@ -11,6 +11,7 @@ import pytest
 
 from kstore.errors import DirectoryInUseError
 from kstore.log.dirs.dir_lock import DirLock, is_locked
+from tests.judge.home import KAFKA_4
 from tests.judge.java import java_command
 
 HOLD = """
@@ -117,8 +118,8 @@ def kafka_39() -> list[str]:
     return [*java_command("3.9.1", heap="256m"), "LockHolder"]
 
 
-def kafka_43() -> list[str]:
-    return [*java_command("4.3.0", heap="256m"), "LockHolder"]
+def kafka_4() -> list[str]:
+    return [*java_command(KAFKA_4, heap="256m"), "LockHolder"]
 
 
 @pytest.mark.full
@@ -126,7 +127,7 @@ def kafka_43() -> list[str]:
     "other",
     [
         earlier_version,
-        pytest.param(kafka_43, marks=pytest.mark.kafka),
+        pytest.param(kafka_4, marks=pytest.mark.kafka),
         pytest.param(kafka_39, marks=[pytest.mark.kafka, pytest.mark.slow]),
     ],
 )

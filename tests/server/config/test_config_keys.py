@@ -13,6 +13,8 @@ from kstore.server.config.config_keys import OWN_DEFAULTS, broker_key, broker_ke
 from tests.judge import home
 from tests.judge.java import java_command
 
+NEWEST = home.VERSIONS[-1]
+VERSIONS = ("3.9.1", NEWEST)
 MODES = {"read-only": "ro", "per-broker": "broker", "cluster-wide": "cluster"}
 
 # Kafka keeps these for itself; they can only be set at run time, and no ConfigDef of the broker lists them.
@@ -48,20 +50,20 @@ def real_keys(version: str) -> dict[tuple[str, str], RealKey]:
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize("version", home.VERSIONS)
+@pytest.mark.parametrize("version", VERSIONS)
 def test_every_key_of_kafka_is_in_the_tables_and_no_other(version: str) -> None:
     real = real_keys(version)
     assert len(real) > 300
     assert {name for kind, name in real if kind == "broker"} <= set(broker_key_names())
     assert {name for kind, name in real if kind == "topic"} - NOT_FOR_USERS <= set(TOPIC_KEYS)
-    both = real_keys("3.9.1").keys() | real_keys("4.3.0").keys()
+    both = real_keys("3.9.1").keys() | real_keys(NEWEST).keys()
     assert set(broker_key_names()) - DYNAMIC_ONLY <= {name for kind, name in both if kind == "broker"}
     assert set(TOPIC_KEYS) <= {name for kind, name in both if kind == "topic"}
 
 
 @pytest.mark.kafka
 def test_types_defaults_and_update_modes_equal_kafkas() -> None:
-    for (kind, name), real in {**real_keys("4.3.0"), **real_keys("3.9.1")}.items():
+    for (kind, name), real in {**real_keys(NEWEST), **real_keys("3.9.1")}.items():
         key = TOPIC_KEYS.get(name) if kind == "topic" else broker_key(name)
         if name in NOT_FOR_USERS:
             continue
@@ -71,17 +73,17 @@ def test_types_defaults_and_update_modes_equal_kafkas() -> None:
         if name not in OWN_DEFAULTS:
             assert ("-" if key.default is None else key.default) == real.default, name
         if kind == "broker" and name != "config.providers":
-            modes = {all_[kind, name].mode for all_ in map(real_keys, home.VERSIONS) if (kind, name) in all_}
+            modes = {all_[kind, name].mode for all_ in map(real_keys, VERSIONS) if (kind, name) in all_}
             assert key.mode in {MODES[mode] for mode in modes}, name
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize("version", home.VERSIONS)
+@pytest.mark.parametrize("version", VERSIONS)
 def test_a_bound_of_kafka_is_a_bound_here(version: str) -> None:
     bounded = 0
     for (kind, name), real in real_keys(version).items():
         key = TOPIC_KEYS.get(name) if kind == "topic" else broker_key(name)
-        other = next(all_ for all_ in map(real_keys, home.VERSIONS) if all_ is not real_keys(version))
+        other = next(all_ for all_ in map(real_keys, VERSIONS) if all_ is not real_keys(version))
         twin = other.get((kind, name))
         if key is None or not real.validator.startswith("[") or (twin and twin.validator != real.validator):
             continue  # if the two versions differ, kstore accepts the values of both
