@@ -25,5 +25,5 @@ cdef class RecordFinder:
 
     cdef bint recall(self, Search *search) noexcept
     cdef KnownBatch *slot_of(self, int64_t version, int64_t offset) noexcept
-    cdef void remember(self, int64_t version, const ks_walk *walk) noexcept
+    cdef void remember(self, const Search *search, const ks_walk *walk) noexcept
     cdef object find(self, FileHandle handle, str path, const Search *search)

@@ -9,6 +9,7 @@ from kstore._native.library.piece cimport Piece, new_piece
 from kstore._native.libkstore cimport (
     KS_BATCH_BASE_OFFSET,
     KS_BATCH_HEADER_SIZE,
+    ks_add64,
     ks_batch_last_offset,
     ks_batch_size,
     ks_found,
@@ -55,14 +56,19 @@ cdef class RecordFinder:
         """Neighbours in a file are neighbours here, and the odd factor sets the files apart."""
         return &self.known[(<uint64_t>version * 162013 + <uint64_t>offset) % KNOWN_BATCHES]
 
-    cdef void remember(self, int64_t version, const ks_walk *walk) noexcept:
-        """Notes the complete batches of the last read of a walk."""
-        cdef int64_t offset, start = 0, size = ks_batch_size(walk.window, walk.window_size)
+    cdef void remember(self, const Search *search, const ks_walk *walk) noexcept:
+        """Notes the batch that was found, and the batches in the last read that continue the batch before them.
+
+        The CRC does not cover a base offset. A damaged one would take the slot of another batch.
+        """
+        cdef int64_t offset, position, expected = -1, start = 0, size = ks_batch_size(walk.window, walk.window_size)
         if self.known == NULL:
             self.known = <KnownBatch *>calloc(KNOWN_BATCHES, sizeof(KnownBatch))
         while size > 0 and self.known != NULL:
-            offset = ks_load64(walk.window + start + KS_BATCH_BASE_OFFSET)
-            self.slot_of(version, offset)[0] = KnownBatch(key_of(version, offset), walk.window_start + start, size)
+            offset, position = ks_load64(walk.window + start + KS_BATCH_BASE_OFFSET), walk.window_start + start
+            if 0 <= expected == offset or (offset == search.offset and position == walk.position):
+                self.slot_of(search.version, offset)[0] = KnownBatch(key_of(search.version, offset), position, size)
+            expected = ks_add64(ks_batch_last_offset(walk.window + start), 1)
             start += size
             size = ks_batch_size(walk.window + start, walk.window_size - start)
 
@@ -71,7 +77,7 @@ cdef class RecordFinder:
         cdef ks_walk walk
         record = record_in(handle, path, search, &walk)
         if record is not None and not search.is_exact:
-            self.remember(search.version, &walk)
+            self.remember(search, &walk)
         return record
 
 

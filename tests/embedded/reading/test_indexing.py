@@ -137,3 +137,9 @@ def test_logs_do_not_share_known_places(tmp_path):
             long.extend([b"%d" % number * 50] * 2)
         for number in [*range(199, -1, -1), *range(200)]:
             assert (short[number].value, long[number].value) == (b"%d" % number, b"%d" % (number // 2) * 50)
+
+
+def test_damaged_base_offset_does_not_take_the_known_place_of_another_batch(writer):
+    fill(writer, 10)
+    flip(first_segment(writer), 7 * (writer.size_in_bytes // 10) + 7, 0x02)  # offset 7 becomes 5
+    assert [writer[offset].value for offset in (1, 5, 5)] == [b"value 1", b"value 5", b"value 5"]
