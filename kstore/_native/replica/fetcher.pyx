@@ -64,8 +64,9 @@ cdef class FetchSession:
         cdef RequestedPartition known = self.partitions.pop(key, None)
         if known is None:
             return 0
-        cdef dict of_topic = self.states[known.topic_id]
-        del of_topic[known.partition]
+        # Topics without an id share their entries.
+        cdef dict of_topic = self.states.setdefault(known.topic_id, {})
+        of_topic.pop(known.partition, None)
         if not of_topic:
             del self.states[known.topic_id]
         return request.forget(known)
