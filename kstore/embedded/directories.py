@@ -7,7 +7,7 @@ from kstore.errors import ConfigError
 from kstore.log.dirs.meta_properties import META_PROPERTIES
 from kstore.log.storage.directory import LOG_SUFFIX, offset_of, parse_partition_dir_name
 
-# The beginnings of the names that only the files of a partition have, and the name of a cursor.
+# The beginnings of the names that only the files of a partition have, and the name of a cursor or queue.
 OWN_FILE = re.compile(
     r"\d{20}[.-]|partition\.metadata|leader-epoch-checkpoint|quorum-state|\.kstore|.*\.(cursor|queue)$"
 )

@@ -22,7 +22,7 @@ cdef class JournalCore(Monitor):
     cdef readonly int64_t position
     cdef uint32_t crc
     # The file is written again when the entries reach this position.
-    cdef int64_t limit
+    cdef public int64_t limit
     # The number of writes of this object.
     cdef readonly int64_t writes
 

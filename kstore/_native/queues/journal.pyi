@@ -21,6 +21,7 @@ class JournalCore(Monitor):
     record_offset: int
     record_checksum: int
     position: int
+    limit: int
     writes: int
     def __init__(self, path: str) -> None: ...
     def run(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result: ...
@@ -43,4 +44,4 @@ class JournalCore(Monitor):
 
     @abstractmethod
     def compact(self) -> None:
-        """Replaces the locked file with a shorter one of the same state."""
+        """Replaces the locked file with a shorter one of the same state, or raises `limit`."""

@@ -5,7 +5,7 @@ import os
 from asyncio.tasks import sleep
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from contextlib import suppress
-from time import perf_counter
+from time import monotonic, perf_counter
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
@@ -18,8 +18,9 @@ from kstore.embedded.aio.cursor import AsyncCursor
 from kstore.embedded.aio.iterator import LogIterator
 from kstore.embedded.aio.queue import AsyncQueue
 from kstore.embedded.aio.threads import LONGEST_TURN_S, Opening, in_thread
-from kstore.embedded.aio.waiting import wait_in_files, wait_in_log
+from kstore.embedded.aio.waiting import deadline_after, wait_in_files, wait_in_log
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
+from kstore.embedded.closing import RETRY_S
 from kstore.embedded.log import Log
 from kstore.embedded.message import Data, Headers, Message
 from kstore.embedded.reading.arguments import limit_of
@@ -27,7 +28,7 @@ from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, 
 from kstore.embedded.reading.scan import Scan
 from kstore.embedded.reading.sending import Sent, Slice, is_plain
 from kstore.embedded.readonly.log import ReadonlyLog
-from kstore.errors import NotCachedError
+from kstore.errors import DirectoryInUseError, NotCachedError
 from kstore.times import Duration, Time, seconds_of
 
 if TYPE_CHECKING:
@@ -113,8 +114,8 @@ class AsyncReadonlyLog:
     def queue(
         self, name: str | None = None, *, path: str | os.PathLike[str] | None = None, **options: "Unpack[QueueOptions]"
     ) -> AsyncQueue:
-        """The records as jobs, like `Log.queue`."""
-        return AsyncQueue(self._readable.queue(name, path=path, **options), self.wait)
+        """The records as jobs, like `Log.queue`. The file is created by `async with`, or at the first call."""
+        return AsyncQueue(self._readable._new_queue(name, path, options), self.wait)
 
     async def scan(
         self,
@@ -209,12 +210,18 @@ class AsyncLog(AsyncReadonlyLog):
                 compression_level=compression_level,
                 clock=clock,
                 background=background,
-                wait_s=wait_s,
                 **options,
             )
 
         async def opening() -> Any:
-            return cls(await in_thread(open_log))
+            deadline = deadline_after(seconds_of("wait_s", wait_s))
+            while True:  # A wait in the thread could not be cancelled.
+                try:
+                    return cls(await in_thread(open_log))
+                except DirectoryInUseError:
+                    if not monotonic() < deadline:
+                        raise
+                await sleep(RETRY_S)
 
         return Opening(opening())
 

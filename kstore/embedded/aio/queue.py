@@ -58,16 +58,15 @@ class AsyncQueue:
     def __repr__(self) -> str:
         return f"<AsyncQueue of {self._queue!r}>"
 
-    @property
-    def offset(self) -> int:
+    async def offset(self) -> int:
         """The queue needs no record below this offset."""
-        return self._queue.offset
+        return await in_thread(lambda: self._queue.offset)
 
     async def take(self, *, timeout_s: Duration | None = None) -> AsyncJob | None:
-        """Waits for a job, like `Queue.take`. A job that arrives together with a cancellation is released."""
+        """Waits for a job, like `Queue.take`. A cancelled call takes none."""
         deadline = deadline_after(seconds_of("timeout_s", timeout_s))
         while True:
-            end_offset, job = await in_thread(self._look)
+            end_offset, job = await self._look_in_thread()
             if job is not None:
                 return AsyncJob(job)
             if (left_s := deadline - monotonic()) <= 0:
@@ -75,6 +74,16 @@ class AsyncQueue:
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(left_s, POLL_S)):
                     await self._wait_for_offset(end_offset)
+
+    async def _look_in_thread(self) -> tuple[int, Job | None]:
+        looking = asyncio.get_running_loop().run_in_executor(None, self._look)
+        try:
+            return await asyncio.shield(looking)
+        except asyncio.CancelledError:
+            await asyncio.wait([looking])
+            if looking.exception() is None and (job := looking.result()[1]) is not None:
+                await in_thread(job._take_back)
+            raise
 
     def _look(self) -> tuple[int, Job | None]:
         return self._queue._log._bounds()[1], self._queue._take_now()
@@ -116,7 +125,7 @@ class AsyncQueue:
         await in_thread(self._queue.close)
 
     async def __aenter__(self) -> Self:
-        self._queue._check()
+        await in_thread(self._queue._open)
         return self
 
     async def __aexit__(

@@ -9,7 +9,7 @@ from time import monotonic
 
 from kstore._native.batches.record import Record
 from kstore._native.library.cursor_commit import checksum_of
-from kstore._native.queues.deliveries import ARCHIVED, RELEASE, Change
+from kstore._native.queues.deliveries import ARCHIVED, AVAILABLE, RELEASE, RENEW, Change
 from kstore._native.queues.journal import last_record
 from kstore._native.queues.workers import Lease
 from kstore.clock import Clock
@@ -18,6 +18,7 @@ from kstore.embedded.queues.queue_file import QueueFile
 from kstore.embedded.reading.cursor_file import place_after
 from kstore.embedded.reading.isolation import Isolation
 from kstore.embedded.reading.places import check_place, stored_at
+from kstore.embedded.reading.seams import check_seam
 from kstore.embedded.reading.source import Source
 from kstore.errors import InvalidRecordStateError, OffsetOutOfRangeError, QueueError
 
@@ -69,6 +70,8 @@ class Dispenser:
 
     def _read_again(self, offset: int) -> Record | None:
         record = self._log._record_at(offset)
+        if record is None:
+            check_seam(self._log._fetch, offset)  # A damaged offset looks like compaction.
         check_place(self._log, self._file.place)
         return record
 
@@ -83,6 +86,11 @@ class Dispenser:
         else:
             self._file.store(changes)
         return True
+
+    def take_back(self, offset: int, count: int, owner: int) -> None:
+        """Undoes a delivery that no worker has seen."""
+        if self.acknowledge(offset, RENEW, owner, 0):
+            self._file.apply([Change(offset, offset, AVAILABLE, count - 1)])
 
     def _sweep(self, now_ms: int) -> bool:
         """Releases dropped jobs, and the jobs of workers that have ended. True if there are any."""
@@ -116,6 +124,16 @@ class Dispenser:
         self._file.apply([Change(offset, offset, state) for offset in sorted(offsets)])
 
     # --- a log that has lost records ---
+
+    def needed_offset(self) -> int:
+        """Raises QueueError after a truncation, because new jobs may then lie below the offset."""
+        file = self._file
+        try:
+            if file.deliveries.end_offset >= self._log._bounds()[0]:
+                check_place(self._log, file.place)
+        except OffsetOutOfRangeError as error:
+            raise self._lost_place(error) from None
+        return min([file.deliveries.start_offset, *file.failed])
 
     def _lost_place(self, error: OffsetOutOfRangeError) -> QueueError:
         file, start_offset = self._file, self._log._bounds()[0]

@@ -16,6 +16,7 @@ from kstore.embedded.reading.isolation import Isolation
 from kstore.embedded.reading.places import check_place, progress_from, stored_at
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.source import Source
+from kstore.embedded.reading.truncation_watch import TruncationWatch
 from kstore.errors import OffsetOutOfRangeError
 
 # A reader passes up to so many records that others have taken. Beyond that a new search is cheaper.
@@ -25,6 +26,7 @@ LOST = -1
 
 class JobReader:
     _progress: Progress
+    _watch: TruncationWatch
     _piece: Iterator[Record]
 
     def __init__(self, log: Source, file: QueueFile, isolation: Isolation) -> None:
@@ -39,12 +41,14 @@ class JobReader:
         """The first record from the queue's `end_offset` on. Raises OffsetOutOfRangeError if jobs would be skipped."""
         offset, self._offset = self._offset, LOST
         try:
-            if (offset == end_offset and self.checksum == self._file.record_checksum) or self._skip(offset, end_offset):
+            is_in_place = offset == end_offset and self.checksum == self._file.record_checksum
+            if (is_in_place or self._skip(offset, end_offset)) and not self._watch.is_due(end_offset, end_offset):
                 return self._deliver(end_offset)
         except OffsetOutOfRangeError:
             pass  # The queue may have passed the deleted records, or not have reached the truncated ones.
         self._progress = progress_from(self._log, self._file.place, self._isolation, follows=True)
-        self._piece = iter(())
+        assert self._progress.watch is not None
+        self._watch, self._piece = self._progress.watch, iter(())
         return self._deliver(end_offset)
 
     def _skip(self, offset: int, end_offset: int) -> bool:
@@ -58,15 +62,12 @@ class JobReader:
             if record.offset == end_offset - 1:
                 return checksum_of(record) == self._file.record_checksum
         # The queue's last record is not among the visible ones, so both sides are compared with the log.
-        self._check_truncation()
+        if self._watch.check(self._progress.offset):
+            return False
         check_place(self._log, self._file.place)
         if record is not None:
             self._piece = chain([record], self._piece)
         return self._progress.offset >= end_offset
-
-    def _check_truncation(self) -> None:
-        assert self._progress.watch is not None
-        self._progress.watch.check(self._progress.offset)
 
     def _deliver(self, end_offset: int) -> Record | None:
         record = next(self._piece, None) or self._read()
@@ -88,7 +89,7 @@ class JobReader:
         if offset <= end_offset:
             return
         passed = stored_at(self._log, offset - 1)
-        self._check_truncation()
+        self._watch.check(offset)
         if passed is not None:
             self._file.store([last_record(passed.offset, checksum_of(passed))])
         self._file.apply([Change(end_offset, offset - 1, ARCHIVED)])

@@ -97,6 +97,11 @@ class Job(JobRecord):
             if queue._flushes:
                 queue._file.sync()
 
+    def _take_back(self) -> None:
+        queue = self._queue
+        with suppress(ClosedError):
+            queue._file.run(queue._dispenser.take_back, self.offset, self.delivery_count, self._lease.owner)
+
     def __enter__(self) -> Self:
         return self
 
@@ -128,14 +133,17 @@ class Queue(Closable):
         self._file = QueueFile(path, log, settings.new_deliveries)
         self._dispenser = Dispenser(log, self._file, clock, settings.isolation)
 
+    def _open(self) -> Self:
+        """Creates the file, so that the deletion of jobs is noticed from now on."""
+        return self._file.run(lambda: self)
+
     def __repr__(self) -> str:
         return f"<Queue of {self._log._topic_partition} in {self.path!r}>"
 
     @property
     def offset(self) -> int:
-        """The queue needs no record below this offset: each job there is accepted or discarded."""
-        file = self._file
-        return file.run(lambda: min([file.deliveries.start_offset, *file.failed]))
+        """The queue needs no record below this offset: each job there is accepted or discarded. Raises QueueError."""
+        return self._file.run(self._dispenser.needed_offset)
 
     def take(self, *, timeout_s: Duration | None = None) -> Job | None:
         """Waits for a job. None after `timeout_s`. Raises QueueError if jobs would be skipped, and ClosedError."""

@@ -7,6 +7,7 @@ When the entries reach that size, a new file with a new snapshot replaces this o
 of the entries. So jobs may return, but none is skipped.
 """
 
+import errno
 import logging
 import os
 import re
@@ -92,22 +93,41 @@ class QueueFile(Guard, JournalCore):
         return sorted([*unfinished, *self.failed.values()], key=lambda change: change.first_offset)
 
     def compact(self) -> None:
-        self.rewrite(self.open_changes(), self.place)
+        try:
+            self.rewrite(self.open_changes(), self.place)
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                raise
+            # The program needs the queue to find the records that it may delete.
+            self.limit = self.position + 100 * ENTRY_SIZE
 
     def rewrite(self, changes: list[Change], place: Place) -> None:
         """Replaces the file durably. All other jobs below the place are finished. The call of `run` has to end then."""
         start_offset = changes[0].first_offset if changes else place.offset
         if changes and changes[-1].last_offset < place.offset - 1:
             changes = [*changes, Change(place.offset - 1, place.offset - 1, ACKNOWLEDGED)]
-        size = max(SMALLEST_BYTES, 2 * ENTRY_SIZE * len(changes))
+        changes = [*self._landmarks(place), *changes]
+        size = max(SMALLEST_BYTES, MAX_HEADER_BYTES + 2 * ENTRY_SIZE * len(changes))
         line = b"kstore-queue 1 %s %d %d\n" % (self._log_name, start_offset, size)
-        entries = encode_entries([last_record(place.record_offset, place.record_checksum), *changes], crc32(line))
+        entries = encode_entries(changes, crc32(line))
         self._replace((line + crc32(line).to_bytes(4) + entries).ljust(size, b"\0"))
+
+    def _landmarks(self, place: Place) -> list[Change]:
+        """The last record, and earlier ones at doubling distances. They limit the jobs that a truncation repeats."""
+        last = place.record_offset
+        earlier = reversed(self.records_read(self._header_size))
+        oldest = {(last - each[0]).bit_length(): each for each in earlier if 0 <= each[0] < last}
+        return [last_record(*each) for each in (*sorted(oldest.values()), (last, place.record_checksum))]
 
     def _replace(self, content: bytes) -> None:
         """Keeps the rights of the file, because its workers may be different users."""
         old = os.stat(self.path)
-        write_and_close(open_temporary(self.path), content, sync=True)
+        try:
+            write_and_close(open_temporary(self.path), content, sync=True)
+        except OSError:
+            with suppress(OSError):
+                os.unlink(self.path + ".tmp")
+            raise
         with suppress(PermissionError):
             os.chmod(self.path + ".tmp", stat.S_IMODE(old.st_mode))
             os.chown(self.path + ".tmp", old.st_uid if os.geteuid() == 0 else -1, old.st_gid)

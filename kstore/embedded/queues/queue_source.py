@@ -22,6 +22,9 @@ class QueueSource(ReadableLog):
 
         Its file has this `name` in the directory of the log, or is `path`. A read-only log needs `path`.
         """
+        return self._new_queue(name, path, options)._open()
+
+    def _new_queue(self, name: str | None, path: str | os.PathLike[str] | None, options: "QueueOptions") -> "Queue":
         from kstore.embedded.queues.queue import Queue
         from kstore.embedded.queues.settings import settings_of
 

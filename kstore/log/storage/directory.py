@@ -54,7 +54,7 @@ PARTITION_METADATA = "partition.metadata"
 # An empty file that exists from the truncation of a segment until its fsync. It need not be durable itself: it only
 # tells the next process after a kill, and after a crash of the machine all that is visible is durable.
 TRUNCATION_MARK = ".kstore_truncated"
-# The place of a reader of the library. Kafka ignores the file.
+# The cursors and queues of the library. Kafka ignores these files.
 READER_SUFFIXES = (".cursor", ".queue")
 MAX_NAME = 255
 

@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 import kstore
-from tests.embedded.logs import compacted_log, fill, offsets, open_log
+from tests.embedded.logs import compacted_log, fill, first_segment, flip, offsets, open_log
 from tests.embedded.queues.jobs import drain, failures
 from tests.embedded.reading.test_isolation import Transactions
 
@@ -170,12 +170,15 @@ def test_truncation_is_an_error_that_names_the_offset_to_go_on_at(writer, new_qu
     for worker in (queue, new_queue()):
         with pytest.raises(kstore.QueueError, match=r"queue.reset\(3\)"):
             worker.take(timeout_s=0)
+        with pytest.raises(kstore.QueueError):
+            writer.delete_before(worker.offset)
     new_queue().reset(3)
     assert (drain(queue), failures(queue)) == (list(range(3, 3 + new_records)), [(0, 1, True)])
 
 
 def test_worker_does_not_build_on_a_record_that_another_has_read_before_a_truncation(writer, new_queue):
-    stale, fresh = new_queue(), new_queue()
+    fresh = new_queue()
+    stale = kstore.Log.open(writer.path, readonly=True).queue(path=fresh.path)
     fill(writer, 1)
     drain(fresh)
     fill(writer, 2)
@@ -185,6 +188,33 @@ def test_worker_does_not_build_on_a_record_that_another_has_read_before_a_trunca
     assert stale.take().value == b"value 2"
     with pytest.raises(kstore.QueueError, match=r"queue.reset\(2\)"):
         fresh.take()
+
+
+def test_records_that_were_read_ahead_end_with_a_truncation(writer):
+    fill(writer, 3)
+    queue = writer.queue("jobs")
+    queue.take().accept()
+    writer.truncate_to(1)
+    fill(writer, 1, "new")
+    assert queue.take().value == b"new 1"
+
+
+def test_jobs_that_are_deleted_before_the_first_take_are_missed(writer):
+    queue = writer.queue("jobs")
+    fill(writer, 2)
+    writer.delete_before(1)
+    with pytest.raises(kstore.QueueError, match="from offset 0 on"):
+        queue.take()
+
+
+def test_damaged_record_is_not_taken_for_a_compacted_one(writer):
+    fill(writer, 10)
+    queue = writer.queue("jobs")
+    jobs = list(queue)
+    jobs[5].release()
+    flip(first_segment(writer), 5 * (writer.size_in_bytes // 10) + 7, 0x04)
+    with pytest.raises(kstore.CorruptRecordError):
+        queue.take(timeout_s=0)
 
 
 def test_compacted_offsets_are_no_jobs(tmp_path):
@@ -263,3 +293,17 @@ def test_tasks_share_a_queue_and_a_cancelled_one_releases_its_job(writer):
 
     assert asyncio.run(run()) == [(0, 2), (1, 1), (2, 1)]
     assert drain(writer.queue("jobs")) == [2]
+
+
+def test_cancelled_take_and_open_leave_nothing_behind(writer):
+    async def run():
+        queue = kstore.AsyncLog(writer).queue("jobs", max_deliveries=1)
+        for waiting in (queue.take(), kstore.AsyncLog.open(os.path.dirname(writer.path), wait_s=None)):
+            task = asyncio.create_task(waiting)
+            asyncio.get_running_loop().call_soon(task.cancel)
+            await asyncio.wait([task])
+            assert task.cancelled()
+        return queue
+
+    fill(writer, 1)
+    assert writer.queue(path=asyncio.run(run()).path).take(timeout_s=0).delivery_count == 1

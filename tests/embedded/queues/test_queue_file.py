@@ -127,6 +127,21 @@ def test_damage_is_logged_and_skips_no_job(log, caplog):
         assert open_jobs(log) | accepted == set(range(40))
 
 
+def test_truncation_below_the_last_snapshot_repeats_few_jobs(log):
+    fill(log, 1000)
+    drain(queue := log.queue("jobs"))
+    log.truncate_to(960)
+    with pytest.raises(kstore.QueueError, match=r"reset\((8\d|9[0-6])\d\)"):
+        queue.take()
+
+
+def test_queue_goes_on_without_room_for_a_new_snapshot(log, monkeypatch):
+    fill(log, 50)
+    queue = log.queue("jobs")
+    monkeypatch.setattr(queue_file, "open_temporary", lambda path: os.open("/dev/full", os.O_WRONLY))
+    assert (len(drain(queue)), log.queue("jobs").offset) == (50, 50)
+
+
 def test_other_file_is_refused_and_stays(log):
     fill(log, 1)
     cursor = log.cursor("reader")
@@ -162,6 +177,7 @@ def test_signal_at_any_line_skips_no_job(log, handler, monkeypatch, request):
     monkeypatch.setattr(queue_file, "SMALLEST_BYTES", 256)
     previous = signal.getsignal(signal.SIGUSR1)
     request.addfinalizer(lambda: signal.signal(signal.SIGUSR1, previous))
+    monkeypatch.setattr(queue_file, "MAX_HEADER_BYTES", 64)
     fill(log, 2)
 
     def work(queue, done):
