@@ -10,7 +10,7 @@ import pytest
 from kstore.protocol import messages
 from kstore.protocol.api_keys import Api, api_name
 from tests.marks import amount
-from tests.protocol.values import plain, random_message
+from tests.protocol.values import NEWER_THAN_CLIENTS, plain, random_message
 
 pytestmark = pytest.mark.filterwarnings("ignore:(read|open)_text is deprecated:DeprecationWarning")
 
@@ -82,7 +82,7 @@ def test_every_api_is_judged_up_to_its_newest_version() -> None:
     assert set(JUDGED) == set(messages.declared_api_keys()) - OF_BROKERS - NOT_THEIRS
     for key, (_, newest) in JUDGED.items():
         request, response = messages.schema(key)
-        assert (request.max_version, response.max_version) == (newest, newest)
+        assert request.max_version == response.max_version == newest + (key in NEWER_THAN_CLIENTS)
 
 
 def their_class(name: str) -> Any:

@@ -14,7 +14,7 @@ from kio.serial import entity_reader, entity_writer
 
 from kstore.protocol import messages
 from tests.marks import amount
-from tests.protocol.values import plain, random_message
+from tests.protocol.values import NEWER_THAN_CLIENTS, plain, random_message
 
 # API: lowest and highest version that kio judges. Versions below are older than what it knows.
 JUDGED = {
@@ -96,7 +96,7 @@ def test_every_api_is_judged_in_every_version_that_kio_knows() -> None:
     assert set(JUDGED) == set(messages.declared_api_keys()) - GONE
     for key, (oldest, newest) in JUDGED.items():
         for message in messages.schema(key):
-            assert message.max_version == newest
+            assert message.max_version == newest + (key in NEWER_THAN_CLIENTS)
             assert message.min_version <= oldest
             for version in range(message.min_version, oldest):
                 with pytest.raises(UnknownEntity):

@@ -15,7 +15,12 @@ def advertised(broker):
         }
 
 
-@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_newest_release_has_the_highest_versions_of_kstore(kstore_broker, new_kstore_broker):
+    own, newest = advertised(kstore_broker), advertised(new_kstore_broker(as_version="{}.{}".format(*RELEASES[-1])))
+    assert {key: each[1] for key, each in newest.items()} == {key: each[1] for key, each in own.items()}
+
+
+@pytest.mark.parametrize("release", RELEASES[:-1], ids=str)
 def test_versions_match_kafka_pythons_table_of_the_release(kstore_broker, new_kstore_broker, release):
     own, real = advertised(kstore_broker), BROKER_API_VERSIONS[release]
     common = {key: (max(own[key][0], real[key][0]), min(own[key][1], real[key][1])) for key in own.keys() & real.keys()}

@@ -75,7 +75,7 @@ def test_retention_ms_from_the_key_in_hours_is_shown_as_default_without_synonyms
 def test_describe_topic_returns_the_requested_keys_or_all() -> None:
     config = ServerConfig.from_arguments("/data", 9092)
     assert [entry.name for entry in describe_topic({}, config, ["flush.ms", "nothing"])] == ["flush.ms"]
-    assert len(describe_topic({}, config, None)) == len(describe_topic({}, config, [])) == 36
+    assert len(describe_topic({}, config, None)) == len(describe_topic({}, config, [])) == 40
     assert [entry.name for entry in describe_broker(config, ["listeners"])] == ["listeners"]
 
 
@@ -161,7 +161,9 @@ def test_kafkas_tool_shows_the_same_of_a_broker_and_a_topic(start_kafka: StartKa
     )
 
     mine = {entry.name: as_shown(entry) for entry in describe_topic(own, config)}
-    assert mine == described("topics", "--all", "--entity-name", "one")
+    theirs = described("topics", "--all", "--entity-name", "one")
+    assert theirs.items() <= mine.items()
+    assert len(mine) - len(theirs) == 4  # the keys of Kafka 4.4
     mine = {entry.name: as_shown(entry) for entry in describe_cluster_default(config)}
     assert mine == described("brokers", "--entity-default")
 
