@@ -6,8 +6,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 import kstore
 from tests.fix_kstore import StartKstore
 
@@ -25,18 +23,18 @@ def commands(block: str) -> list[tuple[str, str]]:
     return list(zip(parts[::2], parts[1::2], strict=True))
 
 
-@pytest.mark.kcat
 def test_the_shell_examples_do_what_they_show(start_kstore: StartKstore, tmp_path: Path) -> None:
     server = start_kstore(tmp_path / "data")
     environment = os.environ | {
         "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
         "PYTHONPATH": str(ROOT),
+        "KSTORE_BOOTSTRAP_SERVER": server.bootstrap,
     }
     examples = [example for block in blocks("console") for example in commands(block)]
     assert len(examples) >= 5
     for command, shown in examples:
         finished = subprocess.run(
-            ["bash", "-c", command.replace("127.0.0.1:9092", server.bootstrap)],
+            ["bash", "-c", command],
             cwd=tmp_path,
             env=environment,
             timeout=60,
@@ -50,7 +48,7 @@ def test_the_shell_examples_do_what_they_show(start_kstore: StartKstore, tmp_pat
 
 def test_the_python_example_does_what_it_shows(start_kstore: StartKstore, tmp_path: Path) -> None:
     server = start_kstore(tmp_path / "data")
-    (example, _), (shown,) = blocks("python"), blocks("text")
+    (_, _, example, _), (shown,) = blocks("python"), blocks("text")
     finished = subprocess.run(
         [sys.executable, "-c", example.replace("127.0.0.1:9092", server.bootstrap)],
         timeout=60,
@@ -62,11 +60,11 @@ def test_the_python_example_does_what_it_shows(start_kstore: StartKstore, tmp_pa
 
 
 def test_the_example_of_the_library_runs(tmp_path: Path) -> None:
-    _, example = blocks("python")
+    first, _, _, second = blocks("python")
     with kstore.LogStore.open(tmp_path / "data") as store:
         store.create("orders", partitions=3)
     finished = subprocess.run(
-        [sys.executable, "-c", example.replace("/var/lib/kafka", str(tmp_path / "data"))],
+        [sys.executable, "-c", first + second],
         cwd=tmp_path,
         env=os.environ | {"PYTHONPATH": str(ROOT)},
         timeout=60,
@@ -75,6 +73,11 @@ def test_the_example_of_the_library_runs(tmp_path: Path) -> None:
         check=True,
     )
     assert finished.stdout == "{'orders': 3}\n"
+
+
+def test_the_example_of_a_test_passes(kstore_broker) -> None:
+    exec(blocks("python")[1], namespace := {})
+    namespace["test_order"](kstore_broker)
 
 
 def test_every_make_target_that_is_named_exists() -> None:
