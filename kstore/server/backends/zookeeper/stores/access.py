@@ -9,7 +9,7 @@ from kstore.cluster.access.acl import Acl, Pattern, Permission
 from kstore.cluster.access.rules import AccessRules, group_by_pattern
 from kstore.cluster.access.users import CredentialChanges, Credentials
 from kstore.cluster.zk import znodes
-from kstore.cluster.zk.pipeline import pipelined
+from kstore.cluster.zk.pipeline import chunks_of, pipelined
 from kstore.cluster.zk.request_errors import zookeeper_call
 from kstore.cluster.zk.session import Session
 from kstore.cluster.zk.stores import acl_znodes, user_znodes
@@ -19,6 +19,9 @@ from kstore.server.access.stores import Failures
 from kstore.server.backends.zookeeper.stores.znode_mirror import StartTask, ZnodeMirror
 
 log = logging.getLogger(__name__)
+
+# A refresh has a time limit, so it must not have to read all changes of a large request.
+PATTERNS_PER_REFRESH = 1000
 
 
 # The stored ACLs of a pattern and those of a request -> the ACLs to store.
@@ -65,8 +68,9 @@ class ZooKeeperAcls(ZnodeMirror[Pattern, frozenset[Acl]]):
                 failures[pattern] = error
 
         # Many patterns change at once, because each broker lists all notifications whenever there are new ones.
-        await pipelined(change, changed)
-        await self.refresh()
+        for patterns in chunks_of(changed, PATTERNS_PER_REFRESH):
+            await pipelined(change, patterns)
+            await self.refresh()
         return failures
 
     async def _change_pattern(self, pattern: Pattern, acls: set[Acl], combine: Combine) -> None:
