@@ -37,6 +37,7 @@ from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.effects import NO_EFFECTS, Effect
 from kstore.replica.partition import Partition
 from kstore.replica.throttle import ReplicationQuotas, is_listed
+from kstore.steps import Steps, finish
 
 logger = logging.getLogger(__name__)
 
@@ -358,10 +359,18 @@ class Fetcher(FetcherCore):
         self, starts: ListOffsetsResponse, ends: ListOffsetsResponse, *, now_ms: int, monotonic_ms: int
     ) -> None:
         """Fits each log to the bounds in the two responses, and fetches it again (rule follower-out-of-range)."""
+        finish(self.on_bounds_in_steps(starts, ends, now_ms=now_ms, monotonic_ms=monotonic_ms))
+
+    def on_bounds_in_steps(
+        self, starts: ListOffsetsResponse, ends: ListOffsetsResponse, *, now_ms: int, monotonic_ms: int
+    ) -> Steps[None]:
+        """Partitions may be added and removed between the steps."""
         self.last_response_ms = monotonic_ms
         first, last = _offsets_in(starts), _offsets_in(ends)
         for topic_partition, state in list(self.fetch_states.items()):
-            partition = self._partitions(topic_partition)
+            yield
+            is_fetched = self.fetch_states.get(topic_partition) is state
+            partition = self._partitions(topic_partition) if is_fetched else None
             if not state.needs_bounds or partition is None or state.leader_epoch != partition.leader_epoch:
                 continue
             start, end = first.get(topic_partition, -1), last.get(topic_partition, -1)

@@ -470,3 +470,17 @@ def test_response_and_metadata_record_settle_a_proposal_in_any_order(
         step()
         leader.on_metadata((1, 2), frozenset({1}), epoch - 1)
         assert (leader.isr, leader.partition_epoch, leader.isr_state.proposed) == (isr, epoch, None)
+
+
+def test_partition_that_is_removed_between_the_steps_keeps_its_log(one: Broker, two: Broker) -> None:
+    two.follow(one, 1)
+    two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START)
+    two.answer(FetchResponse.PartitionData(partition_index=0, error_code=1))
+    part = ListOffsetsResponse.ListOffsetsPartitionResponse(partition_index=0, offset=7)
+    topic = ListOffsetsResponse.ListOffsetsTopicResponse(name="orders", partitions=[part])
+    bounds = ListOffsetsResponse(topics=[topic])
+    steps = two.fetcher.on_bounds_in_steps(bounds, bounds, now_ms=NOW, monotonic_ms=START)
+    next(steps)
+    two.fetcher.remove(KEY)
+    list(steps)
+    assert two.log.log_end_offset == 0

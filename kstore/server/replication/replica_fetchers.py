@@ -18,6 +18,7 @@ from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from kstore.replica.fetcher import LIST_OFFSETS_VERSION, Fetcher, FetchLimits
 from kstore.replica.partition import Partition
 from kstore.server.replication.member import Member
+from kstore.server.time_slices import in_slices
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -297,7 +298,8 @@ class FetchTask:
         first = await client.ask(starts, LIST_OFFSETS_VERSION, timeout_ms=timeout_ms)
         last = await client.ask(ends, LIST_OFFSETS_VERSION, timeout_ms=timeout_ms)
         clock = self._context.clock
-        self.fetcher.on_bounds(first, last, now_ms=clock.now_ms(), monotonic_ms=clock.monotonic_ms())
+        steps = self.fetcher.on_bounds_in_steps(first, last, now_ms=clock.now_ms(), monotonic_ms=clock.monotonic_ms())
+        await in_slices(steps)
 
     async def _pause(self, delay_ms: int) -> None:
         """Waits for the delay, or until a partition is added or has finished waiting for the disk."""
