@@ -30,6 +30,8 @@ cdef class PartitionFetchState:
     cdef readonly bint is_changed
     # True when it is no longer in `fetch_states`.
     cdef bint is_dropped
+    # True if the last request could not fetch it, so that the session does not have it.
+    cdef bint is_left_out
     cdef public int32_t leader_epoch
     cdef public int64_t offset
     cdef public int64_t delayed_until_ms

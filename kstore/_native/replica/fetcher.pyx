@@ -185,8 +185,11 @@ cdef class FetcherCore:
         key = state.topic_partition
         if state.is_dropped:
             return 0 if key in self.fetch_states else self._session.forget(request, key)
+        if state.is_left_out and monotonic_ms < state.delayed_until_ms:
+            return self.mark_changed(state)
         cdef PartitionCore partition = self._partitions(key)
-        if partition is None or not self.may_fetch(partition, state, monotonic_ms):
+        state.is_left_out = partition is None or not self.may_fetch(partition, state, monotonic_ms)
+        if state.is_left_out:
             self.mark_changed(state)  # check it again for the next request
             state.requested = None
             return self._session.forget(request, key)
