@@ -195,7 +195,7 @@ class ControllerApi:
         try:
             while self._to_complete and self.is_active and not self._term.is_stopping:
                 await self._term.run(complete)
-                await sleep(pause_s)
+                await sleep(pause_s if len(self._to_complete) < COMPLETIONS_AT_ONCE else 0)
         finally:
             # A new term checks all reassignments.
             self._to_complete, self._is_completing = {}, False
