@@ -237,6 +237,9 @@ class Log(LogCallsCore, QueueSource, Closable):
     def _queue_clock(self) -> Clock:
         return self._host.clock
 
+    def _is_compacted(self) -> bool:
+        return self._partition.log.config.compact
+
     def _stable_end(self) -> int:
         return self._host.do(lambda: self._partition.log.last_stable_offset)
 

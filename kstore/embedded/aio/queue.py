@@ -7,10 +7,16 @@ from time import monotonic
 from types import TracebackType
 from typing import Self
 
-from kstore.embedded.aio.threads import in_thread
+from kstore.embedded.aio.threads import Result, in_thread
 from kstore.embedded.aio.waiting import deadline_after
 from kstore.embedded.queues.queue import POLL_S, FailedJob, Job, JobRecord, Queue
 from kstore.times import Duration, seconds_of
+
+
+async def _despite_cancellation(future: "asyncio.Future[Result]") -> None:
+    while not future.done():
+        with suppress(asyncio.CancelledError):
+            await asyncio.wait([future])
 
 
 class AsyncJob(JobRecord):
@@ -80,9 +86,9 @@ class AsyncQueue:
         try:
             return await asyncio.shield(looking)
         except asyncio.CancelledError:
-            await asyncio.wait([looking])
+            await _despite_cancellation(looking)
             if looking.exception() is None and (job := looking.result()[1]) is not None:
-                await in_thread(job._take_back)
+                await _despite_cancellation(looking.get_loop().run_in_executor(None, job._take_back))
             raise
 
     def _look(self) -> tuple[int, Job | None]:

@@ -15,12 +15,12 @@ from kstore._native.queues.workers import Lease
 from kstore.clock import Clock
 from kstore.embedded.queues.job_reader import JobReader
 from kstore.embedded.queues.queue_file import QueueFile
+from kstore.embedded.queues.settings import Settings
 from kstore.embedded.reading.cursor_file import place_after
-from kstore.embedded.reading.isolation import Isolation
-from kstore.embedded.reading.places import check_place, stored_at
+from kstore.embedded.reading.places import stored_at
 from kstore.embedded.reading.seams import check_seam
 from kstore.embedded.reading.source import Source
-from kstore.errors import InvalidRecordStateError, OffsetOutOfRangeError, QueueError
+from kstore.errors import InvalidRecordStateError, LogTruncatedError, OffsetOutOfRangeError, QueueError
 
 logger = logging.getLogger(__name__)
 
@@ -31,11 +31,12 @@ Delivery = tuple[Record, int, Lease]  # the number is the delivery count
 
 
 class Dispenser:
-    def __init__(self, log: Source, file: QueueFile, clock: Clock, isolation: Isolation) -> None:
+    def __init__(self, log: Source, file: QueueFile, clock: Clock, settings: Settings) -> None:
         self._log = log
         self._file = file
         self._now_ms = clock.now_ms
-        self._reader = JobReader(log, file, isolation)
+        self._reader = JobReader(log, file, settings)
+        self._skips_gaps = settings.skip_gaps
         self._next_sweep_s = 0.0
 
     # --- workers ---
@@ -64,7 +65,9 @@ class Dispenser:
                 return record, change.count, lease
             if is_new:
                 break
-            logger.warning("%s: compaction has removed an unfinished job, offset=%d", file.path, offset)
+            if not self._skips_gaps:
+                raise self._reader.gap_error(offset)
+            logger.warning("%s: skipping an unfinished job whose record is gone, offset=%d", file.path, offset)
             file.apply([Change(offset, offset, ARCHIVED)])
         return None
 
@@ -72,7 +75,7 @@ class Dispenser:
         record = self._log._record_at(offset)
         if record is None:
             check_seam(self._log._fetch, offset)  # A damaged offset looks like compaction.
-        check_place(self._log, self._file.place)
+        self._file.check_log()
         return record
 
     def acknowledge(self, offset: int, kind: int, owner: int, delay_ms: int) -> bool:
@@ -111,6 +114,8 @@ class Dispenser:
     # --- failed jobs ---
 
     def failed(self) -> list[Change]:
+        self._check_truncation()
+        self._store_releases(self._file.deliveries.expire(self._now_ms()))
         self._sweep(self._now_ms())
         return [change for _, change in sorted(self._file.failed.items())]
 
@@ -126,14 +131,17 @@ class Dispenser:
     # --- a log that has lost records ---
 
     def needed_offset(self) -> int:
-        """Raises QueueError after a truncation, because new jobs may then lie below the offset."""
-        file = self._file
+        self._check_truncation()  # New jobs would lie below the offset.
+        return min([self._file.deliveries.start_offset, *self._file.failed])
+
+    def _check_truncation(self) -> None:
+        end_offset = self._file.deliveries.end_offset
         try:
-            if file.deliveries.end_offset >= self._log._bounds()[0]:
-                check_place(self._log, file.place)
+            self._reader.check_truncation(end_offset)
+            if end_offset >= self._log._bounds()[0]:
+                self._file.check_log()
         except OffsetOutOfRangeError as error:
             raise self._lost_place(error) from None
-        return min([file.deliveries.start_offset, *file.failed])
 
     def _lost_place(self, error: OffsetOutOfRangeError) -> QueueError:
         file, start_offset = self._file, self._log._bounds()[0]
@@ -142,9 +150,12 @@ class Dispenser:
                 f"{file.name} has unfinished jobs from offset {first} on, but the records before {start_offset} were"
                 " deleted. Call queue.skip_deleted() to go on without them"
             )
+        offset = self._last_known_offset()
+        if isinstance(error, LogTruncatedError):
+            offset = max(start_offset, min(offset, error.offset))
         return QueueError(
             f"{file.name} has lost its place in {self._log._topic_partition}: {error}. Call"
-            f" queue.reset({self._last_known_offset()}) to go on without skipping a job"
+            f" queue.reset({offset}) to go on without skipping a job"
         )
 
     def _last_known_offset(self) -> int:
@@ -164,7 +175,10 @@ class Dispenser:
         start_offset = self._log._bounds()[0]
         kept = []
         for each in self._file.open_changes():
-            first, last = max(each.first_offset, start_offset), min(each.last_offset, offset - 1)
+            first, last = each.first_offset, min(each.last_offset, offset - 1)
+            if each.state != ARCHIVED:
+                first = max(first, start_offset)
             if first <= last:
                 kept.append(Change(first, last, each.state, each.count, each.cause, each.owner, each.until_ms))
-        self._file.rewrite(kept, place_after(stored_at(self._log, offset - 1), offset))
+        self._file.rewrite(kept, place_after(stored_at(self._log, offset - 1), offset), is_reset=True)
+        self._reader.forget()

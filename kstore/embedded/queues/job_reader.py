@@ -12,12 +12,13 @@ from kstore._native.library.cursor_commit import checksum_of
 from kstore._native.queues.deliveries import ARCHIVED, Change
 from kstore._native.queues.journal import last_record
 from kstore.embedded.queues.queue_file import QueueFile
-from kstore.embedded.reading.isolation import Isolation
-from kstore.embedded.reading.places import check_place, progress_from, stored_at
+from kstore.embedded.queues.settings import Settings
+from kstore.embedded.reading.places import progress_from, stored_at
 from kstore.embedded.reading.progress import Progress
+from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.reading.source import Source
 from kstore.embedded.reading.truncation_watch import TruncationWatch
-from kstore.errors import OffsetOutOfRangeError
+from kstore.errors import OffsetOutOfRangeError, QueueError
 
 # A reader passes up to so many records that others have taken. Beyond that a new search is cheaper.
 LONGEST_SKIP = 1000
@@ -29,24 +30,40 @@ class JobReader:
     _watch: TruncationWatch
     _piece: Iterator[Record]
 
-    def __init__(self, log: Source, file: QueueFile, isolation: Isolation) -> None:
+    def __init__(self, log: Source, file: QueueFile, settings: Settings) -> None:
         self._log = log
         self._file = file
-        self._isolation = isolation
+        self._settings = settings
         # The offset after the last record that was read, and that record's checksum. LOST during a read.
         self._offset = LOST
         self.checksum = 0
 
+    def check_truncation(self, end_offset: int) -> bool:
+        """Raises LogTruncatedError if this process has removed jobs that this reader has handed out last.
+
+        Their checksums may not show that. True if the reader is at the queue's `end_offset`.
+        """
+        if self._offset != end_offset or self.checksum != self._file.record_checksum:
+            return False
+        if self._watch.is_due(end_offset, end_offset):
+            self._watch.check(end_offset)
+            self.forget()
+        return self._offset != LOST
+
+    def forget(self) -> None:
+        self._offset = LOST
+
     def next_record(self, end_offset: int) -> Record | None:
         """The first record from the queue's `end_offset` on. Raises OffsetOutOfRangeError if jobs would be skipped."""
+        is_in_place = self.check_truncation(end_offset)
         offset, self._offset = self._offset, LOST
         try:
-            is_in_place = offset == end_offset and self.checksum == self._file.record_checksum
-            if (is_in_place or self._skip(offset, end_offset)) and not self._watch.is_due(end_offset, end_offset):
+            if is_in_place or (self._skip(offset, end_offset) and not self._watch.is_due(end_offset, end_offset)):
                 return self._deliver(end_offset)
         except OffsetOutOfRangeError:
             pass  # The queue may have passed the deleted records, or not have reached the truncated ones.
-        self._progress = progress_from(self._log, self._file.place, self._isolation, follows=True)
+        self._progress = progress_from(self._log, self._file.place, self._settings.isolation, follows=True)
+        self._file.check_log()
         assert self._progress.watch is not None
         self._watch, self._piece = self._progress.watch, iter(())
         return self._deliver(end_offset)
@@ -64,7 +81,7 @@ class JobReader:
         # The queue's last record is not among the visible ones, so both sides are compared with the log.
         if self._watch.check(self._progress.offset):
             return False
-        check_place(self._log, self._file.place)
+        self._file.check_log()
         if record is not None:
             self._piece = chain([record], self._piece)
         return self._progress.offset >= end_offset
@@ -75,6 +92,8 @@ class JobReader:
             self._pass_markers(end_offset)
             self.checksum, self._offset = self._file.record_checksum, self._file.deliveries.end_offset
         else:
+            if record.offset > end_offset:
+                self._check_batches(end_offset, record.offset)
             self.checksum, self._offset = checksum_of(record), record.offset + 1
         return record
 
@@ -83,11 +102,26 @@ class JobReader:
             self._piece = piece
         return record
 
+    def _check_batches(self, offset: int, until: int) -> None:
+        """These offsets have no jobs. That is no loss if markers and aborted records have them."""
+        while offset < until and not self._settings.skip_gaps:
+            batch = batch_from(self._log._fetch, offset)
+            if batch is None or batch.base_offset > offset:
+                raise self.gap_error(offset)
+            offset = batch.next_offset
+
+    def gap_error(self, offset: int) -> QueueError:
+        return QueueError(
+            f"{self._file.name} finds no record at offset {offset}. If the log is compacted, or its lost records"
+            " cannot be restored, open the queue with skip_gaps=True"
+        )
+
     def _pass_markers(self, end_offset: int) -> None:
         """Finishes the markers and aborted records at the end, so that their deletion is no loss of jobs."""
         offset = self._progress.offset
         if offset <= end_offset:
             return
+        self._check_batches(end_offset, offset)
         passed = stored_at(self._log, offset - 1)
         self._watch.check(offset)
         if passed is not None:

@@ -131,7 +131,7 @@ class Queue(Closable):
         self._log = log
         self._flushes = settings.flush
         self._file = QueueFile(path, log, settings.new_deliveries)
-        self._dispenser = Dispenser(log, self._file, clock, settings.isolation)
+        self._dispenser = Dispenser(log, self._file, clock, settings)
 
     def _open(self) -> Self:
         """Creates the file, so that the deletion of jobs is noticed from now on."""

@@ -22,6 +22,7 @@ from kstore._native.queues.journal import ENTRY_SIZE, JournalCore, encode_entrie
 from kstore._native.queues.workers import Worker
 from kstore.embedded.guard import Guard
 from kstore.embedded.reading.cursor_file import Place
+from kstore.embedded.reading.places import check_place, is_replaced, stored_at
 from kstore.embedded.reading.source import Source
 from kstore.errors import QueueError
 from kstore.log.storage.checkpoint_file import fsync_directory, install_temporary, open_temporary, write_and_close
@@ -54,6 +55,15 @@ class QueueFile(Guard, JournalCore):
 
     def earlier_places(self) -> list[Place]:
         return [Place(offset + 1, offset, checksum) for offset, checksum in self.records_read(self._header_size)]
+
+    def check_log(self) -> None:
+        """Raises OffsetOutOfRangeError if the log does not go on at `place`."""
+        place, start_offset = self.place, self._log._bounds()[0]
+        # If compaction has removed the last record, an earlier one may still show a truncation.
+        if place.record_offset >= start_offset and stored_at(self._log, place.record_offset) is None:
+            known = (each for each in reversed(self.earlier_places()) if stored_at(self._log, each.record_offset))
+            place = next(known, place)._replace(offset=place.offset)
+        check_place(self._log, place)
 
     def apply(self, changes: list[Change]) -> None:
         for change in changes:
@@ -101,23 +111,24 @@ class QueueFile(Guard, JournalCore):
             # The program needs the queue to find the records that it may delete.
             self.limit = self.position + 100 * ENTRY_SIZE
 
-    def rewrite(self, changes: list[Change], place: Place) -> None:
+    def rewrite(self, changes: list[Change], place: Place, *, is_reset: bool = False) -> None:
         """Replaces the file durably. All other jobs below the place are finished. The call of `run` has to end then."""
         start_offset = changes[0].first_offset if changes else place.offset
         if changes and changes[-1].last_offset < place.offset - 1:
             changes = [*changes, Change(place.offset - 1, place.offset - 1, ACKNOWLEDGED)]
-        changes = [*self._landmarks(place), *changes]
+        earlier = [each for each in self._landmarks(place) if not (is_reset and is_replaced(self._log, each))]
+        changes = [*(last_record(each.record_offset, each.record_checksum) for each in (*earlier, place)), *changes]
         size = max(SMALLEST_BYTES, MAX_HEADER_BYTES + 2 * ENTRY_SIZE * len(changes))
         line = b"kstore-queue 1 %s %d %d\n" % (self._log_name, start_offset, size)
         entries = encode_entries(changes, crc32(line))
         self._replace((line + crc32(line).to_bytes(4) + entries).ljust(size, b"\0"))
 
-    def _landmarks(self, place: Place) -> list[Change]:
-        """The last record, and earlier ones at doubling distances. They limit the jobs that a truncation repeats."""
+    def _landmarks(self, place: Place) -> list[Place]:
+        """Earlier places at doubling distances. They limit the jobs that a truncation repeats."""
         last = place.record_offset
         earlier = reversed(self.records_read(self._header_size))
         oldest = {(last - each[0]).bit_length(): each for each in earlier if 0 <= each[0] < last}
-        return [last_record(*each) for each in (*sorted(oldest.values()), (last, place.record_checksum))]
+        return [Place(offset + 1, offset, checksum) for offset, checksum in sorted(oldest.values())]
 
     def _replace(self, content: bytes) -> None:
         """Keeps the rights of the file, because its workers may be different users."""

@@ -29,7 +29,11 @@ class QueueSource(ReadableLog):
         from kstore.embedded.queues.settings import settings_of
 
         file = os.path.realpath(self._reader_file("queue", name, path))
-        return Queue(self, file, self._queue_clock(), settings_of(options))
+        return Queue(self, file, self._queue_clock(), settings_of(options, is_compacted=self._is_compacted()))
 
     def _queue_clock(self) -> Clock:
         return SystemClock()
+
+    def _is_compacted(self) -> bool:
+        """False if that is unknown."""
+        return False

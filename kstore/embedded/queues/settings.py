@@ -19,15 +19,17 @@ class QueueOptions(TypedDict, total=False):
     max_unfinished: int
     flush: bool
     isolation: Isolation
+    skip_gaps: bool
 
 
 class Settings(NamedTuple):
     new_deliveries: Callable[[int], Deliveries]  # for a start offset
     flush: bool
     isolation: Isolation
+    skip_gaps: bool
 
 
-def settings_of(options: QueueOptions) -> Settings:
+def settings_of(options: QueueOptions, *, is_compacted: bool) -> Settings:
     """Raises TypeError and ValueError."""
     for name in options.keys() - QueueOptions.__annotations__.keys():
         raise TypeError(f"a queue has no option {name!r}, but {', '.join(QueueOptions.__annotations__)}")
@@ -44,7 +46,8 @@ def settings_of(options: QueueOptions) -> Settings:
         delays_ms=tuple(whole_ms("retry_delay_s", delay) for delay in delays),
         lock_ms=lock_ms,
     )
-    return Settings(new_deliveries, bool(options.get("flush")), options.get("isolation", READ_UNCOMMITTED))
+    isolation, skip_gaps = options.get("isolation", READ_UNCOMMITTED), options.get("skip_gaps", is_compacted)
+    return Settings(new_deliveries, bool(options.get("flush")), isolation, skip_gaps)
 
 
 def whole_ms(name: str, duration: Duration) -> int:

@@ -217,6 +217,58 @@ def test_damaged_record_is_not_taken_for_a_compacted_one(writer):
         queue.take(timeout_s=0)
 
 
+@pytest.mark.parametrize("was_delivered", [False, True])
+def test_lost_segment_is_an_error_unless_gaps_are_skipped(tmp_path, was_delivered):
+    with open_log(tmp_path, segment_bytes=100) as log, log.queue("jobs") as queue:
+        fill(log, 3)
+        assert not was_delivered or len(list(queue)) == 3
+    for file in tmp_path.rglob(f"{1:020}.*"):
+        file.unlink()
+    with kstore.Log.open(tmp_path, readonly=True) as log:
+        with pytest.raises(kstore.QueueError, match="no record at offset 1"):
+            drain(log.queue(path=queue.path))
+        assert drain(log.queue(path=queue.path, skip_gaps=True)) == [2]
+
+
+def test_truncation_is_noticed_if_the_same_last_record_is_appended_again(writer):
+    fill(writer, 3)
+    drain(queue := writer.queue("jobs"))
+    last = writer[2]
+    writer.truncate_to(1)
+    writer.extend(["repaired", last])
+    for call in (queue.take, queue.failed, queue.take):
+        with pytest.raises(kstore.QueueError, match=r"queue.reset\(1\)"):
+            call()
+    queue.reset(1)
+    assert drain(queue) == [1, 2]
+
+
+def test_truncation_is_noticed_after_the_last_record_was_compacted(tmp_path):
+    with open_log(tmp_path, cleanup_policy="compact", segment_bytes=100, min_cleanable_dirty_ratio=0.01) as log:
+        for key in "abc":
+            log.append("old", key=key)
+        drain(log.queue("jobs"))
+        log.truncate_to(1)
+        for key in "deef":
+            log.append("new", key=key)
+        log._host.clock.advance(hours=1)
+        log.tend()
+        assert offsets(log) == [0, 1, 3, 4]
+        with pytest.raises(kstore.QueueError, match=r"queue.reset\(1\)"):
+            log.queue("jobs").take()
+
+
+def test_job_is_failed_when_its_last_lock_ends_and_stays_so_after_a_reset(writer):
+    fill(writer, 3)
+    queue = writer.queue("jobs", lock_s=1, max_deliveries=1)
+    job = queue.take()
+    writer._host.clock.advance(seconds=1)
+    assert failures(queue) == [(job.offset, 1, False)]
+    writer.delete_before(1)
+    queue.reset(2)
+    assert (failures(queue), drain(queue)) == ([(0, 1, False)], [2])
+
+
 def test_compacted_offsets_are_no_jobs(tmp_path):
     with compacted_log(tmp_path) as log:
         assert drain(log.queue("jobs")) == offsets(log)
@@ -301,7 +353,8 @@ def test_cancelled_take_and_open_leave_nothing_behind(writer):
         for waiting in (queue.take(), kstore.AsyncLog.open(os.path.dirname(writer.path), wait_s=None)):
             task = asyncio.create_task(waiting)
             asyncio.get_running_loop().call_soon(task.cancel)
-            await asyncio.wait([task])
+            while not (await asyncio.wait([task], timeout=0))[0]:
+                task.cancel()
             assert task.cancelled()
         return queue
 
