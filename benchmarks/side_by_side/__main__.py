@@ -182,9 +182,10 @@ def main() -> int:
         cluster_scale = cluster_cells.SHORT if arguments.short else cluster_cells.FULL
         of_clusters = cluster_contest(other, workplace, cluster_scale, wanted)
         partition_scale = partitions.SHORT if arguments.short else partitions.FULL
+        busy_scale = partitions.SHORT if arguments.short else partitions.BUSY
         of_partitions, of_busy = (
-            partition_contest(other, workplace, partition_scale, [name for name in wanted if name in cells])
-            for cells in (PARTITION_CELLS, BUSY_LOADS)
+            partition_contest(other, workplace, own_scale, [name for name in wanted if name in cells])
+            for cells, own_scale in ((PARTITION_CELLS, partition_scale), (BUSY_LOADS, busy_scale))
         )
     marks = [mark.replace("_", "-") for mark in ("pinned", "slow_disk", "short") if getattr(arguments, mark)]
     # A comparison of two versions of kstore is no result to keep.
@@ -196,7 +197,7 @@ def main() -> int:
         (["kstore", "acls", *marks], workload_scale._asdict(), of_acls, {}, 0),
         ([first, "clusters", *marks], cluster_scale._asdict(), *of_clusters),
         ([first, "partitions", *marks], partition_scale._asdict(), *of_partitions),
-        ([first, "busy", *marks], partition_scale._asdict(), *of_busy),
+        ([first, "busy", *marks], busy_scale._asdict(), *of_busy),
     )
     for words, scale_of, figures_of, runs_of, discarded_of in reports:
         if figures_of:

@@ -37,6 +37,7 @@ class PartitionScale(NamedTuple):
 
 
 FULL = PartitionScale(5, 10, 240, 3, 40)
+BUSY = FULL._replace(seconds=6)
 SHORT = PartitionScale(2, 5, 30, 1, 5)
 
 
@@ -57,7 +58,9 @@ class LoadContest:
         found: dict[str, list[Figure]] = {}
         for group in groups.values():
             with JavaClients(self.workplace / "clients.log") as clients, self._running(group[0], clients) as sides:
-                found |= {load.name: self._measure(load, sides, clients) for load in group}
+                for load in group:
+                    warm_up_s = self.scale.warm_up_seconds / (1 if load is group[0] else 3)
+                    found[load.name] = self._measure(load, sides, clients, warm_up_s)
         return [figure for load in loads for figure in found[load.name]]
 
     @contextmanager
@@ -72,19 +75,19 @@ class LoadContest:
                         pin(pid, BROKER_CPU)
             yield sides
 
-    def _measure(self, load: Load, sides: Mapping[str, Side], clients: JavaClients) -> list[Figure]:
+    def _measure(self, load: Load, sides: Mapping[str, Side], clients: JavaClients, warm_up_s: float) -> list[Figure]:
         for side in sides.values():
             side.load = load
-        calls = {name: self._warm_up(side) for name, side in sides.items()}
+        calls = {name: self._warm_up(side, warm_up_s) for name, side in sides.items()}
         runs = self.runs[load.name] = self._run_pairs(load, sides)
         ceiling = producer_ceiling(clients, load) if load.rate_goal is not None else None
         return figures(load, runs, calls, ceiling)
 
-    def _warm_up(self, side: Side) -> list[float]:
+    def _warm_up(self, side: Side, longest_s: float) -> list[float]:
         """Ends with the run that counts system calls, and returns their number per record if perf is usable."""
         is_jvm = isinstance(side.brokers[0], KafkaBroker)
         self.say(f"{side.load.name}: warming up {side.brokers[0].name}")
-        deadline = time.monotonic() + (self.scale.warm_up_seconds if is_jvm else 0)
+        deadline = time.monotonic() + (longest_s if is_jvm else 0)
         warm_runs = 0
         while warm_runs < WARM_RUNS:
             # Each run has a new topic, like the measured ones, because new topics make the JVM compile code again.
