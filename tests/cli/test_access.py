@@ -137,7 +137,7 @@ def test_certs_keeps_its_authority_and_overwrites_nothing_unasked(kstore):
         ("acls add --user a --operation Read", "name a resource"),
         ("acls add --user a --operation Reed --cluster", "'Reed' is not one of"),
         ("acls add --user a --operation Read --topic ord*", "is no pattern"),
-        ("acls list --host 10.0.0.0/8", "is no IP address"),
+        ("acls list --host 10.0.0.0/33", "is no IP address"),
         ("users list --config missing", "missing: cannot be read"),
         ("users add a --password=", "the password is empty"),
         ("certs", "name a machine"),

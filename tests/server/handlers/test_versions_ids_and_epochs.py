@@ -35,7 +35,7 @@ def test_api_versions_lists_the_apis_in_every_version(client, version):
     assert told == ranges | {0: (0, 12)}
 
 
-@pytest.mark.parametrize("version", [5, 100, 32767, -1])
+@pytest.mark.parametrize("version", [6, 100, 32767, -1])
 def test_an_unknown_version_is_answered_in_version_0(client, version):
     # From version 3 on the header has tagged fields.
     data = bytearray(frame(names(), 4) if version >= 3 else frame(ApiVersionsRequest(), 0))
@@ -44,7 +44,7 @@ def test_an_unknown_version_is_answered_in_version_0(client, version):
     body = client.receive_frame()
     answer = ApiVersionsResponse.decode(body, 4, len(body), 0)
     assert answer.error_code == UNSUPPORTED_VERSION
-    assert [(each.api_key, each.min_version, each.max_version) for each in answer.api_keys] == [(18, 0, 4)]
+    assert [(each.api_key, each.min_version, each.max_version) for each in answer.api_keys] == [(18, 0, 5)]
     # The connection lives on: the client asks again in a version that is known.
     assert client.ask(ApiVersionsRequest(), 0).error_code == NONE
 
