@@ -248,3 +248,13 @@ def test_page_is_refused_behind_a_proxy(browser: Browser, console: Console) -> N
     ):
         browser.get(console.url)
         browser.find("body", "X-Forwarded-For shows a proxy")
+
+
+def test_text_that_is_no_json_keeps_its_backslashes(
+    browser: Browser, console: Console, broker: EphemeralBroker
+) -> None:
+    texts = [r"[INFO] sent \U0001F600", r"[INFO] C:\u0041"]
+    broker.fill("lines", texts)
+    browser.get(f"{console.url}#/topics/lines")
+    for text in texts:
+        browser.find("summary", text)

@@ -10,11 +10,22 @@ const PREVIEW_LENGTH = 300;
 const HEX_LINE_LENGTH = 16 * 3;
 const MAX_JSON_DEPTH = 40;
 const JSON_TOKEN = /"(?:[^"\\]|\\.)*"\s*:?|[{[]\s*[}\]]|[{}[\],]|[^\s{}[\],]+/g;
-const JSON_ESCAPE = /(?:\\u[0-9a-f]{4})+|\\./gi;
+const JSON_ESCAPE = /(?:\\u[0-9a-fA-F]{4})+|\\./g;
+const JSON_BEGINNING = /^[\s[]*(\{\s*)?"/;
 
-/** JSON with the letters that its writer has escaped. Invisible characters stay escaped. */
-function readable({ text, form }) {
-  if (form === "text" || !/^\s*[{["]/.test(text)) return text;
+/** Undefined for other text. */
+function parsedJson(text) {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
+/** JSON with the letters that its writer has escaped. Invisible characters stay escaped, and other text as it is. */
+function readable({ text, form, is_cut }) {
+  if (form === "text" || !text.includes("\\u")) return text;
+  if (!(is_cut ? JSON_BEGINNING.test(text) : parsedJson(text))) return text;
   return text.replace(JSON_ESCAPE, (escape) => {
     const letters = escape.length > 2 && JSON.parse(`"${escape}"`);
     return letters && !/[\p{C}"\\]/u.test(letters.replace(/[\u200c\u200d]/g, "")) ? letters : escape;
@@ -23,11 +34,7 @@ function readable({ text, form }) {
 
 /** Indents the tokens of the text itself, because JSON.stringify would change large numbers. Null for other text. */
 function formattedJson(text) {
-  try {
-    if (typeof JSON.parse(text) !== "object") return null;
-  } catch {
-    return null;
-  }
+  if (typeof parsedJson(text) !== "object") return null;
   let depth = 0;
   const newLine = () => `\n${"  ".repeat(Math.min(depth, MAX_JSON_DEPTH))}`;
   return text.match(JSON_TOKEN).map((token) => {
