@@ -7,6 +7,7 @@ import pytest
 
 from kstore import Log
 from kstore.cli.commands.produce.inputs import read_records
+from kstore.cli.commands.produce.json_items import read_items
 from kstore.cli.commands.produce.records import RecordToSend
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.progress import Progress
@@ -78,6 +79,9 @@ def test_ordinary_lines_get_no_hint(capsys: pytest.CaptureFixture[str], line: st
         (CSV + '1,"open\n2,b\n', "-i csv", "line 5: .* check the quotes"),
         (CSV.encode("cp1252"), "-i csv", "line 3 is not UTF-8"),
         (CSV, "-i csv --key-field ID", "line 2: has no field 'ID'"),
+        (CSV.encode("utf-8-sig") * 2, "-i csv", "line 5 repeats the header"),
+        ('{"a":1}\n{"a":2}', "-i csv", "line 1 is JSON"),
+        ("partition,offset,timestamp,key,value\n0,0,,k,v\n0,x,,k,v", "-i csv", "line 3: .* whole numbers"),
         ("a,a\n1,2", "-i csv", "a name twice"),
         ("\n[1,\n 2,,\n]", "-i json", "line 3, column 4"),
         ('[{"value": 1}, {"id": 2}]', "-i json --json", "element 2 of the array in line 1: 'id' is not a field"),
@@ -110,3 +114,35 @@ def test_export_comes_back_unchanged(kstore: Kstore, kstore_broker: EphemeralBro
     kstore("produce", "t", "-f", name, "-i", kind, "--keep-partitions", "-b", kstore_broker.bootstrap_servers)
     kstore_broker.assert_topic("t", records)
     assert [each.key for each in kstore_broker.read("t")] == [each.key for each in records]
+
+
+@pytest.mark.parametrize(
+    ("content", "arguments", "values"),
+    [
+        ("[1,2]\n[3,4]\n[]\n", "json", ["[1,2]", "[3,4]", "[]"]),
+        ('{\n"a":"}"\n}{\n"a":\n2} 3', "json", ['{"a":"}"}', '{"a":2}', "3"]),
+        ('[{"value":1}]\n[{"value":2}]', "json --json", ["1", "2"]),
+        ('{"partition":3,"offset":0.5,"value":21.5}', "json", ['{"partition":3,"offset":0.5,"value":21.5}']),
+        ("partition,offset,value\n3,5,2", "csv", ['{"partition":"3","offset":"5","value":"2"}']),
+        ('name\n""\n" "\nx\n\n', "csv", ['{"name":""}', '{"name":" "}', '{"name":"x"}']),
+        ('id,"Name, full"\n 1, a', "csv", ['{"id":" 1","Name, full":" a"}']),
+        ('key,value\n5" disk,""\n"a"",\n",""', "csv --json", ["", ""]),
+        ('key, payload\nk,  ""', "csv --json", [""]),
+    ],
+)
+def test_values_are_not_split_skipped_or_changed(content: str, arguments: str, values: list[str]) -> None:
+    assert [each.value.decode() for each in read(content, f"-i {arguments}")] == values
+
+
+def test_empty_cell_is_a_tombstone_with_a_warning() -> None:
+    (record,) = read("key,value\nk1,\n", "-i csv --json")
+    assert record.value is None
+    assert "tombstone" in record.warnings[0]
+
+
+@pytest.mark.parametrize("bad", ["oops", '{"a": 1', '{"a": "b', '{"a": ['])
+def test_bad_json_line_ends_the_reading_early(bad: str) -> None:
+    lines = iter(["{}\n", f"{bad}\n", *["{}\n"] * 100])
+    with pytest.raises(ValueError, match="line 2"):
+        list(read_items(lines, needs_objects=False))
+    assert len(list(lines)) > 80

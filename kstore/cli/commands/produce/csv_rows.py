@@ -28,15 +28,21 @@ def read_rows(lines: Iterable[str]) -> Iterator[tuple[int, dict[str, str | None]
             raise ValueError(
                 f"line {number} has {len(cells)} cells, but the header in line {header_line} has {len(names)}{hint}"
             )
+        if len(names) > 1 and cells[1:] == header[1:] and (cells[0] or "").lstrip("\ufeff") == header[0]:
+            raise ValueError(f"line {number} repeats the header; give each file its own -f")
         yield number, dict(zip(names, cells, strict=False))
 
 
 def _read_cells(lines: Iterable[str]) -> Iterator[tuple[int, list[str | None]]]:
     numbered = dropwhile(lambda each: not each[1].strip(), enumerate(lines, 1))
     number, first = next(numbered, (1, ""))
+    if first.lstrip("[ ").startswith('{"'):
+        raise ValueError(f"line {number} is JSON and no header; use --input-format json")
     delimiter = max(DELIMITERS, key=QUOTED.sub("", first).count)
     if first.strip(' "\r\n') == f"sep={delimiter}":  # Excel's hint
         first = "\n"
+    bare_header = QUOTED.sub('"', first).rstrip(f"{delimiter} \r\n")
+    is_padded = 0 < bare_header.count(delimiter) == bare_header.count(f"{delimiter} ")
     # The lines of the present row, because the module csv of Python 3.11 does not tell which cells had quotes.
     taken: list[str] = []
 
@@ -47,15 +53,24 @@ def _read_cells(lines: Iterable[str]) -> Iterator[tuple[int, list[str | None]]]:
 
     csv.field_size_limit(MAX_CELL_LENGTH)
     try:
-        for cells in csv.reader(take(), delimiter=delimiter, strict=True, skipinitialspace=f"{delimiter} " in first):
-            if "".join(cells).strip():
-                bare = QUOTED.sub('"', "".join(taken)).split(delimiter)
-                quoted = {index for index, each in enumerate(bare) if '"' in each}
-                yield number, [each if each or index in quoted else None for index, each in enumerate(cells)]
+        for cells in csv.reader(take(), delimiter=delimiter, strict=True, skipinitialspace=is_padded):
+            if '"' in (text := "".join(taken)) or "".join(cells).strip():
+                yield number, list(_with_nulls(cells, text, is_padded))
             number += len(taken)
             taken.clear()
     except csv.Error as error:
         raise ValueError(f"line {number}: {error}; check the quotes of this row") from None
+
+
+def _with_nulls(cells: Iterable[str], text: str, is_padded: bool) -> Iterator[str | None]:
+    """Finds each cell in the `text` of its row. Only a quote at the beginning of a cell has a meaning."""
+    position = 0
+    for cell in cells:
+        while is_padded and text.startswith(" ", position):
+            position += 1
+        quotes = 2 + cell.count('"') if text.startswith('"', position) else 0
+        yield cell if cell or quotes else None
+        position += len(cell) + quotes + 1
 
 
 def record_fields(row: Mapping[str, str | None]) -> JsonObject:
@@ -64,7 +79,7 @@ def record_fields(row: Mapping[str, str | None]) -> JsonObject:
     fields: JsonObject = {name: cell and cell.removeprefix(guard) for name, cell in row.items()}
     for name, cell in fields.items():
         if not cell:
-            fields[name] = cell if name in ("key", "value") and not row.get(f"{name}_base64") else None
+            fields[name] = cell if name in ("key", "value", "payload") and not row.get(f"{name}_base64") else None
         elif name in ("partition", "timestamp") and cell.strip().isdecimal():
             fields[name] = int(cell)
         elif name == "headers":

@@ -17,7 +17,7 @@ from kstore.cli.commands.produce.records import (
     naming_errors,
     parse_bytes,
     parse_record,
-    record_of,
+    record_to_send,
 )
 from kstore.cli.commands.produce.streams import counted, hint_for_lines, text_lines, unpacked
 from kstore.cli.terminal.errors import UsageError
@@ -26,6 +26,7 @@ from kstore.cli.terminal.progress import Progress
 from kstore.text_file import read_lines
 
 AS_VALUE = "all fields together are the value; with --json, they are the key, value and headers of the record"
+EMPTY_CELL = 'a row without a value is a tombstone, which deletes its key in a compacted topic; "" is empty text'
 
 
 class Input(NamedTuple):
@@ -91,15 +92,22 @@ def _split(line: bytes, separator: bytes, where: str) -> RecordToSend:
 
 
 def _of_csv(lines: Iterator[str], source: str, options: argparse.Namespace) -> Iterator[Input]:
+    was_export = False
     for number, row in read_rows(lines):
         with naming_errors(where := f"{source}, line {number}"):
-            is_record = options.json or is_export(row)
+            if was_export and not (options.json or is_export(row)):
+                raise ValueError("the partition and the offset of an export must be whole numbers")
+            was_export = is_export(row)
+            is_record = options.json or was_export
             fields = record_fields(row) if is_record else {name: cell or "" for name, cell in row.items()}
-            yield Input(where, _record_of_item(fields, options))
+            record = _record_of_item(fields, options)
+            if record.value is None and has_record_fields(row) and not was_export:
+                record = record._replace(warnings=(*record.warnings, EMPTY_CELL))
+            yield Input(where, record)
 
 
 def _of_json(lines: Iterator[str], source: str, options: argparse.Namespace) -> Iterator[Input]:
-    for place, item in read_items(lines):
+    for place, item in read_items(lines, needs_objects=options.json or options.key_field is not None):
         with naming_errors(where := f"{source}, {place}"):
             yield Input(where, _record_of_item(item, options))
 
@@ -110,11 +118,11 @@ def _record_of_item(item: object, options: argparse.Namespace) -> RecordToSend:
     if options.json or is_export(fields):
         if key_field is not None:
             raise ValueError("an export has its own keys: leave out --key-field")
-        return record_of(item)
+        return record_to_send(item)
     if options.keep_partitions:
         raise ValueError("is no record of an export, so --keep-partitions needs --json")
     if key_field is not None and key_field not in fields:
         raise ValueError(f"has no field {key_field!r}, but {list(fields)!r:.200}")
     key = parse_bytes({"key": fields.get(key_field)}, "key")
-    warnings = (AS_VALUE,) if "key" in fields and has_record_fields(fields) else ()
+    warnings = (AS_VALUE,) if ("key" in fields or "offset" in fields) and has_record_fields(fields) else ()
     return RecordToSend(key, json_text(item).encode(), [], warnings=warnings)

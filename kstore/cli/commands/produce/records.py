@@ -10,7 +10,7 @@ that is other JSON than a string is written as that JSON. The output of `kcat -J
 import binascii
 import json
 from base64 import b64decode
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
@@ -27,6 +27,8 @@ LIST_HINT = "; put each record on its own line, without a list, or add --input-f
 HEADER_FIELDS = {"key", "value", "value_base64"}
 # The fields of `kcat -J` -> ours.
 KCAT_FIELDS = {"payload": "value", "ts": "timestamp", "tstype": "timestamp_type", "broker": None}
+# Besides its value, each row of an export has one name of each of these groups.
+EXPORTED_FIELDS = (("partition",), ("offset",), ("timestamp", "ts"), ("key", "key_base64"))
 # A timestamp in this range is in 1970 as milliseconds, and between 2001 and 2286 as seconds.
 SECONDS = range(10**9, 10**10)
 
@@ -53,13 +55,13 @@ def parse_record(line: str, where: str) -> RecordToSend:
     with `where`."""
     with naming_errors(where):
         try:
-            return record_of(DECODER.decode(line))
+            return record_to_send(DECODER.decode(line))
         except json.JSONDecodeError as error:
             is_part = line.lstrip()[:1] in ("[", "{") and not line.rstrip().endswith(("]", "}"))
             raise ValueError(f"{error}{LIST_HINT if is_part else ''}") from None
 
 
-def record_of(row: object) -> RecordToSend:
+def record_to_send(row: object) -> RecordToSend:
     """Raises ValueError."""
     if not isinstance(row, dict):
         hint = LIST_HINT if isinstance(row, list) else ""
@@ -84,9 +86,11 @@ def has_record_fields(names: Collection[str]) -> bool:
     return has_value and all(name in ALL_FIELDS or name in KCAT_FIELDS for name in names)
 
 
-def is_export(names: Collection[str]) -> bool:
-    """True for the fields of a record that kstore or kcat has written."""
-    return "partition" in names and "offset" in names and has_record_fields(names)
+def is_export(row: Mapping[str, object]) -> bool:
+    """True for the fields of a record that kstore or kcat has written. A row that a user adds may have no place."""
+    if any(row.keys().isdisjoint(names) for names in EXPORTED_FIELDS) or not has_record_fields(row):
+        return False
+    return all(str(row[name] or 0).strip().isdecimal() for name in ("partition", "offset"))
 
 
 @contextmanager
