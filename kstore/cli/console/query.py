@@ -1,13 +1,12 @@
 """The records that a request of the page asks for, and their form in the response."""
 
-import re
 from typing import TYPE_CHECKING
 
 from kstore._native.batches.record import Record
 from kstore.cli.console import arguments
 from kstore.cli.figures.offsets import READ_COMMITTED, READ_UNCOMMITTED
-from kstore.cli.values.decoder import FORMS, HEX, PARTS, Content, Decoder, undecoded
-from kstore.cli.values.filters import RecordFilter, in_any_case
+from kstore.cli.values.decoder import FORMS, PARTS, Content, Decoder, undecoded
+from kstore.cli.values.filters import RecordFilter, in_any_case, parse_hex
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
@@ -15,7 +14,6 @@ if TYPE_CHECKING:
 
 SHOWN_CHARACTERS, SHOWN_BINARY_BYTES = 64 * 1024, 4 * 1024
 SHOWN_HEADERS = 100
-CONTROLS = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 
 
 class Query:
@@ -28,7 +26,9 @@ class Query:
         forms = (arguments.choice(body, f"{part}_format", FORMS) for part in PARTS)
         self.decode = Decoder(self.topic, registry, *forms).decode
         search, key, field = (arguments.optional(body, name, str) for name in ("search", "key", "field"))
-        self._filter = RecordFilter(in_any_case(search) if search else None, key or None, [field] if field else [])
+        self._filter = RecordFilter(
+            in_any_case(search) if search else None, key or None, [field] if field else [], parse_hex(search or "")
+        )
         self.has_conditions = self._filter.has_conditions
         self.undecoded: str | None = None
 
@@ -59,7 +59,6 @@ def _shown(content: Content | None) -> JsonObject | None:
         return None
     data, text, form, schema_id, error = content
     facts: JsonObject = {"size": len(data), "form": form, "schema_id": schema_id, "error": error}
-    is_binary = form == HEX or (form is None and (CONTROLS.search(text) or text.encode() != data))
-    if is_binary and data:
+    if content.is_binary and data:
         return facts | {"hex": data[:SHOWN_BINARY_BYTES].hex(" "), "is_cut": len(data) > SHOWN_BINARY_BYTES}
     return facts | {"text": text[:SHOWN_CHARACTERS], "is_cut": len(text) > SHOWN_CHARACTERS}

@@ -1,6 +1,7 @@
 """Decodes the key and the value of a record, each in the form that the reader has chosen."""
 
 import json
+import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple, NoReturn
 
@@ -15,6 +16,7 @@ AUTO, TEXT, JSON, HEX = "auto", "text", "json", "hex"
 INTEGER_BYTES = {"int32": 4, "int64": 8}
 FORMS = (AUTO, TEXT, JSON, HEX, *INTEGER_BYTES)
 PARTS = ("key", "value")
+CONTROLS = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 
 
 class Content(NamedTuple):
@@ -29,6 +31,13 @@ class Content(NamedTuple):
     @property
     def is_json(self) -> bool:
         return self.form not in (None, TEXT, HEX)
+
+    @property
+    def is_binary(self) -> bool:
+        """The console shows such data as hex."""
+        if self.form is not None:
+            return self.form == HEX
+        return bool(CONTROLS.search(self.text)) or self.text.encode() != self.data
 
 
 def undecoded(data: bytes, schema_id: SchemaId | None = None, error: str | None = None) -> Content:

@@ -5,11 +5,12 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from decimal import Decimal
+from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 from unicodedata import normalize
 
 from kstore.cli.terminal.errors import UsageError
-from kstore.cli.values.decoder import HEX, Content
+from kstore.cli.values.decoder import Content, undecoded
 from kstore.cli.values.json_lines import Decode
 
 if TYPE_CHECKING:
@@ -18,12 +19,15 @@ if TYPE_CHECKING:
 # Its result is true for a text with a match.
 Search = Callable[[str], object]
 
-JSON_ESCAPES = re.compile(r'(?:\\u[0-9a-fA-F]{4}|\\["\\/bfnrt])+')
+JSON_STRING = re.compile(r'"(?:[^"\\]++|\\.)*+"')
+# JSON may follow other text, such as the prefix of a schema or the level of a log line.
+JSON_START = re.compile(r'^"(?=.*"\s*$)|[{\[]')
+MAX_JSON_STARTS = 16
 # JSON within a string of JSON is escaped once more.
 MAX_ESCAPE_DEPTH = 3
 NO_JSON = object()
 
-_decode_json = json.JSONDecoder(parse_float=Decimal).decode
+DECODER = json.JSONDecoder(parse_float=Decimal)
 
 
 def in_any_case(wanted: str) -> Search:
@@ -34,9 +38,16 @@ def in_any_case(wanted: str) -> Search:
     return lambda text: folded in (each := normalize("NFC", text).casefold()) or (compact != folded and compact in each)
 
 
+def parse_hex(text: str) -> bytes | None:
+    """The bytes of `7b22`, `0x7B22` or, as the console shows them, `hex 7b 22`. None for other text."""
+    with suppress(ValueError):
+        return bytes.fromhex(text.strip().lower().removeprefix("hex").removeprefix("0x")) or None
+    return None
+
+
 def _parse_json(text: str) -> object:
     with suppress(ValueError, ArithmeticError, RecursionError):
-        return _decode_json(text)
+        return DECODER.decode(text)
     return NO_JSON
 
 
@@ -45,9 +56,12 @@ class Wanted:
 
     def __init__(self, text: str) -> None:
         self.text = text
+        self.data = parse_hex(text)
         self._parsed = _parse_json(text)
 
-    def is_equal(self, value: object) -> bool:
+    def is_equal(self, value: object, form: str | None) -> bool:
+        if form == "avro" and isinstance(value, str) and type(self._parsed) in (int, Decimal):
+            value = _parse_json(value)  # a decimal is shown as a string, with all digits of its scale
         is_comparable = value is not NO_JSON and isinstance(value, bool) == isinstance(self._parsed, bool)
         return value == self.text or (is_comparable and value == self._parsed)
 
@@ -81,8 +95,11 @@ def _values_at(value: object, path: Sequence[str]) -> Iterator[object]:
 class RecordFilter:
     """A record must meet all conditions."""
 
-    def __init__(self, search: Search | None, key: str | None, fields: Sequence[str]) -> None:
-        """Raises UsageError."""
+    def __init__(
+        self, search: Search | None, key: str | None, fields: Sequence[str], search_bytes: bytes | None = None
+    ) -> None:
+        """In binary data, `search_bytes` are a match of the search too. Raises UsageError."""
+        self._search_bytes = search_bytes
         self._search = search
         self._key = None if key is None else Wanted(key)
         self._fields = list(map(parse_field, fields))
@@ -94,30 +111,53 @@ class RecordFilter:
         if self._search is None and not self._fields:
             return True
         value = decode(record, "value")
-        if self._fields and (value is None or not self._has_fields(_parse_json(value.text))):
+        if self._fields and (value is None or not self._has_fields(value)):
             return False
-        if self._search is None or (value is not None and _has_text(value.text, self._search)):
+        if self._search is None or self._is_found(value) or self._is_found(decode(record, "key")):
             return True
-        if (key := decode(record, "key")) is not None and _has_text(key.text, self._search):
-            return True
-        headers = (f"{name}={(data or b'').decode('utf-8', 'replace')}" for name, data in record.headers)
-        return any(_has_text(each, self._search) for each in headers)
+        return any(self._is_found(undecoded(data or b""), f"{name}=") for name, data in record.headers)
 
-    def _has_fields(self, value: object) -> bool:
-        return all(any(map(wanted.is_equal, _values_at(value, path))) for path, wanted in self._fields)
+    def _is_found(self, content: Content | None, prefix: str = "") -> bool:
+        if content is None or self._search is None:
+            return False
+        if self._search_bytes and self._search_bytes in content.data and content.is_binary:
+            return True
+        text, depth = content.text, 0
+        while not self._search(prefix + text):
+            if depth == MAX_ESCAPE_DEPTH or "\\" not in text:
+                return False
+            depth += 1
+            text = _unescape(content.text, depth)
+        return True
+
+    def _has_fields(self, content: Content) -> bool:
+        value = _parse_json(content.text)
+        return all(
+            any(wanted.is_equal(each, content.form) for each in _values_at(value, path))
+            for path, wanted in self._fields
+        )
 
 
 def _is_key(key: Content | None, wanted: Wanted) -> bool:
     if key is None:
         return False
-    if key.form == HEX:
-        return key.text == wanted.text.lower().replace(" ", "").removeprefix("0x")
-    return key.text == wanted.text or (key.is_json and wanted.is_equal(_parse_json(key.text)))
-
-
-def _has_text(text: str, search: Search, depth: int = MAX_ESCAPE_DEPTH) -> bool:
-    if search(text):
+    if key.text == wanted.text or (key.data == wanted.data and key.is_binary):
         return True
+    return key.is_json and wanted.is_equal(_parse_json(key.text), key.form)
+
+
+def _unescape(text: str, depth: int) -> str:
+    """Resolves the escapes of the valid JSON within `text`. Any other backslash is an ordinary character."""
     if depth == 0 or "\\" not in text:
-        return False
-    return _has_text(JSON_ESCAPES.sub(lambda found: json.loads(f'"{found[0]}"'), text), search, depth - 1)
+        return text
+
+    def unescape_string(found: re.Match[str]) -> str:
+        return f'"{_unescape(json.loads(found[0]), depth - 1)}"' if "\\" in found[0] else found[0]
+
+    done, end = "", 0
+    for found in islice(JSON_START.finditer(text), MAX_JSON_STARTS):
+        if (start := found.start()) >= end:
+            with suppress(ValueError, ArithmeticError, RecursionError):
+                before, (_, end) = text[end:start], DECODER.raw_decode(text, start)
+                done += before + JSON_STRING.sub(unescape_string, text[start:end])
+    return done + text[end:]

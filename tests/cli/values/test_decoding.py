@@ -57,6 +57,7 @@ def test_consume_decodes_only_on_request_or_for_a_terminal(
     assert [(row["key"], row["value"]) for row in ran.rows[1:]] == [("k", each) for each in ORDERS]
     assert ran.err == f"kstore: t-0, offset 0: the value is not decoded: {ran.rows[0]['value_error']}\n"
     assert kstore(*decoding, "--field", "customer.name=Müller").rows == ORDERS
+    assert kstore(*decoding, "--field", "price=12.5").rows == ORDERS[:1]
     assert kstore(*decoding, "--key", "k", "--grep", "12.50", "-f", "%k %S").out == f'"k" {len(orders[0])}'
     assert kstore(*plain, "--from", 3, "--grep", "Müller") == (0, f"{orders[2].decode()}\n", "")
     monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
@@ -181,3 +182,11 @@ def test_wrong_url_is_named(kstore: Kstore, url: str) -> None:
 def test_form_gives_a_text_or_a_reason(form: str, data: bytes, expected: str) -> None:
     content = decoded(data, None, form)
     assert (content.error or content.text) == expected
+
+
+def test_avro_float_has_its_shortest_digits_and_a_double_all(registry: FakeRegistry) -> None:
+    types = {"a": "float", "b": {"type": "array", "items": ["null", {"type": "float"}]}, "c": "double"}
+    schema = {"type": "record", "name": "R", "fields": [{"name": name, "type": each} for name, each in types.items()]}
+    value = {"a": 19.99, "b": [None, 0.1, 3.4028235e38], "c": 19.989999771118164}
+    data = avro_of(registry.url, json.dumps(schema), value)
+    assert json.loads(decoded(data, open_registry(registry.url)).text) == value

@@ -1,13 +1,14 @@
 """The search for a text, and the filters for a key and a field."""
 
 import json
+import re
 
 import pytest
 
 from kstore import Record
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.values.decoder import Decoder
-from kstore.cli.values.filters import RecordFilter, in_any_case
+from kstore.cli.values.filters import RecordFilter, in_any_case, parse_hex
 
 DECODE = Decoder("t", None).decode
 VALUE = b'{"id": 9007199254740993, "n": 1.0, "zip": "007", "a.b": null, "items": [{"sku": "x=y"}, {"tags": ["t"]}]}'
@@ -52,3 +53,18 @@ def test_key_is_compared_whole() -> None:
 
 def test_text_from_formatted_json_is_found_in_compact_json() -> None:
     assert list(map(in_any_case('"id": 7'), ('{"id":7}', '{"id": 7}', '{"id":8}'))) == [True, True, False]
+
+
+def test_backslash_is_an_escape_only_in_json() -> None:
+    wanted, path = RecordFilter(re.compile(r"\s").search, None, []), r"C:\temp\new"
+    texts = [path, f'[INFO]"{path}"', json.dumps([path]), r'[INFO]{"a":"\t"}']
+    assert [each for each in texts if wanted.is_match(Record(0, 0, None, each.encode()), DECODE)] == texts[-1:]
+
+
+@pytest.mark.parametrize(
+    ("data", "form", "text"), [(b'{"a', "hex", "7b 22 61"), (b"\xff\1", "auto", "hex ff 01"), (b"\1", "auto", "0x01")]
+)
+def test_hex_of_the_page_is_found(data: bytes, form: str, text: str) -> None:
+    decode = Decoder("t", None, form).decode
+    for wanted in (RecordFilter(None, text, []), RecordFilter(in_any_case(text), None, [], parse_hex(text))):
+        assert [wanted.is_match(Record(0, 0, each, None), decode) for each in (data, b"\xfe")] == [True, False]
