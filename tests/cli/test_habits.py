@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+import sys
 import time
 
 import pytest
@@ -206,3 +207,12 @@ def test_a_list_does_without_a_column_that_it_may_not_read(kstore, broker, api, 
     ran = kstore(command, "list", "--json")
     assert ran.status == 0
     assert [key for key, value in json.loads(ran.out).items() if value is None][:1] == [column]
+
+
+def test_grep_finds_the_text_that_a_terminal_shows(kstore, broker, monkeypatch):
+    broker.fill("t", ["a"])
+    commit(broker.bootstrap_servers, "g", "t", {0: 1})
+    grep = ("consume", "__consumer_offsets", "-e", "--keys", "--grep", "OffsetCommit")
+    assert kstore(*grep).out == ""
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    assert "OffsetCommit" in kstore(*grep).out

@@ -4,6 +4,7 @@ from pathlib import Path
 
 from confluent_kafka import Producer
 
+from kstore.testing import EphemeralCluster
 from tests.cli.run import Kstore
 from tests.fix_kstore import StartKstore
 
@@ -37,3 +38,12 @@ def test_open_transaction_is_named(kstore: Kstore, start_kstore: StartKstore, tm
             notice = f"kstore: t-0: the open transaction {name} hides {hidden} on" if hidden else ""
             assert (ran.status, len(ran.rows), ran.err.partition(";")[0]) == (0, count, notice), (command, options)
     producer.abort_transaction(60)
+
+
+def test_group_reads_although_a_partition_is_offline(kstore: Kstore, kstore_cluster: EphemeralCluster) -> None:
+    kstore_cluster.create_topic("t", partitions=3, replicas=1, min_insync_replicas=1)
+    kstore_cluster.fill("t", ["a", "b"], partition=0)
+    consume = ("consume", "t", "-g", "g", "-e", "-n", 1, "-b", kstore_cluster.bootstrap_servers)
+    assert kstore(*consume).out == "a\n"
+    kstore_cluster.faults.stop_broker(kstore_cluster.leader("t", 1))
+    assert kstore(*consume) == (0, "b\n", "")

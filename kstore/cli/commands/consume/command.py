@@ -3,7 +3,6 @@
 import argparse
 import re
 import sys
-from typing import TYPE_CHECKING
 
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.options import add_connection
@@ -13,9 +12,6 @@ from kstore.cli.terminal.arguments import Commands, add_command, add_json, integ
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.places import BEGINNING, RequestedOffset, parse_offset
 from kstore.cli.values.options import Decoding, add_decoding
-
-if TYPE_CHECKING:
-    pass
 
 EXAMPLES = """
 kstore consume greetings                           existing and new values

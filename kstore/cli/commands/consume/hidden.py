@@ -3,6 +3,7 @@
 import argparse
 from collections.abc import Collection, Mapping
 from contextlib import closing, suppress
+from copy import copy
 from typing import TYPE_CHECKING
 
 from kstore.cli.clients.librdkafka import Connection
@@ -22,6 +23,23 @@ def find_hidden(connection: Connection, consumer: "Consumer", keys: Collection[K
         ends = offsets_at(connection, other, keys, LATEST_TIMESTAMP)
     stable = offsets_at(connection, consumer, keys, LATEST_TIMESTAMP)
     return {key: range(stable[key], ends[key]) for key in keys if stable[key] < ends[key]}
+
+
+def find_hidden_if_possible(connection: Connection, consumer: "Consumer", keys: Collection[Key]) -> dict[Key, range]:
+    """Leaves out offline partitions, and waits for no failover. Empty if a leader does not respond."""
+    without_failover = copy(connection)
+    without_failover.failover_timeout = 0
+    with suppress(CommandError):
+        found = connection.metadata(consumer)
+        online = {
+            (name, number)
+            for name, topic in found.topics.items()
+            for number, partition in topic.partitions.items()
+            if partition.leader in found.brokers
+        }
+        if asked := online.intersection(keys):
+            return find_hidden(without_failover, consumer, asked)
+    return {}
 
 
 def warn_of_hidden(options: argparse.Namespace, hidden: Mapping[Key, range]) -> None:

@@ -11,7 +11,7 @@ from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.offsets import chosen_partitions, offsets_at, start_offsets
 from kstore.cli.clients.reader import BATCH, READER_CONFIG, Reader
 from kstore.cli.commands.consume.consumed import record_of
-from kstore.cli.commands.consume.hidden import find_hidden, warn_of_hidden
+from kstore.cli.commands.consume.hidden import find_hidden, find_hidden_if_possible, warn_of_hidden
 from kstore.cli.commands.produce.records import SECONDS
 from kstore.cli.terminal.output import timestamp_text, warn
 from kstore.cli.terminal.places import BEGINNING, Key, RequestedOffset
@@ -25,14 +25,23 @@ if TYPE_CHECKING:
 
 
 def selector(options: argparse.Namespace, decoding: Decoding) -> "Callable[[Message], bool] | None":
-    """None if all records are wanted. --grep alone searches the bytes. Raises UsageError."""
+    """None selects all. --grep alone searches the bytes, and the text for a terminal. Raises UsageError."""
     wanted = RecordFilter(options.grep and options.grep.search, options.key, options.field)
     if not wanted.has_conditions:
         return None
-    if should_decode(options) or options.key is not None or options.field:
-        return lambda each: wanted.is_match(record_of(each), decoding.of_partition(each.topic(), each.partition()))
     as_text = Decoder("", None, TEXT, TEXT).decode
-    return lambda each: wanted.is_match(record_of(each), as_text)
+
+    def is_match_of_bytes(message: "Message") -> bool:
+        return wanted.is_match(record_of(message), as_text)
+
+    def is_match_when_decoded(message: "Message") -> bool:
+        return wanted.is_match(record_of(message), decoding.of_partition(message.topic(), message.partition()))
+
+    if should_decode(options) or options.key is not None or options.field:
+        return is_match_when_decoded
+    if sys.stdout.isatty() and not options.json:
+        return lambda each: is_match_of_bytes(each) or is_match_when_decoded(each)
+    return is_match_of_bytes
 
 
 class Reading:
@@ -64,7 +73,9 @@ class Reading:
         self._stored: dict[Key, tuple[int, int | None]] = {}
         until: RequestedOffset | None = options.until
         has_end = options.exit_at_end or until is not None
-        self._hidden = find_hidden(connection, consumer, self._chosen) if has_end and not options.uncommitted else {}
+        # A reader without a group needs all leaders anyway, and needs the result to notice the end.
+        find = find_hidden_if_possible if options.group else find_hidden
+        self._hidden = find(connection, consumer, self._chosen) if has_end and not options.uncommitted else {}
         self._until_ms = until.number if until is not None and until.kind == "time" else None
         self._until_offsets = {} if until is None or until.kind == "time" else self._limits(until)
 
