@@ -9,10 +9,10 @@ from kstore.cli.clients.broker_connection import Address
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.refusals import raise_if_refused, reason
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.offsets import read_bounds, require
+from kstore.cli.figures.offsets import read_bounds
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.habits import with_topic_key_hint
-from kstore.cli.terminal.places import ByTopic, Key, by_topic
+from kstore.cli.terminal.places import ByTopic, Key, by_topic, require
 from kstore.embedded.partitioner import partition_of
 from kstore.error_names import ERROR_CODES, error_codes
 from kstore.model import JsonObject

@@ -2,18 +2,11 @@
 
 from collections.abc import Collection, Iterable
 from contextlib import closing
+from functools import partial
 from typing import TYPE_CHECKING
 
 from kstore.cli.clients.librdkafka import Connection
-from kstore.cli.terminal.errors import CommandError
-from kstore.cli.terminal.places import (
-    BEGINNING,
-    Bounds,
-    Key,
-    RequestedOffset,
-    choose_partitions,
-    offset_in,
-)
+from kstore.cli.terminal.places import BEGINNING, Bounds, Key, RequestedOffset, choose_partitions, require, resolve
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 
 if TYPE_CHECKING:
@@ -43,10 +36,7 @@ def list_offsets(
         # If a leader is dead, librdkafka never ends the call, or returns OFFSET_INVALID without an error.
         done = wait(futures.values(), connection.timeout + 1).done
         results = {(key.topic, key.partition): future.result() for key, future in futures.items() if future in done}
-    missing = [key for key in asked if key not in results or results[key].offset == kafka.OFFSET_INVALID]
-    if missing:
-        names = ", ".join(f"{topic}-{partition}" for topic, partition in sorted(missing))
-        raise CommandError(f"no leader has sent the offsets of {names}")
+    require(sorted(asked), {key for key, each in results.items() if each.offset != kafka.OFFSET_INVALID})
     return results
 
 
@@ -59,21 +49,15 @@ def bounds(connection: Connection, admin: "AdminClient", partitions: Iterable[Ke
     return {key: Bounds(first[key].offset, end[key].offset, end[key].leader_epoch) for key in partitions}
 
 
-def resolve(
-    connection: Connection, admin: "AdminClient", requested: RequestedOffset, partitions: Iterable[Key]
+def offsets_of_time(
+    connection: Connection, admin: "AdminClient", partitions: Iterable[Key], timestamp: int
 ) -> dict[Key, int]:
-    """The requested offset in each partition, limited to the partition's offsets."""
-    known = bounds(connection, admin, partitions)
-    at_time = {}
-    if requested.kind == "time":
-        spec = connection.kafka.admin.OffsetSpec.for_timestamp(requested.number)
-        found = list_offsets(connection, admin, dict.fromkeys(known, spec))
-        at_time = {key: each.offset for key, each in found.items()}
-    return {key: offset_in(bound, requested, at_time.get(key, -1)) for key, bound in known.items()}
+    asked = dict.fromkeys(partitions, connection.kafka.admin.OffsetSpec.for_timestamp(timestamp))
+    return {key: each.offset for key, each in list_offsets(connection, admin, asked).items()}
 
 
 def start_offsets(connection: Connection, requested: RequestedOffset, partitions: Collection[Key]) -> dict[Key, int]:
-    """As `resolve`, but through a failover.
+    """The requested offset in each partition, through a failover.
 
     A consumer asks, because librdkafka's admin client never ends a ListOffsets call whose leader is dead.
     """
@@ -82,8 +66,8 @@ def start_offsets(connection: Connection, requested: RequestedOffset, partitions
         if requested.kind == BEGINNING:
             return first
         end = offsets_at(connection, consumer, partitions, LATEST_TIMESTAMP)
-        at_time = offsets_at(connection, consumer, partitions, requested.number) if requested.kind == "time" else {}
-    return {key: offset_in(Bounds(first[key], end[key]), requested, at_time.get(key, -1)) for key in partitions}
+        known = {key: Bounds(first[key], end[key]) for key in partitions}
+        return resolve(known, requested, partial(offsets_at, connection, consumer, partitions))
 
 
 def offsets_at(

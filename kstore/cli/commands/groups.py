@@ -6,10 +6,11 @@ import time
 from collections.abc import Callable
 from contextlib import closing
 from enum import Enum
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from kstore.cli.clients.librdkafka import RETRY_S, Connection
-from kstore.cli.clients.offsets import bounds, chosen_partitions, resolve
+from kstore.cli.clients.offsets import bounds, chosen_partitions, offsets_of_time
 from kstore.cli.clients.options import add_connection
 from kstore.cli.clients.partition import partitions_of
 from kstore.cli.clients.reader import READER_CONFIG, Reader
@@ -17,7 +18,7 @@ from kstore.cli.commands.completers import complete_groups
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.output import Column, count_text, heading, print_json, print_table
-from kstore.cli.terminal.places import Key, parse_offset, parse_topic
+from kstore.cli.terminal.places import Key, parse_offset, parse_topic, resolve
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
@@ -303,7 +304,8 @@ def plan(
         with closing(connection.consumer(READER_CONFIG)) as consumer:
             new = Reader(connection, consumer).offsets_of_last(-options.to.number, partitions)
     elif options.to is not None:
-        new = resolve(connection, admin, options.to, partitions)
+        known = bounds(connection, admin, partitions)
+        new = resolve(known, options.to, partial(offsets_of_time, connection, admin, partitions))
     else:
         known = bounds(connection, admin, partitions)
         new = {key: bound.within(committed.get(key, bound.first_offset) + options.by) for key, bound in known.items()}

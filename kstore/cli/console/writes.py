@@ -8,10 +8,11 @@ from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
 from kstore.cli.console import arguments
 from kstore.cli.figures.groups import read_groups
-from kstore.cli.figures.offsets import read_bounds, require
+from kstore.cli.figures.offsets import read_bounds
 from kstore.cli.figures.records import find_place
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text, size_text
+from kstore.cli.terminal.places import require
 from kstore.cli.terminal.units import without_units
 from kstore.model import JsonObject
 

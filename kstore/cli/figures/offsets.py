@@ -3,8 +3,7 @@
 from collections.abc import Collection, Iterable
 
 from kstore.cli.clients.survey import Survey
-from kstore.cli.terminal.errors import CommandError
-from kstore.cli.terminal.places import Bounds, ByTopic, Key, RequestedOffset, offset_in
+from kstore.cli.terminal.places import Bounds, ByTopic, Key
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 
@@ -42,18 +41,3 @@ def read_bounds(survey: Survey, keys: Collection[Key], isolation: int = READ_UNC
     first = offsets_at(survey, keys, EARLIEST_TIMESTAMP)
     ends = offsets_at(survey, keys, LATEST_TIMESTAMP, isolation)
     return {key: Bounds(min(first[key], end), end) for key, end in ends.items() if key in first}
-
-
-def resolve(survey: Survey, bounds: dict[Key, Bounds], requested: RequestedOffset) -> dict[Key, int]:
-    """The requested offset in each partition of `bounds`. Raises CommandError."""
-    at_time: dict[Key, int] = {}
-    if requested.kind == "time":
-        at_time = offsets_at(survey, bounds, requested.number)
-        require(bounds, at_time)
-    return {key: offset_in(each, requested, at_time.get(key, -1)) for key, each in bounds.items()}
-
-
-def require(keys: Iterable[Key], found: Collection[Key]) -> None:
-    """Raises CommandError unless all `keys` were found."""
-    if missing := [f"{topic}-{number}" for topic, number in keys if (topic, number) not in found]:
-        raise CommandError(f"no leader has sent the offsets of {', '.join(missing[:10])}")

@@ -9,9 +9,9 @@ from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.record import ABORT_MARKER, Record
 from kstore.cli.clients.last_records import offsets_of_last
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.offsets import READ_COMMITTED, read_bounds, resolve
+from kstore.cli.figures.offsets import READ_COMMITTED, offsets_at, read_bounds
 from kstore.cli.terminal.errors import CommandError
-from kstore.cli.terminal.places import Bounds, ByTopic, Key, RequestedOffset
+from kstore.cli.terminal.places import Bounds, ByTopic, Key, RequestedOffset, resolve
 from kstore.error_names import error_codes, error_name
 from kstore.errors import KstoreError, OffsetOutOfRangeError
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
@@ -96,7 +96,7 @@ def find_place(
 ) -> dict[Key, int]:
     """As `resolve`, but -N counts records and not offsets. Raises CommandError."""
     if not requested.counts_from_end:
-        return resolve(survey, bounds, requested)
+        return resolve(bounds, requested, partial(offsets_at, survey, bounds))
     logs = {key: range(each.first_offset, each.end_offset) for key, each in bounds.items()}
     return offsets_of_last(-requested.number, logs, partial(_record_offsets, survey, isolation))
 

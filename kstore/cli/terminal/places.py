@@ -9,7 +9,7 @@ beginning, end        the first offset, and the one after the last record
 
 import argparse
 import time
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from datetime import UTC, datetime
 from typing import NamedTuple
 
@@ -75,7 +75,23 @@ class Bounds(NamedTuple):
         return self.end_offset - self.within(committed or 0)
 
 
-def offset_in(bound: Bounds, requested: RequestedOffset, offset_at_time: int) -> int:
+def resolve(
+    bounds: Mapping[Key, Bounds], requested: RequestedOffset, offsets_at: Callable[[int], Mapping[Key, int]]
+) -> dict[Key, int]:
+    """The requested offset within each of `bounds`. `offsets_at` asks the leaders for a time. Raises CommandError."""
+    at_time = offsets_at(requested.number) if requested.kind == "time" else dict.fromkeys(bounds, -1)
+    require(bounds, at_time)
+    return {key: _offset_in(each, requested, at_time[key]) for key, each in bounds.items()}
+
+
+def require(keys: Iterable[Key], found: Collection[Key]) -> None:
+    """Raises CommandError unless all `keys` were found."""
+    if missing := [f"{topic}-{number}" for topic, number in keys if (topic, number) not in found]:
+        more = f" and {len(missing) - 10} more" if missing[10:] else ""
+        raise CommandError(f"no leader has sent the offsets of {', '.join(missing[:10])}{more}")
+
+
+def _offset_in(bound: Bounds, requested: RequestedOffset, offset_at_time: int) -> int:
     if requested.kind == BEGINNING:
         return bound.first_offset
     if requested.kind == END:
