@@ -16,6 +16,7 @@ from kstore._native.batches.record import Record
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
 from kstore.cli.console import arguments
+from kstore.cli.console.last_matches import LastMatches
 from kstore.cli.console.query import Query
 from kstore.cli.figures.offsets import READ_COMMITTED, offsets_at, read_bounds
 from kstore.cli.figures.records import MAX_BYTES, Chunk, RangeReader, fetch, find_place
@@ -37,6 +38,8 @@ BROWSING_BYTES = 512 * 1024
 DOWNLOAD_STEP_BYTES = 4 * 1024 * 1024
 # A step back starts no further fetch after this time.
 STEP_S = 2
+# As in backward.js.
+EDGE_RECORDS = 5
 
 
 def locate(pool: Pool, body: JsonObject) -> JsonObject:
@@ -107,31 +110,37 @@ def _matches(chunk: Chunk, is_match: Callable[[Record], bool], keeps_order: bool
 
 
 def step_back(pool: Pool, body: JsonObject, registry: "Registry | None" = None) -> JsonObject:
-    """The last matching records in one window of offsets of each partition. It leaves out a window that takes too long.
+    """The last matching records in one window of offsets of each partition. A window may be left out, for time or size.
 
-    The records before `position` are still to be read. `timestamp` is that of the first record at or after it.
+    The records before `position` are still to be read. `timestamps` are those of a few records from there on.
     """
     query, rows = Query(body, registry), arguments.number_rows(body, "windows", "partition", "start", "end")
     windows = {(query.topic, number): range(start, end) for number, start, end in rows}
     reader = RangeReader(Survey(pool, [query.topic]), windows, query.isolation)
-    matches = {key: deque[JsonObject](maxlen=PAGE // len(windows) + 1) for key in windows}
-    timestamps: dict[Key, int] = {}
+    matches, edges = LastMatches(windows, PAGE), {key: list[int]() for key in windows}
     deadline = time.monotonic() + STEP_S
     while reader.unread:
         for key, record in reader.fetch_once():
-            timestamps.setdefault(key, record.timestamp)
-            if query.is_match(record):
-                matches[key].append(query.row(key[1], record))
+            if len(edges[key]) < EDGE_RECORDS:
+                edges[key].append(record.timestamp)
+            if key in matches.kept and query.is_match(record):
+                matches.add(key, record)
+        reader.unread = {key: each for key, each in reader.unread.items() if key in matches.kept}
         if time.monotonic() > deadline:
             break
 
     def result_of(key: Key) -> JsonObject:
-        records, position, timestamp = list(matches[key]), windows[key].start, timestamps.get(key)
-        if len(records) == matches[key].maxlen:
-            position, timestamp = records[0]["offset"], records[0]["timestamp"]
-        return {"partition": key[1], "position": position, "timestamp": timestamp, "records": records}
+        records, position, timestamps = matches.kept[key], windows[key].start, edges[key]
+        if matches.discarded[key]:
+            position, timestamps = records[0].offset, [each.timestamp for each in islice(records, EDGE_RECORDS)]
+        rows = [query.row(key[1], each) for each in records]
+        return {"partition": key[1], "position": position, "timestamps": timestamps, "records": rows}
 
-    return {"windows": [result_of(key) for key in windows if key not in reader.unread], "undecoded": query.undecoded}
+    return {
+        "windows": [result_of(key) for key in matches.kept if key not in reader.unread],
+        "discarded": matches.discarded.total(),
+        "undecoded": query.undecoded,
+    }
 
 
 def download(pool: Pool, body: JsonObject, registry: "Registry | None" = None) -> JsonObject:

@@ -7,7 +7,7 @@ import pytest
 from confluent_kafka import Producer
 
 from kstore.cli.clients.pool import Pool
-from kstore.cli.console import browsing, writes
+from kstore.cli.console import browsing, last_matches, writes
 from kstore.cli.console.app import STATIC
 from kstore.cli.figures.history import History
 from kstore.cli.figures.monitor import Monitor
@@ -207,3 +207,17 @@ def test_step_back_skips_deleted_records_and_gives_up_a_slow_window(kstore_broke
         assert browsing.step_back(pool, query)["windows"] == []
         with pytest.raises(CommandError, match="t-0 no longer has a record at offset 0"):
             browsing.download(pool, {"topic": "t", "places": [[0, 0], [0, 1]]})
+
+
+def test_windows_of_a_step_back_share_its_limits(kstore_broker, monkeypatch):
+    def step(max_bytes):
+        monkeypatch.setattr(last_matches, "MAX_BYTES", max_bytes)
+        found = browsing.step_back(pool, {"topic": "t", "windows": [[number, 0, 150] for number in range(10)]})
+        return [(each["position"], len(each["records"])) for each in found["windows"] if each["records"]]
+
+    monkeypatch.setattr(browsing, "STEP_S", 600)
+    kstore_broker.create_topic("t", partitions=10)
+    for partition in (3, 4):
+        kstore_broker.fill("t", ["x" * 10] * 150, partition=partition)
+    with Pool(kstore_broker.bootstrap_servers, 30) as pool:
+        assert [step(each) for each in (10_000, 600, 5)] == [[(50, 100)] * 2, [(125, 25)] * 2, [(149, 1)]]

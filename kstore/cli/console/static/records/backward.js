@@ -1,6 +1,6 @@
 // Reads from new to old. Brokers only read forward, so each step asks for a window of offsets before the last one.
 //
-// The partitions are merged by time. A match is `waiting` until all other partitions are read back to its time.
+// The partitions are merged by time. A match is `waiting` until all partitions are read back to its time.
 
 import { PAGE, Reading, newestFirst } from "./reading.js";
 
@@ -8,11 +8,20 @@ import { PAGE, Reading, newestFirst } from "./reading.js";
 const QUICK_STEP_MS = 400;
 const SLOW_STEP_MS = 1500;
 const GROWTH = 3;
+// The `edge` of a partition has the times of so many records from its position on. The unread records count as older
+// than the newest of them, so a few records that have arrived late hold nothing back.
+const EDGE_RECORDS = 5;
+// This bounds the memory if the times of a partition have no order.
+const MAX_WAITING = 2 * PAGE;
 
-const timeOf = (range) => range.waiting.at(-1)?.timestamp ?? range.timestamp;
-const isUnfinished = (range) => range.waiting.length > 0 || range.position > range.start;
+function unreadTime({ start, position, edge, waiting }) {
+  if (position <= start || waiting.length >= MAX_WAITING) return -Infinity;
+  return edge.length < EDGE_RECORDS ? Infinity : Math.max(...edge);
+}
 
-export class Backward extends Reading {
+const shouldRead = (range) => unreadTime(range) > (range.waiting[0]?.timestamp ?? -Infinity);
+
+class Backward extends Reading {
   from = "beginning";
   moreTitle = "Older records";
   /** The number of offsets in all windows of a step. */
@@ -21,7 +30,12 @@ export class Backward extends Reading {
   #latency = Infinity;
 
   newRange(start, end) {
-    return { start, position: end, end, timestamp: Infinity, waiting: [] };
+    return { start, position: end, end, edge: [], waiting: [] };
+  }
+
+  async locate() {
+    await super.locate();
+    this.#span = PAGE + EDGE_RECORDS * this.ranges.size;
   }
 
   get done() {
@@ -31,18 +45,16 @@ export class Backward extends Reading {
   async step(limit) {
     const taken = this.#takeNewest(limit);
     if (taken.length) this.records = [...this.records, ...taken].sort(newestFirst);
-    else await this.#readWindows([...this.ranges.values()].filter((each) => isUnfinished(each) && !each.waiting.length));
+    else await this.#readWindows([...this.ranges.values()].filter(shouldRead));
   }
 
   #takeNewest(limit) {
     const taken = [];
     while (taken.length < limit) {
-      const ranges = [...this.ranges.values()].filter(isUnfinished);
-      const newest = Math.max(...ranges.map(timeOf));
-      const [next] = ranges.filter((each) => each.waiting.length && timeOf(each) === newest)
-        .sort((one, other) => newestFirst(one.waiting.at(-1), other.waiting.at(-1)));
-      if (!next) break;
-      taken.push(next.waiting.pop());
+      const ranges = [...this.ranges.values()];
+      const [next] = ranges.filter((each) => each.waiting.length).sort((one, other) => newestFirst(one.waiting[0], other.waiting[0]));
+      if (!next || ranges.some((each) => unreadTime(each) > next.waiting[0].timestamp)) break;
+      taken.push(next.waiting.shift());
     }
     return taken;
   }
@@ -50,19 +62,38 @@ export class Backward extends Reading {
   async #readWindows(ranges) {
     const [length, began] = [Math.ceil(this.#span / ranges.length), performance.now()];
     const windows = ranges.map(({ partition, start, position }) => [partition, Math.max(start, position - length), position]);
-    const found = (await this.ask("older", { windows })).windows;
-    for (const { partition, position, timestamp, records } of found) {
+    const { windows: found, discarded } = await this.ask("older", { windows });
+    for (const { partition, position, timestamps, records } of found) {
       const range = this.ranges.get(partition);
-      Object.assign(range, { position, timestamp: timestamp ?? range.timestamp, waiting: records });
+      range.position = position;
+      range.edge = [...timestamps, ...range.edge].slice(0, EDGE_RECORDS);
+      range.waiting = [...range.waiting, ...records].sort(newestFirst);
     }
-    this.#adaptSpan(performance.now() - began, found.length === windows.length, found.flatMap((each) => each.records).length);
+    const matchCount = found.flatMap((each) => each.records).length;
+    this.#adaptSpan(performance.now() - began, found.length < windows.length || discarded > GROWTH * matchCount, matchCount);
   }
 
-  #adaptSpan(elapsed, isComplete, matchCount) {
+  #adaptSpan(elapsed, isTooWide, matchCount) {
     this.#latency = Math.min(this.#latency, elapsed);
     const busy = elapsed - this.#latency;
-    if (!isComplete || busy > SLOW_STEP_MS) this.#span = Math.ceil(this.#span / GROWTH);
+    if (isTooWide || busy > SLOW_STEP_MS) this.#span = Math.ceil(this.#span / GROWTH);
     else if (busy < QUICK_STEP_MS && matchCount < PAGE / 2) this.#span = Math.min(this.total, this.#span * GROWTH);
+  }
+}
+
+/** Begins at the `ends` of the address, such as 900.60.540 for three partitions, or else at the present ones. */
+export class Latest extends Backward {
+  async locate() {
+    const { ends } = this.query;
+    if (ends && !/^[\d.]+$/.test(ends)) throw new Error(`The ends in the address must be offsets such as 900.60, not "${ends}".`);
+    await super.locate();
+    const [offsets, presentTotal] = [ends ? ends.split(".").map(Number) : [], this.total];
+    for (const [partition, range] of this.ranges) {
+      if (ends) range.position = range.end = Math.max(range.start, Math.min(range.end, offsets[partition] ?? 0));
+      else offsets[partition] = range.end;
+    }
+    this.newer = presentTotal - this.total;
+    if (this.total) this.ends = offsets.join(".");
   }
 }
 

@@ -3,7 +3,7 @@
 import { count, number, time } from "../format.js";
 import { html, useLayoutEffect, useMemo, useState } from "../lib.js";
 import { addressOf, queryOf } from "./address.js";
-import { Backward, Single } from "./backward.js";
+import { Latest, Single } from "./backward.js";
 import { Download, jsonLines } from "./download.js";
 import { Form } from "./form.js";
 import { Following, Forward } from "./forward.js";
@@ -13,7 +13,7 @@ import { Record } from "./record.js";
 const SHOWN_TRANSACTIONS = 3;
 
 function newReading(query, onChange) {
-  const Kind = query.follow ? Following : query.start === "latest" ? Backward : query.start === "record" ? Single : Forward;
+  const Kind = query.follow ? Following : query.start === "latest" ? Latest : query.start === "record" ? Single : Forward;
   return new Kind(query, onChange);
 }
 
@@ -71,10 +71,22 @@ export function Records({ topic, data, parameters }) {
     return () => reading.stop();
   }, [reading]);
 
+  // The address may already be that of the next page, because its event comes later.
+  const shown = useMemo(() => ({ hash: location.hash, parameters }), [reading]);
+  function remember(changes) {
+    if (location.hash !== shown.hash) return;
+    shown.parameters = { ...shown.parameters, ...changes };
+    history.replaceState(null, "", addressOf(topic, shown.parameters));
+    shown.hash = location.hash;
+  }
+  useLayoutEffect(() => {
+    if (reading.ends) remember({ ends: reading.ends });
+  }, [reading, reading.ends]);
+
   function readMore() {
     if (reading.isRunning) return;
     const wanted = reading.records.length + PAGE;
-    if (!reading.query.follow) history.replaceState(null, "", addressOf(topic, { ...parameters, count: wanted }));
+    if (!reading.query.follow) remember({ count: wanted });
     reading.run(wanted);
   }
 
@@ -86,6 +98,10 @@ export function Records({ topic, data, parameters }) {
     <${Form} topic=${topic} parameters=${parameters} partitionCount=${data.partitions} />
     <${Progress} reading=${reading} onContinue=${readMore} />
     <${Notices} reading=${reading} openNow=${data.transactions} />
+    ${reading.newer > 0 && html`
+      <p class="banner">
+        The topic has ${count(reading.newer, "newer offset")}. <a href=${addressOf(topic, { ...parameters, ends: null, count: null })}>Show the latest records</a>
+      </p>`}
     <section class="card records" aria-label="Records">
       <div class="line heading">
         <span>Time, UTC</span><span class="right">Partition</span><span class="right">Offset</span><span class="key">Key</span><span class="value">Value</span>

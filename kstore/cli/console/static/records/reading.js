@@ -17,6 +17,9 @@ export class Reading {
   error = null;
   /** Partition -> its `start`, its `position`, and its `end` when the reading began. */
   ranges = null;
+  /** For the latest records: their place for the address, and the number of offsets after it. */
+  ends = null;
+  newer = 0;
   #control = null;
 
   constructor(query, onChange) {
