@@ -72,6 +72,13 @@ def test_replica_moves_to_its_log_directory(kstore: Kstore, start_kstore: StartK
     assert "partitions[0].log_dirs: broker 1 has no log directory /c, but" in move(Path("/c"), "--execute").err
     assert "partitions[0]: t has no partition 7" in move(target, partition=7).err
     assert (move(source).rows, move(target).rows) == ([], [row | {"executed": False}])
+    entry = {"topic": "t", "partition": 0, "replicas": [1, 9], "log_dirs": [str(target), "any"]}
+    (tmp_path / "plan.json").write_text(json.dumps({"partitions": [entry]}))
+    for options in ((), ("--execute",)):
+        refused = reassign("--file", tmp_path / "plan.json", *options)
+        assert "partitions[0].replicas: t-0: " in refused.err
+        assert (refused.status, list(target.glob("t-0*"))) == (1, [])
+        assert not any(each["executed"] for each in refused.rows)
     assert "still being moved" in move(target, "--execute", "--throttle", "1kB", "--wait", 0).err
     assert [reassign(option).rows for option in ("--list", "--cancel", "--list")] == [[row], [row], []]
     assert reassign("--unthrottle").status == 0

@@ -58,10 +58,15 @@ class Plan(NamedTuple):
     current: Placement
     target: Placement
     directories: Sequence[DirectoryMove] = ()
+    # The place of each partition in the file.
+    places: Mapping[Key, str] | None = None
 
     @property
     def changes(self) -> Placement:
         return {key: new for key, new in sorted(self.target.items()) if self.current[key] != new}
+
+    def name_of(self, key: Key) -> str:
+        return (f"{self.places[key]}.replicas: " if self.places else "") + f"{key[0]}-{key[1]}"
 
 
 def reassign(client: ClusterClient, options: argparse.Namespace) -> int:
@@ -73,6 +78,7 @@ def reassign(client: ClusterClient, options: argparse.Namespace) -> int:
     plan = plan_of_file(client, options.file) if options.file else plan_of_options(client, options)
     if options.execute:
         return execute(client, options, plan)
+    check_brokers(Survey(client), plan)
     print_plan(plan, options)
     if not options.json:
         print("nothing was changed: add --execute to do so", file=sys.stderr)
@@ -81,22 +87,24 @@ def reassign(client: ClusterClient, options: argparse.Namespace) -> int:
 
 def execute(client: ClusterClient, options: argparse.Namespace, plan: Plan) -> int:
     with throttling(client, options.throttle, plan.current, plan.target):
-        status = alter(client, plan.changes) if plan.changes else 0
-        log_dirs.start_moves(client, plan.directories)
-        print_plan(plan, options)
-        if options.wait is not None and status == 0:
+        refused = alter(client, plan.changes) if plan.changes else {}
+        for key, message in refused.items():
+            warn(f"{plan.name_of(key)}: {message}")
+        log_dirs.start_moves(client, [each for each in plan.directories if each.key not in refused])
+        print_plan(plan, options, refused)
+        if options.wait is not None and not refused:
             sys.stdout.flush()
             wait(client, options, plan)
-    return status
+    return FAILED if refused else 0
 
 
-def print_plan(plan: Plan, options: argparse.Namespace) -> None:
-    state = {"executed": options.execute}
+def print_plan(plan: Plan, options: argparse.Namespace, refused: Collection[Key] = ()) -> None:
+    states = {key: {"executed": options.execute and key not in refused} for key in plan.target}
     rows = [
-        {"topic": topic, "partition": number, "replicas": plan.current[topic, number], "new": new, **state}
-        for (topic, number), new in plan.changes.items()
+        {"topic": key[0], "partition": key[1], "replicas": plan.current[key], "new": new, **states[key]}
+        for key, new in plan.changes.items()
     ]
-    print_moves(PLAN_COLUMNS, rows, [each.row() | state for each in plan.directories], as_json=options.json)
+    print_moves(PLAN_COLUMNS, rows, [each.row() | states[each.key] for each in plan.directories], as_json=options.json)
 
 
 def print_moves(
@@ -158,7 +166,21 @@ def plan_of_file(client: ClusterClient, name: str) -> Plan:
             raise CommandError(f"{entry.where}: {error}") from None
     current = {key: survey.partitions[key].replicas for key in entries}
     target = {key: each.replicas for key, each in entries.items()}
-    return Plan(current, target, list(log_dirs.plan_moves(client, entries)))
+    return Plan(
+        current, target, list(log_dirs.plan_moves(client, entries)), {key: each.where for key, each in entries.items()}
+    )
+
+
+def check_brokers(survey: Survey, plan: Plan) -> None:
+    """For a dry run. Otherwise the controller decides, because it also knows stopped brokers. Raises CommandError."""
+    known = set(survey.brokers).union(*(each.replicas for each in survey.partitions.values()))
+    for key, replicas in plan.changes.items():
+        if unknown := set(replicas) - known:
+            raise CommandError(f"{plan.name_of(key)}: {not_live_text(min(unknown), survey.brokers)}")
+
+
+def not_live_text(broker: int, alive: Collection[int]) -> str:
+    return f"broker {broker} is not live; live brokers are {', '.join(map(str, sorted(alive)))}"
 
 
 def plan_of_options(client: ClusterClient, options: argparse.Namespace) -> Plan:
@@ -169,7 +191,7 @@ def plan_of_options(client: ClusterClient, options: argparse.Namespace) -> Plan:
     alive = {broker.node_id: broker.rack for broker in client.metadata([]).brokers}
     for broker in options.brokers:
         if broker not in alive:
-            raise CommandError(f"broker {broker} is not live; live brokers are {', '.join(map(str, sorted(alive)))}")
+            raise CommandError(not_live_text(broker, alive))
     try:
         return Plan(current, spread(current, options.brokers, alive, copies=options.copies))
     except ValueError as error:
@@ -179,8 +201,8 @@ def plan_of_options(client: ClusterClient, options: argparse.Namespace) -> Plan:
 # --- start and cancel ---
 
 
-def alter(client: ClusterClient, target: Mapping[Key, Sequence[int] | None], *, tolerated: int = 0) -> int:
-    """Starts reassignments, or cancels those whose target is None. Prints refusals and returns the exit status."""
+def alter(client: ClusterClient, target: Mapping[Key, Sequence[int] | None], *, tolerated: int = 0) -> dict[Key, str]:
+    """Starts reassignments, or cancels those whose target is None. Returns the reason of each refusal."""
     topics: dict[str, list[Request.ReassignablePartition]] = {}
     for (topic, number), replicas in sorted(target.items()):
         part = Request.ReassignablePartition(
@@ -194,14 +216,12 @@ def alter(client: ClusterClient, target: Mapping[Key, Sequence[int] | None], *, 
     answer = client.send_to_controller(request, VERSION, codes=lambda answer: [answer.error_code])
     if answer.error_code:
         raise CommandError(reason(answer.error_code, answer.error_message))
-    status = 0
-    for result in answer.responses:
-        for each in result.partitions:
-            if each.error_code not in (0, tolerated):
-                status = FAILED
-                message = reason(each.error_code, each.error_message)
-                print(f"kstore: {result.name}-{each.partition_index}: {message}", file=sys.stderr)
-    return status
+    return {
+        (result.name, each.partition_index): reason(each.error_code, each.error_message)
+        for result in answer.responses
+        for each in result.partitions
+        if each.error_code not in (0, tolerated)
+    }
 
 
 def list_or_cancel(client: ClusterClient, options: argparse.Namespace) -> int:
@@ -212,7 +232,9 @@ def list_or_cancel(client: ClusterClient, options: argparse.Namespace) -> int:
     if options.cancel and rows:
         # A reassignment that has completed in the meantime is no error.
         moving: dict[Key, None] = {(row["topic"], row["partition"]): None for row in rows}
-        status = alter(client, moving, tolerated=NO_REASSIGNMENT)
+        for (topic, number), message in alter(client, moving, tolerated=NO_REASSIGNMENT).items():
+            warn(f"{topic}-{number}: {message}")
+            status = FAILED
     print_moves(REASSIGNMENT_COLUMNS, rows, [each.row() for each in directories], as_json=options.json)
     return status
 
