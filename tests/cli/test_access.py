@@ -1,12 +1,14 @@
 """`kstore acls`, `kstore users`, `kstore certs` and `--config`."""
 
 import io
+import os
 import re
 from pathlib import Path
 
 import pytest
 
 from kstore import Broker
+from kstore.cli.clients.client_config import read_client_file
 from kstore.security.scram_credential import ScramCredential, salt_password
 from kstore.server.config.authorizer_config import STANDARD_AUTHORIZER
 from tests.fix_broker import batch
@@ -221,3 +223,12 @@ def test_file_of_librdkafka_has_the_login_and_the_address(kstore, encoding):
         for command in ("topics", "quotas"):
             ran = kstore(command, "list", "--json", "--config", "kcat.conf")
             assert ran == (0, "", "kstore: kcat.conf: without effect here: group.id\n")
+
+
+@pytest.mark.parametrize("line", [b"metadata.broker.list=a:1", b"bootstrap.servers: a:1"])
+def test_client_file_may_be_a_pipe(line):
+    reader, writer = os.pipe()
+    os.write(writer, line)
+    os.close(writer)
+    with open(reader):
+        assert read_client_file(f"/dev/fd/{reader}", is_for_librdkafka=True).bootstrap == "a:1"

@@ -2,15 +2,16 @@
 
 import os
 import sys
+from pathlib import Path
 
-from kstore.cli.clients.librdkafka_file import LibrdkafkaFile, is_of_librdkafka, read_settings
+from kstore.cli.clients.librdkafka_file import LibrdkafkaFile, is_of_librdkafka, parse_settings
 from kstore.cli.terminal.errors import UsageError
 from kstore.errors import ConfigError
 from kstore.security.client_security import client_security
 from kstore.security.stores import read_key_store, read_trust_store
 from kstore.security.tls import IDENTIFICATION
 from kstore.server.config.mistakes.values import mistakes_in
-from kstore.server.config.properties_file import read_properties
+from kstore.server.config.properties_file import Property, read_properties
 
 KEYS = (
     "bootstrap.servers",
@@ -27,17 +28,32 @@ SOCKET_KEYS = ("ssl.protocol", "ssl.enabled.protocols", "ssl.cipher.suites")
 
 def read_client_file(path: str, *, is_for_librdkafka: bool) -> "ClientProperties | LibrdkafkaFile":
     """Its keys tell the kind of the file. Raises UsageError."""
-    settings = read_settings(path)
+    try:
+        data = Path(path).read_bytes()
+    except OSError as error:
+        raise UsageError(f"{path}: cannot be read: {error.strerror}") from None
+    settings = parse_settings(data)
     if is_of_librdkafka(settings):
         return LibrdkafkaFile(path, settings)
-    return ClientProperties(path, is_for_librdkafka=is_for_librdkafka)
+    return ClientProperties(path, None if os.path.isfile(path) else data, is_for_librdkafka=is_for_librdkafka)
+
+
+def _properties_of_pipe(path: str, data: bytes) -> list[Property]:
+    """A pipe can be read only once. Its copy stays in memory, because it has passwords. Raises ConfigError."""
+    with open(os.memfd_create("config"), "wb", buffering=0) as file:
+        file.write(data)
+        copy = f"/dev/fd/{file.fileno()}"
+        try:
+            return [each._replace(origin=each.origin.replace(copy, path)) for each in read_properties(copy)]
+        except ConfigError as error:
+            raise ConfigError(str(error).replace(copy, path)) from None
 
 
 class ClientProperties:
-    def __init__(self, path: str, *, is_for_librdkafka: bool) -> None:
+    def __init__(self, path: str, piped: bytes | None = None, *, is_for_librdkafka: bool) -> None:
         """Reads the client settings. Names the keys without effect on standard error. Raises UsageError."""
         try:
-            properties = read_properties(path)
+            properties = read_properties(path) if piped is None else _properties_of_pipe(path, piped)
             # A line without a dot may be the rest of a JAAS entry or of a private key, and is not shown.
             for mistake in mistakes_in([entry for entry in properties if "." in entry.key]):
                 print(f"kstore: {mistake}", file=sys.stderr)

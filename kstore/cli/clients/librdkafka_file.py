@@ -41,12 +41,11 @@ ADDRESS_KEYS = ("metadata.broker.list", "bootstrap.servers")
 SECURITY_KEYS = ("security.protocol", "sasl.", "ssl.", "https.", "enable.sasl.", "enable.ssl.")
 
 
-def read_settings(path: str) -> dict[str, str]:
-    """Empty if the file cannot be read, because the reader of Java's files reports that. A pipe is left to it, too."""
-    with suppress(OSError, EncodingError):
-        if os.path.isfile(path):
-            lines = map(SETTING.fullmatch, re.split("[\r\n]", decode_text(Path(path).read_bytes())))
-            return {each[1]: each[2].strip() for each in lines if each}
+def parse_settings(data: bytes) -> dict[str, str]:
+    """Empty for another encoding, because the file may be one of Java in Latin-1."""
+    with suppress(EncodingError):
+        lines = map(SETTING.fullmatch, re.split("[\r\n]", decode_text(data)))
+        return {each[1]: each[2].strip() for each in lines if each}
     return {}
 
 
