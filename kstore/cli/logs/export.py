@@ -24,21 +24,30 @@ FORMATS = {".parquet": "parquet", ".csv": "csv", ".jsonl": "jsonl", ".ndjson": "
 
 
 class ShownScan(Scan):
-    @contextmanager
-    def showing_progress(self, *, is_enabled: bool) -> Iterator[None]:
+    def __init__(self, logs: list[ReadonlyLog], options: argparse.Namespace) -> None:
+        super().__init__(
+            [(log, offset_in(log, options.start), offset_in(log, options.until)) for log in logs],
+            time_of(options.start),
+            time_of(options.until),
+            "read_uncommitted" if options.uncommitted else "read_committed",
+        )
+        self._reached = {log.partition: each.offset for log, each in zip(logs, self._ranges, strict=True)}
         total = sum(max(0, each.until - each.offset) for each in self._ranges)
-        self._progress = Progress("exporting", total, enabled=is_enabled, amount_text="{:,} offsets".format)
+        is_shown = options.output is not None or not sys.stdout.isatty()
+        self._progress = Progress("exporting", total, enabled=is_shown, amount_text="{:,} offsets".format)
+
+    @contextmanager
+    def showing_progress(self) -> Iterator[None]:
         try:
             yield
         finally:
             self._progress.clear()
 
     def _pieces(self) -> Iterator[tuple[int, Piece]]:
-        reached = self._reached = {each.log._topic_partition.partition: each.offset for each in self._ranges}
         for partition, piece in super()._pieces():
             yield partition, piece
-            self._progress.advance(max(0, piece.next_offset - reached[partition]))
-            reached[partition] = max(piece.next_offset, reached[partition])
+            self._progress.advance(max(0, piece.next_offset - self._reached[partition]))
+            self._reached[partition] = max(piece.next_offset, self._reached[partition])
 
     def warn_of_open_transactions(self, logs: list[ReadonlyLog]) -> None:
         """After the scan. `logs` are in the order of its ranges."""
@@ -62,14 +71,9 @@ def export(options: argparse.Namespace) -> None:
         raise UsageError(str(error)) from error
     decoders = partial(Decoding(options).of_partition, logs[0].topic) if should_decode(options) else None
     try:
-        scan = ShownScan(
-            [(log, offset_in(log, options.start), offset_in(log, options.until)) for log in logs],
-            time_of(options.start),
-            time_of(options.until),
-            "read_uncommitted" if options.uncommitted else "read_committed",
-        )
+        scan = ShownScan(logs, options)
         output = nullcontext(sys.stdout.buffer) if options.output is None else replacing(options.output)
-        with scan.showing_progress(is_enabled=options.output is not None or not sys.stdout.isatty()), output as out:
+        with scan.showing_progress(), output as out:
             count = write(scan, out, decoders)
             out.flush()
         if not options.uncommitted:
