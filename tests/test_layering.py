@@ -87,7 +87,7 @@ PACKAGES = sorted(source.parent for source in KSTORE.rglob("__init__.py"))
 # These have one module for each API, and no list.
 BY_API = [KSTORE / "protocol" / "messages", KSTORE / "server" / "handlers"]
 # These have more files than a directory should.
-NOT_GROUPED = [KSTORE / "cli", KSTORE / "cli" / "logs", KSTORE / "embedded"]
+NOT_GROUPED = [KSTORE / "embedded"]
 # The top-level package lists layers instead.
 ORDERED_PACKAGES = [package for package in PACKAGES if package not in (KSTORE, *BY_API)]
 
