@@ -21,7 +21,7 @@ from kstore.protocol.messages.offset_fetch import OffsetFetchRequest
 from kstore.protocol.messages.sync_group import SyncGroupRequest
 from tests.coordinator.group.consumer.members import classic_assignment, classic_protocols, partitions, read_assignment
 from tests.judge.heartbeats import JOIN, LONG_MS, SETTINGS, GroupClient
-from tests.judge.home import KAFKA_4
+from tests.judge.home import VERSIONS
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
 from tests.judge.topics import create_topic
@@ -126,7 +126,7 @@ class Both:
 def both(tmp_path_factory):
     directory = tmp_path_factory.mktemp("consumer-groups")
     with ExitStack() as stack:
-        kafka = stack.enter_context(KafkaBroker(KAFKA_4, directory / "kafka", overrides=SETTINGS))
+        kafka = stack.enter_context(KafkaBroker(VERSIONS[-1], directory / "kafka", overrides=SETTINGS))
         kstore = stack.enter_context(KstoreServer(directory / "kstore", overrides=SETTINGS))
         yield Both(stack.enter_context(Side(kafka.port)), stack.enter_context(Side(kstore.port)))
 

@@ -75,6 +75,8 @@ def remove_members(changes: Changes, member_ids: Collection[str], reason: str) -
         _remove(changes, member_id)
     subscriptions.forget_unused_patterns(changes)
     subscriptions.begin_epoch(changes, context.state.metadata.topics())
+    if not group.subscriptions:
+        subscriptions.set_empty_target(changes)
 
 
 def _remove(changes: Changes, member_id: str) -> None:

@@ -85,6 +85,11 @@ def begin_epoch(changes: Changes, topics: Topics) -> None:
     changes.context.state.consumer_rebalances += 1
 
 
+def set_empty_target(changes: Changes) -> None:
+    """An empty group needs no assignor. Its target has no time, so the next member gets its partitions at once."""
+    changes.put(changes.group.target_epochs, WHOLE_GROUP, TargetEpoch(changes.group.epoch, 0))
+
+
 def update_targets(changes: Changes, topics: Topics) -> None:
     """Computes the target assignment of the group epoch, unless it exists or the last one is too young."""
     group, context = changes.group, changes.context

@@ -109,7 +109,7 @@ def test_empty_group_changes_its_protocol_whatever_the_policy():
     coordinator.leave(classic_id)
     Member(coordinator, "new").beat(-1)
     coordinator.stable_group()
-    assert coordinator.batches()[3:] == ["2x 5 3 7 6 8", "8x 7x 5x 3", "6x 4x 3x", "2"]
+    assert coordinator.batches()[3:] == ["2x 5 3 7 6 8", "8x 7x 5x 3 6", "6x 4x 3x", "2"]
     assert coordinator.committed("t", 0) == 7
 
 

@@ -31,7 +31,7 @@ def test_join_and_leave_write_one_batch_each_in_kafkas_order():
     assert (member.epoch, member.owned) == (2, ALL)
     assert member.beat().assignment is None
     member.beat(-1)
-    assert coordinator.batches() == ["5 3 7 6 8", "8x 7x 5x 3"]
+    assert coordinator.batches() == ["5 3 7 6 8", "8x 7x 5x 3 6"]
     assert coordinator.state() == "Empty"
 
 
@@ -122,7 +122,7 @@ def test_pattern_matches_whole_names_of_present_and_future_topics():
     settle(member)
     assert member.owned == partitions(0, topic="t3")
     member.beat(-1)
-    assert coordinator.batches()[-1] == "8x 7x 5x 16x 3"
+    assert coordinator.batches()[-1] == "8x 7x 5x 16x 3 6"
 
 
 def test_pattern_follows_the_rights_of_its_member_after_the_refresh_interval():
