@@ -10,7 +10,6 @@ from typing import Generic, Self, TypeVar
 from kstore._native.signals import uninterrupted
 from kstore.errors import DirectoryInUseError
 from kstore.log.dirs.dir_lock import locks_of_this_thread
-from kstore.times import Duration, seconds_of
 
 Resource = TypeVar("Resource")
 
@@ -110,10 +109,9 @@ def open_or_undo(open_it: Callable[[ExitStack], Resource]) -> Resource:
         raise
 
 
-def open_when_free(open_it: Callable[[ExitStack], Resource], wait_s: Duration | None) -> Resource:
+def open_when_free(open_it: Callable[[ExitStack], Resource], wait_s: float | None) -> Resource:
     """As `open_or_undo`, and repeats the call for `wait_s` while the directory is in use. Signals end the wait."""
-    seconds = seconds_of("wait_s", wait_s)
-    deadline = float("inf") if seconds is None else monotonic() + seconds
+    deadline = float("inf") if wait_s is None else monotonic() + wait_s
     while True:
         try:
             return open_or_undo(open_it)

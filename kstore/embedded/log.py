@@ -38,7 +38,7 @@ from kstore.log.config import PRODUCER_COMPRESSION
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import LONG_MAX
 from kstore.replica.partition import Partition
-from kstore.times import Duration, milliseconds_of
+from kstore.times import Duration, milliseconds_of, seconds_of
 
 if TYPE_CHECKING:
     from typing import Unpack
@@ -131,7 +131,7 @@ class Log(LogCallsCore, QueueSource, Closable):
             host, partition = open_single(path, values, undo, clock=clock, background=background)
             return cls(host, partition, compression=own_codec, level=compression_level, close=host.close)
 
-        return open_when_free(open_log, wait_s)
+        return open_when_free(open_log, seconds_of("wait_s", wait_s))
 
     # --- properties ---
 
