@@ -52,7 +52,13 @@ class Deliberate(NamedTuple):
     where_kafka_says: Any = ...  # everything, unless it is given
 
 
+KEYS_OF_44 = r"errors\.deadletterqueue\.group\.enable|max\.decompressed\.message\.bytes|remote\.copy\.lag\.\w+"
+
 DELIBERATE: list[Deliberate] = [
+    *(
+        Deliberate(api, rf".*\.configs\[({KEYS_OF_44})\]", "kstore also has the topic keys of Kafka 4.4.", "(absent)")
+        for api in ("CreateTopics", "DescribeConfigs")
+    ),
     Deliberate(
         "CreateTopics",
         r"\.topics\[[^]]*\]\.topic_id",

@@ -277,7 +277,7 @@ def test_unknown_record_type_stops_the_start(tmp_path: Path) -> None:
 def test_newer_metadata_version_stops_the_start(tmp_path: Path) -> None:
     start(tmp_path).close(now_ms=NOW)
     append_foreign(tmp_path, kinds.FeatureLevelRecord(name="metadata.version", feature_level=34))
-    with pytest.raises(ConfigError, match="31"):
+    with pytest.raises(ConfigError, match="is 34, above 33"):
         start(tmp_path)
 
 
