@@ -126,7 +126,8 @@ def test_transactions_are_decoded_like_in_kafka(
     directory = tmp_path / "__transaction_state-0"
     directory.mkdir()
     log = directory / log.name
-    log.write_bytes((GOLDEN / ("kafka-3.9.1" if version == "3.9.1" else "kafka-4.3.0") / "__transaction_state-0" / log.name).read_bytes())
+    golden = GOLDEN / ("kafka-3.9.1" if version == "3.9.1" else "kafka-4.3.0")
+    log.write_bytes((golden / "__transaction_state-0" / log.name).read_bytes())
     printed = tools.dump_log(log, arguments=["--transaction-log-decoder"])
     rows = kstore("log", "dump", log, "--records", "--json").rows_of("record")
     lines = [line for line in printed.splitlines() if line.startswith("| ")]
