@@ -211,10 +211,17 @@ class LocalHost(HostCore, Tending):
                     self.refuse()
                 return
             if partition in self._flushing:
-                self.wait_until(lambda: self._is_past_flushes or partition not in self._flushing)
+                self._wait_for_other_flush(partition, end_offset)
             if (interrupt := self.run_change(self._flush_once, partition, end_offset)) is not None:
                 raise interrupt
             end_offset = min(end_offset, log.log_end_offset)  # The log may have been truncated meanwhile.
+
+    def _wait_for_other_flush(self, partition: Partition, end_offset: int) -> None:
+        """Ends when the records are durable, even if another thread has begun the next fsync by then."""
+        log = partition.log
+        self.wait_until(
+            lambda: log.recovery_point >= end_offset or partition not in self._flushing or self._is_past_flushes
+        )
 
     @property
     def _is_past_flushes(self) -> bool:
