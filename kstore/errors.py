@@ -600,6 +600,20 @@ class InvalidRecordStateError(KafkaError):
     code = 121
 
 
+class ShareSessionNotFoundError(RetriableError):
+    code = 122
+
+
+class InvalidShareSessionEpochError(RetriableError):
+    code = 123
+
+
+class FencedStateEpochError(KafkaError):
+    """The state of a share group's partition was reset since its leader has read it."""
+
+    code = 124
+
+
 class InvalidRegularExpressionError(KafkaError):
     code = 128
 
@@ -608,6 +622,10 @@ class RebootstrapRequiredError(KafkaError):
     """The client has reached another broker or cluster than it expected at this address."""
 
     code = 129
+
+
+class ShareSessionLimitReachedError(RetriableError):
+    code = 133
 
 
 def error_of(code: int, message: str) -> KafkaError:

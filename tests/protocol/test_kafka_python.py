@@ -73,8 +73,8 @@ JUDGED = {
 }
 # Inter-broker requests, which a client does not have. Kafka's own classes check them (test_kafka.py).
 OF_BROKERS = {4, 5, 6, 7, 56, 58, 59, 62, 63, 67, 73}
-# Delegation tokens, UnregisterBroker and the consumer protocol, which kafka-python does not have.
-NOT_THEIRS = {38, 39, 40, 41, 64, 68, 69}
+# Delegation tokens, UnregisterBroker and the newer kinds of groups, which kafka-python does not have.
+NOT_THEIRS = {38, 39, 40, 41, 64, 68, 69, *range(76, 94)}
 CASES = [(key, version) for key, (low, high) in JUDGED.items() for version in range(low, high + 1)]
 
 

@@ -87,13 +87,15 @@ JUDGED = {
 }
 # Inter-broker requests of ZooKeeper mode. Kafka 4 has removed them, so the classes of 3.9 check them (test_kafka.py).
 GONE = {4, 5, 6, 7}
+# Share groups and streams groups, which the classes of 4.4 check.
+NEWER_GROUPS = set(range(76, 94))
 CASES = [(key, version) for key, (low, high) in JUDGED.items() for version in range(low, high + 1)]
 EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 MILLISECOND = datetime.timedelta(milliseconds=1)
 
 
 def test_every_api_is_judged_in_every_version_that_kio_knows() -> None:
-    assert set(JUDGED) == set(messages.declared_api_keys()) - GONE
+    assert set(JUDGED) == set(messages.declared_api_keys()) - GONE - NEWER_GROUPS
     for key, (oldest, newest) in JUDGED.items():
         for message in messages.schema(key):
             assert message.max_version == newest + (key in NEWER_THAN_CLIENTS)

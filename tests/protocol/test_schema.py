@@ -97,6 +97,7 @@ def test_the_versions_that_the_broker_will_advertise_are_declared() -> None:
         32: 4, 33: 2, 34: 2, 35: 5, 36: 2, 37: 3, 38: 3, 39: 2, 40: 2, 41: 3, 42: 3, 43: 2, 44: 1, 45: 1, 46: 0,
         47: 0, 48: 1, 49: 1, 50: 0, 51: 0, 55: 2, 56: 3, 57: 2, 58: 0, 59: 1, 60: 2, 61: 0, 62: 4, 63: 2, 64: 0,
         65: 0, 66: 2, 67: 0, 68: 1, 69: 1, 73: 0, 74: 1, 75: 0,
+        76: 1, 77: 1, 78: 2, 79: 2, 83: 0, 84: 0, 85: 1, 86: 0, 87: 1, 88: 1, 89: 1, 90: 1, 91: 0, 92: 0, 93: 0,
     }  # fmt: skip
     oldest = {key: messages.schema(key)[0].min_version for key in messages.declared_api_keys()}
     assert {key: version for key, version in oldest.items() if version} == {0: 3, 1: 4}

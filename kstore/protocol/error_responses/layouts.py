@@ -46,6 +46,7 @@ def names(request: str, response: str, to: str) -> Level:
 INDEXES = partitions("partition_indexes", key=BARE)
 FETCHED_GROUPS = others("groups", "groups", "group_id")
 ALTERED_RESOURCES = others("resources", "responses", "resource_type", "resource_name")
+SHARE_STATES = (others("topics", "results", "topic_id"), others("partitions", "partitions", "partition"))
 
 LAYOUTS: dict[int, list[Layout]] = {
     Api.PRODUCE: [
@@ -92,6 +93,14 @@ LAYOUTS: dict[int, list[Layout]] = {
     Api.DESCRIBE_TRANSACTIONS: [(names("transactional_ids", "transaction_states", "transactional_id"),)],
     Api.CONSUMER_GROUP_DESCRIBE: [(names("group_ids", "groups", "group_id"),)],
     Api.DESCRIBE_TOPIC_PARTITIONS: [(topics(),)],
+    Api.SHARE_GROUP_DESCRIBE: [(names("group_ids", "groups", "group_id"),)],
+    Api.INITIALIZE_SHARE_GROUP_STATE: [SHARE_STATES],
+    Api.READ_SHARE_GROUP_STATE: [SHARE_STATES],
+    Api.WRITE_SHARE_GROUP_STATE: [SHARE_STATES],
+    Api.DELETE_SHARE_GROUP_STATE: [SHARE_STATES],
+    Api.READ_SHARE_GROUP_STATE_SUMMARY: [SHARE_STATES],
+    Api.STREAMS_GROUP_DESCRIBE: [(names("group_ids", "groups", "group_id"),)],
+    Api.DESCRIBE_SHARE_GROUP_OFFSETS: [(FETCHED_GROUPS,)],
 }
 
 # Their responses do not mirror their requests, and have no error code for the whole.
