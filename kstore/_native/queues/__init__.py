@@ -1,4 +1,4 @@
-"""The work for each record of a queue. `kstore/embedded/queues` has the rest.
+"""The work for each record of a queue. `kstore/embedded/queues` and `kstore/server/shares` have the rest.
 
-In dependency order: deliveries, journal, workers.
+In dependency order: deliveries, journal, workers, share_window.
 """

@@ -5,6 +5,7 @@ cpdef enum:
     AVAILABLE = 0
     ACQUIRED = 1
     ACKNOWLEDGED = 2
+    ARCHIVING = 3
     ARCHIVED = 4
 
 cpdef enum:
@@ -38,6 +39,7 @@ cdef class Change:
     cdef Status status
 
 cdef Change new_change(int64_t first_offset, int64_t last_offset, Status status)
+cdef int add_change(list changes, int64_t offset, Status status) except -1
 
 
 cdef class Deliveries:
@@ -48,7 +50,9 @@ cdef class Deliveries:
     cdef tuple delays_ms
     cdef int64_t max_unfinished
     cdef int64_t max_distance
-    # The available and acquired records below `end_offset`, by offset.
+    # The state after a rejection or the last delivery: ARCHIVED, or ARCHIVING until a dead letter is written.
+    cdef int32_t failed_state
+    # The unfinished records below `end_offset`, by offset.
     cdef Unfinished *records
     cdef Py_ssize_t size
     cdef Py_ssize_t capacity

@@ -3,6 +3,7 @@ from collections.abc import Iterable
 AVAILABLE: int
 ACQUIRED: int
 ACKNOWLEDGED: int
+ARCHIVING: int
 ARCHIVED: int
 GAP: int
 ACCEPT: int

@@ -4,6 +4,7 @@
         ^                   |   |
         +-----release-------+   +--reject, gap, or release of the last delivery--> ARCHIVED
 
+With a dead-letter topic, a failed record is ARCHIVING, and unfinished, until its letter is written (KIP-1191).
 An expired lock and a lost owner count as a release. There is no I/O and no clock here. Each operation returns its
 changes for the caller to store, and `apply` replays them.
 
@@ -63,7 +64,7 @@ cdef Change new_change(int64_t first_offset, int64_t last_offset, Status status)
     return change
 
 
-cdef inline Status finished(int32_t state, int32_t count, int32_t cause) noexcept:
+cdef inline Status without_owner(int32_t state, int32_t count, int32_t cause) noexcept:
     return Status(state, count, cause, NO_OWNER, 0)
 
 
@@ -110,6 +111,7 @@ cdef class Deliveries:
         self.delays_ms = delays_ms or (0,)
         self.max_unfinished = max_unfinished
         self.max_distance = max_distance
+        self.failed_state = ARCHIVED
         self.due_ms = INT64_MAX
 
     def __dealloc__(self):
@@ -149,7 +151,7 @@ cdef class Deliveries:
         for i in range(self.size):
             add_change(changes, self.records[i].offset, self.records[i].status)
         if self.size and self.records[self.size - 1].offset < self.end_offset - 1:
-            add_change(changes, self.end_offset - 1, finished(ACKNOWLEDGED, 0, 0))
+            add_change(changes, self.end_offset - 1, without_owner(ACKNOWLEDGED, 0, 0))
         return changes
 
     cdef Py_ssize_t index_of(self, int64_t offset) noexcept:
@@ -202,13 +204,13 @@ cdef class Deliveries:
             if record.status.state != ACQUIRED or record.status.owner != owner:
                 raise InvalidRecordStateError(f"offset {record.offset} is not acquired by this owner")
             if kind == ACCEPT:
-                status = finished(ACKNOWLEDGED, record.status.count, 0)
+                status = without_owner(ACKNOWLEDGED, record.status.count, 0)
             elif kind == RELEASE:
                 status = self.released(record.status.count, now_ms, delay_ms)
             elif kind == RENEW:
                 status = self.acquired(record.status.count, owner, now_ms)
             else:
-                status = finished(ARCHIVED, record.status.count, kind)
+                status = without_owner(self.failed_state if kind == REJECT else ARCHIVED, record.status.count, kind)
             add_change(changes, record.offset, status)
         return self.apply_all(changes)
 
@@ -242,7 +244,7 @@ cdef class Deliveries:
 
     cdef Status released(self, int32_t count, int64_t now_ms, int64_t delay_ms) except *:
         if count >= self.max_deliveries:
-            return finished(ARCHIVED, count, RELEASE)
+            return without_owner(self.failed_state, count, RELEASE)
         if delay_ms < 0:
             delay_ms = self.delays_ms[max(0, min(count, len(self.delays_ms)) - 1)]
         # Without a delay the record must not wait for a clock that is set back.
@@ -262,7 +264,7 @@ cdef class Deliveries:
         check_range(change.first_offset, change.last_offset)
         cdef Py_ssize_t i, low = self.index_of(change.first_offset), high = self.index_of(change.last_offset + 1)
         cdef int64_t count = 0
-        if change.status.state in (AVAILABLE, ACQUIRED):
+        if change.status.state in (AVAILABLE, ACQUIRED, ARCHIVING):
             count = change.last_offset + 1 - change.first_offset
             self.reserve(self.size + min(count, <int64_t>INT32_MAX))
             self.due_ms = min(self.due_ms, change.status.until_ms)

@@ -213,11 +213,18 @@ cdef class ByteQuotas:
         return 0
 
     cdef int32_t charge(self, Request request) except -1:
-        """Counts the bytes of a request, and throttles its connection if they exceed the quota. Returns the delay."""
+        return self.charge_bytes(request, request.size)
+
+    def largest_response(self, Request request not None):
+        cdef Limit limit = self.find_limit(request.connection.principal, request.client_id)
+        return INT32_MAX if limit is None else self.burst_bytes(limit)
+
+    def charge_bytes(self, Request request not None, int64_t size):
+        """Counts bytes of a request, and throttles its connection if they exceed the quota. Returns the delay."""
         cdef ByteCounter counter = self.find_counter(request.connection.principal, request.client_id)
         if counter is None:
             return 0
-        counter.add(request.size)
+        counter.add(size)
         cdef int32_t delay_ms = counter.delay_ms(0)
         if delay_ms:
             counter.throttle(request, delay_ms)

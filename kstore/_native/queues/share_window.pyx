@@ -1,0 +1,413 @@
+"""The records in flight of one share group in one partition: which ones a fetch gets, and whether an acknowledgement is
+right (KIP-932, KIP-1206, KIP-1222; SharePartition.java). `deliveries.pyx` has the state of each record.
+
+Records that were first acquired together are a *unit*. A unit returns as a whole, until it has failed often. Then it
+returns in halves, quarters, and for the last delivery record by record, so that one bad record archives no others.
+
+Always true: the units cover all unfinished records, and `unwritten` has each change that the stored state needs.
+"""
+
+cimport cython
+from libc.stdint cimport INT64_MAX, int32_t, int64_t
+
+from kstore._native.libkstore cimport KS_CONTROL, KS_TRANSACTIONAL
+from kstore._native.queues.deliveries cimport (
+    ACQUIRED,
+    ARCHIVED,
+    ARCHIVING,
+    AVAILABLE,
+    GAP,
+    NO_OWNER,
+    REJECT,
+    RELEASE,
+    RENEW,
+    Change,
+    Deliveries,
+    Status,
+    Unfinished,
+    add_change,
+    new_change,
+)
+from kstore._native.storage.file_records cimport FileSlice
+from kstore._native.storage.scan cimport BatchHeader
+
+from kstore.errors import CorruptRecordError, InvalidRecordStateError, InvalidRequestError, NotCachedError
+
+cdef enum:
+    # A stored state is restored up to this number of unfinished offsets. Later records count as new.
+    MAX_RESTORED = 1_000_000
+
+
+@cython.final
+cdef class Batches:
+    """The batches of a slice of the log. Their headers are read as far as they are needed."""
+
+    cdef FileSlice records
+    cdef bint wait
+    cdef object unread
+    cdef list headers
+    cdef int64_t last_offset
+
+    def __init__(self, FileSlice records not None, bint wait):
+        self.records, self.wait = records, wait
+        self.unread, self.headers, self.last_offset = records.batch_headers(wait=wait), [], -1
+        if not self.reaches(0):
+            raise CorruptRecordError(f"{records.path} has no whole batch at position {records.position}")
+
+    cdef bint reaches(self, int64_t offset) except -1:
+        cdef BatchHeader header
+        while self.last_offset < offset:
+            header = next(self.unread, None)
+            if header is None:
+                return False
+            self.headers.append(header)
+            self.last_offset = header.last_offset
+        return True
+
+    cdef int64_t round_up(self, int64_t offset) except -1:
+        """The last offset of the batch that has this offset, or of the slice. An offset between batches stays."""
+        cdef BatchHeader header
+        if self.reaches(offset):
+            for header in self.headers:
+                if header.last_offset >= offset:
+                    return header.last_offset if header.base_offset <= offset else offset
+        return self.last_offset
+
+    cdef bytes read_up_to(self, int64_t last_offset):
+        cdef BatchHeader header
+        cdef FileSlice piece = FileSlice.__new__(FileSlice)
+        piece._handle, piece.path, piece.position = self.records._handle, self.records.path, self.records.position
+        for header in self.headers:
+            if header.base_offset <= last_offset:
+                piece.size += header.size_in_bytes
+        data = piece.read() if self.wait else piece.cached_bytes()
+        if data is None:
+            raise NotCachedError(f"{piece.path} is not in the page cache")
+        return data
+
+
+@cython.final
+cdef class Demand:
+    """The wishes of one fetch. `max_records` falls with each acquisition.
+
+    Unless it `is_exact`, the number is rounded up to a whole batch or unit. New units have about `batch_size` records.
+    """
+
+    cdef int64_t owner
+    cdef readonly int64_t max_records
+    cdef int64_t batch_size
+    cdef bint is_exact
+
+    def __init__(self, int64_t owner, int32_t max_records, int32_t batch_size, bint is_exact):
+        self.owner, self.max_records, self.batch_size, self.is_exact = owner, max_records, max(batch_size, 1), is_exact
+
+
+@cython.final
+cdef class ShareWindow:
+    cdef Deliveries deliveries
+    # A Change for the offsets of each unit, in order.
+    cdef list units
+    cdef list unwritten
+    cdef bint may_renew
+
+    def __cinit__(self, int64_t start_offset):
+        self.deliveries = Deliveries(start_offset, max_deliveries=1)
+        self.units, self.unwritten = [], []
+
+    def configure(
+        self, *, int32_t max_deliveries, int64_t lock_ms, int32_t max_distance, bint may_renew, bint has_dead_letters
+    ):
+        cdef Deliveries deliveries = self.deliveries
+        deliveries.max_deliveries, deliveries.lock_ms, deliveries.max_distance = max_deliveries, lock_ms, max_distance
+        deliveries.failed_state = ARCHIVING if has_dead_letters else ARCHIVED
+        self.may_renew = may_renew
+
+    def restore(self, ranges):
+        """Applies stored ranges, which are in order. The records between them were never acknowledged."""
+        cdef int64_t first, last, unfinished
+        cdef int32_t state, count, cause
+        cdef Deliveries deliveries = self.deliveries
+        for first, last, state, count in ranges:
+            first = max(first, deliveries.end_offset)
+            if not first <= last < INT64_MAX:
+                continue
+            if not ACQUIRED < state <= ARCHIVED:
+                state = AVAILABLE
+            unfinished = (last + 1 if state in (AVAILABLE, ARCHIVING) else first) - deliveries.end_offset
+            if unfinished > MAX_RESTORED - deliveries.size:
+                break
+            if first > deliveries.end_offset:
+                self.add_unit(new_change(deliveries.end_offset, first - 1, Status(AVAILABLE, 0, 0, NO_OWNER, 0)))
+            cause = 0 if state != ARCHIVING else RELEASE if count >= deliveries.max_deliveries else REJECT
+            self.add_unit(new_change(first, last, Status(state, max(count, 0), cause, NO_OWNER, 0)))
+
+    cdef int add_unit(self, Change unit) except -1:
+        self.deliveries.apply(unit)
+        self.units.append(unit)
+        return 0
+
+    # --- questions ---
+
+    @property
+    def start_offset(self):
+        return self.deliveries.start()
+
+    @property
+    def end_offset(self):
+        return self.deliveries.end_offset
+
+    @property
+    def unfinished_count(self):
+        return self.deliveries.size
+
+    def next_offset(self):
+        """The lowest offset that can be acquired. -1 if the window is full."""
+        return self.deliveries.next_offset(0)
+
+    def next_expiry_ms(self):
+        """The end of the first lock, or None."""
+        cdef Unfinished record
+        cdef int64_t first_ms = INT64_MAX
+        for record in self.deliveries.records[: self.deliveries.size]:
+            if record.status.state == ACQUIRED:
+                first_ms = min(first_ms, record.status.until_ms)
+        return None if first_ms == INT64_MAX else first_ms
+
+    def archiving(self):
+        """The records that wait for their dead letters."""
+        return [change for change in self.deliveries.snapshot() if change.state == ARCHIVING]
+
+    def take_unwritten(self):
+        changes, self.unwritten = self.unwritten, []
+        return changes
+
+    # --- acquiring ---
+
+    def acquire(self, FileSlice records not None, list aborted, Demand demand not None, int64_t now_ms, bint wait):
+        """Acquires records of a slice that was read at `next_offset`. Returns their ranges and their batches.
+
+        Offsets before the slice and the batches of `aborted` transactions are archived, so there may be no ranges.
+        Without `wait` it raises NotCachedError, and acquires nothing.
+        """
+        cdef Change change
+        cdef list acquired = [], new_units = []
+        cdef Batches batches = Batches(records, wait)
+        cdef int64_t base_offset = (<BatchHeader>batches.headers[0]).base_offset
+        if self.next_offset() < base_offset:
+            self.skip_to(base_offset)
+            return acquired, b""
+        cdef int64_t room = self.deliveries.room_from(self.deliveries.end_offset)
+        cdef int64_t wanted = min(demand.max_records, room) if room > 0 else demand.max_records
+        wanted = self.choose_again(acquired, batches, demand, wanted, now_ms)
+        if wanted > 0 and room > 0 and batches.reaches(self.deliveries.end_offset):
+            new_units = self.choose_new(acquired, batches, demand, wanted, now_ms)
+        if not acquired:
+            return acquired, b""
+        cdef bytes data = batches.read_up_to((<Change>acquired[len(acquired) - 1]).last_offset)
+        for change in new_units:
+            self.add_unit(change)
+        self.deliveries.apply_all(acquired)
+        if aborted:
+            acquired = self.without_aborted(acquired, batches, aborted)
+        for change in acquired:
+            demand.max_records -= change.last_offset + 1 - change.first_offset
+        return acquired, data if acquired else b""
+
+    cdef int64_t choose_again(self, list acquired, Batches batches, Demand demand, int64_t wanted, int64_t now_ms):
+        """Adds available records, unit by unit. Returns how many are still wanted."""
+        cdef Change unit
+        cdef int32_t count
+        while self.units and (<Change>self.units[0]).last_offset < self.deliveries.start():
+            del self.units[0]
+        for unit in self.units:
+            count = self.highest_available_count(unit)
+            if count < 0:
+                continue
+            if wanted <= 0 or not batches.reaches(unit.first_offset):
+                return 0
+            if count >= self.suspicious_count():
+                if not acquired:
+                    self.choose_in(unit, acquired, batches, demand, wanted, now_ms)
+                return 0
+            wanted -= self.choose_in(unit, acquired, batches, demand, wanted, now_ms)
+        return wanted
+
+    cdef int32_t suspicious_count(self) noexcept:
+        """A unit with a record that has failed so often is delivered alone, and in parts."""
+        return max(2, (self.deliveries.max_deliveries + 1) // 2)
+
+    cdef int32_t highest_available_count(self, Change unit) noexcept:
+        cdef Unfinished record
+        cdef Deliveries deliveries = self.deliveries
+        cdef int32_t count = -1
+        cdef Py_ssize_t low = deliveries.index_of(unit.first_offset), high = deliveries.index_of(unit.last_offset + 1)
+        for record in deliveries.records[low:high]:
+            if record.status.state == AVAILABLE:
+                count = max(count, record.status.count)
+        return count
+
+    cdef int64_t choose_in(
+        self, Change unit, list acquired, Batches batches, Demand demand, int64_t wanted, int64_t now_ms
+    ) except -1:
+        """Adds the available records of one unit, and returns their number."""
+        cdef Unfinished record
+        cdef Deliveries deliveries = self.deliveries
+        cdef list chosen = []
+        cdef int64_t taken = 0, part = 0, last_offset = unit.last_offset
+        cdef int32_t halvings
+        cdef bint is_last_delivery
+        for record in deliveries.records[deliveries.index_of(unit.first_offset) : deliveries.size]:
+            if record.offset > last_offset:
+                break
+            if record.status.state != AVAILABLE:
+                continue
+            is_last_delivery = 2 < deliveries.max_deliveries <= record.status.count + 1
+            if (is_last_delivery and taken) or not batches.reaches(record.offset):
+                break
+            halvings = record.status.count + 1 - self.suspicious_count()
+            if halvings > 0 and not part:
+                part = max(1, (unit.last_offset + 1 - unit.first_offset) >> min(halvings, 62))
+            add_change(chosen, record.offset, deliveries.acquired(record.status.count + 1, demand.owner, now_ms))
+            taken += 1
+            if is_last_delivery or taken == part or (taken == wanted and demand.is_exact):
+                break
+            if taken == wanted and record.status.count == 0:
+                last_offset = min(last_offset, batches.round_up(record.offset))
+        acquired += chosen
+        return taken
+
+    cdef list choose_new(self, list acquired, Batches batches, Demand demand, int64_t wanted, int64_t now_ms):
+        """Adds records that were never acquired. Returns their units."""
+        cdef BatchHeader header
+        cdef list units = []
+        cdef Status status = self.deliveries.acquired(1, demand.owner, now_ms)
+        cdef int64_t first = self.deliveries.end_offset, last = batches.round_up(first + wanted - 1)
+        if demand.is_exact:
+            acquired.append(new_change(first, min(last, first + wanted - 1), status))
+            return [new_change(first, last, Status(AVAILABLE, 0, 0, NO_OWNER, 0))]
+        for header in batches.headers:
+            if first + demand.batch_size <= header.base_offset <= last:
+                units.append(new_change(first, header.base_offset - 1, status))
+                first = header.base_offset
+        units.append(new_change(first, last, status))
+        acquired += units
+        return units
+
+    cdef list without_aborted(self, list acquired, Batches batches, list aborted):
+        cdef BatchHeader header
+        cdef Change change
+        cdef Unfinished record
+        cdef Deliveries deliveries = self.deliveries
+        cdef list left = []
+        cdef dict ends = {}  # producer id -> the marker of its last aborted transaction that has begun
+        cdef list ahead = sorted([(txn.first_offset, txn.last_offset, txn.producer_id) for txn in aborted])[::-1]
+        for header in batches.headers:
+            while ahead and ahead[len(ahead) - 1][0] <= header.last_offset:
+                _, marker_offset, producer_id = ahead.pop()
+                ends[producer_id] = marker_offset
+            is_data = header.attributes & (KS_TRANSACTIONAL | KS_CONTROL) == KS_TRANSACTIONAL
+            if is_data and header.base_offset < ends.get(header.producer_id, -1):
+                self.archive(header.base_offset, header.last_offset, ACQUIRED)
+                self.archive(header.base_offset, header.last_offset, AVAILABLE)
+        for change in acquired:
+            for record in deliveries.records[deliveries.index_of(change.first_offset) : deliveries.size]:
+                if record.offset > change.last_offset:
+                    break
+                add_change(left, record.offset, record.status)
+        return left
+
+    # --- finishing ---
+
+    def acknowledge(self, list batches not None, int64_t owner, int64_t now_ms, bint is_renewal):
+        """Applies the AcknowledgementBatch structs of a request: all, or none after a KafkaError.
+
+        Offsets below the start offset are finished already, and are accepted without effect.
+        """
+        cdef int64_t first, last, previous = -1, start = self.deliveries.start()
+        cdef int kind
+        cdef list runs = []
+        for batch in batches:
+            previous = check_form(batch, previous, RENEW if is_renewal else REJECT)
+        previous = -1
+        for batch in batches:
+            first, last = max(start, <int64_t>batch.first_offset), batch.last_offset
+            if first <= last:
+                self.check_held(first, last, owner, previous)
+                add_runs(runs, first, last, batch.acknowledge_types)
+                previous = last
+        for _, _, kind in runs:
+            if kind == RENEW and not self.may_renew:
+                raise InvalidRecordStateError("the group has share.renew.acknowledge.enable=false")
+        for first, last, kind in runs:
+            changes = self.deliveries.acknowledge(first, last, kind, owner, now_ms)
+            if kind != RENEW:
+                self.unwritten += changes
+
+    cdef int check_held(self, int64_t first, int64_t last, int64_t owner, int64_t previous) except -1:
+        cdef Unfinished record
+        cdef Deliveries deliveries = self.deliveries
+        cdef int64_t held = 0
+        if last >= deliveries.end_offset:
+            kind = InvalidRequestError if deliveries.size else InvalidRecordStateError
+            raise kind(f"offset {last} was never acquired; the next new one is {deliveries.end_offset}")
+        for record in deliveries.records[deliveries.index_of(first) : deliveries.index_of(last + 1)]:
+            held += record.status.state == ACQUIRED and record.status.owner == owner
+        if held <= last - first or first == previous:
+            raise InvalidRecordStateError(f"this member does not hold all offsets from {first} to {last}")
+        return 0
+
+    def expire(self, int64_t now_ms):
+        """Releases the records whose locks have ended, and returns their number."""
+        cdef list changes = self.deliveries.expire(now_ms)
+        self.unwritten += changes
+        return sum([change.last_offset + 1 - change.first_offset for change in changes])
+
+    def release(self, int64_t owner, int64_t now_ms):
+        self.unwritten += self.deliveries.release_owners((owner,), now_ms)
+
+    cpdef int archive(self, int64_t first_offset, int64_t last_offset, int32_t state) except -1:
+        """Archives the records of the range that are in this state."""
+        cdef Unfinished record
+        cdef Deliveries deliveries = self.deliveries
+        cdef list changes = []
+        for record in deliveries.records[deliveries.index_of(first_offset) : deliveries.index_of(last_offset + 1)]:
+            if record.status.state == state:
+                add_change(changes, record.offset, Status(ARCHIVED, record.status.count, GAP, NO_OWNER, 0))
+        self.unwritten += deliveries.apply_all(changes)
+        return 0
+
+    cpdef int skip_to(self, int64_t offset) except -1:
+        """Archives all that could be acquired below the offset, because the log has no records there."""
+        cdef int64_t end_offset = self.deliveries.end_offset
+        self.archive(0, offset - 1, AVAILABLE)
+        if end_offset < offset:
+            gap = new_change(end_offset, offset - 1, Status(ARCHIVED, 0, GAP, NO_OWNER, 0))
+            self.unwritten += self.deliveries.apply_all([gap])
+        return 0
+
+
+cdef int64_t check_form(object batch, int64_t previous, int highest_kind) except -2:
+    """Raises InvalidRequestError. Returns the last offset (KafkaApis.validateAcknowledgementBatches)."""
+    cdef int64_t first = batch.first_offset, last = batch.last_offset
+    cdef list kinds = batch.acknowledge_types
+    cdef int kind
+    if not previous <= first <= last:
+        raise InvalidRequestError(f"offsets {first} to {last} are no range after offset {previous}")
+    if not kinds or (len(kinds) > 1 and last - len(kinds) != first - 1):
+        raise InvalidRequestError(f"offsets {first} to {last} have {len(kinds)} types of acknowledgement")
+    for kind in kinds:
+        if not GAP <= kind <= highest_kind:
+            raise InvalidRequestError(f"the type of acknowledgement {kind} is not in [0, {highest_kind}]")
+    return last
+
+
+cdef int add_runs(list runs, int64_t first, int64_t last, list kinds) except -1:
+    """Adds (first offset, last offset, type) for neighbours of the same type. `kinds` ends with that of `last`."""
+    cdef Py_ssize_t i, size = len(kinds)
+    if size > 1:
+        for i in range(size - (last - first), size):
+            if <int>kinds[i] != <int>kinds[i - 1]:
+                runs.append((first, last - (size - i), kinds[i - 1]))
+                first = last - (size - i) + 1
+    runs.append((first, last, kinds[size - 1]))
+    return 0
