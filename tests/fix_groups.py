@@ -52,7 +52,7 @@ class FakeMetadata(Metadata):
     def topics(self) -> Topics:
         return self._topics
 
-    def timing(self, group_id: str) -> Timing:
+    def timing(self, group) -> Timing:
         return self.times
 
 

@@ -22,6 +22,10 @@ TRANSACTION_VERSION = "transaction.version"
 KRAFT_VERSION = "kraft.version"
 # Level 1 allows groups of the consumer protocol (KIP-848).
 GROUP_VERSION = "group.version"
+STREAMS_VERSION = "streams.version"
+SHARE_VERSION = "share.version"
+# The level of share.version with dead-letter topics (KIP-1191).
+DEAD_LETTERS_LEVEL = 2
 
 
 # Ids of security protocols in requests (SecurityProtocol.java).

@@ -1,4 +1,4 @@
-"""Coordinators of consumer groups and transactions, in dependency order: timers, writes, group,
+"""Coordinators of groups, share states and transactions, in dependency order: timers, writes, group, share_state,
 transaction.
 
 A coordinator decides and does no I/O. From a request, the time and its state it derives the records to write, the

@@ -21,7 +21,7 @@ _ROWS = (
     ("compression.type", "string", "producer", "uncompressed|zstd|lz4|snappy|gzip|producer"),
     ("compression.zstd.level", "int", "3", "-131072..22"),
     ("delete.retention.ms", "long", "86400000", "0.."),
-    ("errors.deadletterqueue.group.enable", "boolean", "false", "", "newgroups"),
+    ("errors.deadletterqueue.group.enable", "boolean", "false", "", "honoured"),
     ("file.delete.delay.ms", "long", "60000", "0.."),
     ("flush.messages", "long", "9223372036854775807", "1.."),
     ("flush.ms", "long", "9223372036854775807", "0.."),

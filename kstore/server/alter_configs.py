@@ -127,7 +127,7 @@ def decide_one(context: Context, image: ClusterImage, wish: Wish) -> list[Config
         after = wish.after(stored, GROUP_KEYS.get)
         check_group(after, stored, context.config)
     else:
-        kinds = "topics (2), brokers (4) and, without ZooKeeper, groups (32)"
+        kinds = "topics (2), brokers (4) and groups (32; with ZooKeeper only if share groups are on)"
         raise InvalidRequestError(f"kstore configures {kinds}, not {wish.resource_type}")
     return config_records(wish.resource_type, wish.name, changes_between(stored, after))
 

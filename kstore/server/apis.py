@@ -20,6 +20,42 @@ def served_by(package: str, versions: Mapping[Api, tuple[int, int]]) -> Apis:
     return {api: Served(f"{package}.{api.name.lower()}", *each) for api, each in versions.items()}
 
 
+def served_together(handler: str, versions: Mapping[Api, tuple[int, int]]) -> Apis:
+    return {api: Served(handler, *each) for api, each in versions.items()}
+
+
+SHARE_APIS = served_by(
+    "handlers",
+    {
+        Api.SHARE_GROUP_HEARTBEAT: (1, 1),
+        Api.SHARE_GROUP_DESCRIBE: (1, 1),
+        Api.SHARE_FETCH: (1, 2),
+        Api.SHARE_ACKNOWLEDGE: (1, 2),
+        Api.DESCRIBE_SHARE_GROUP_OFFSETS: (0, 1),
+        Api.ALTER_SHARE_GROUP_OFFSETS: (0, 0),
+        Api.DELETE_SHARE_GROUP_OFFSETS: (0, 0),
+    },
+) | served_together(
+    "handlers.share_group_state",
+    {
+        Api.INITIALIZE_SHARE_GROUP_STATE: (0, 0),
+        Api.READ_SHARE_GROUP_STATE: (0, 0),
+        Api.WRITE_SHARE_GROUP_STATE: (0, 1),
+        Api.DELETE_SHARE_GROUP_STATE: (0, 0),
+        Api.READ_SHARE_GROUP_STATE_SUMMARY: (0, 1),
+    },
+)
+
+# These are listed and refused.
+STREAMS_APIS = served_together(
+    "handlers.streams_groups",
+    {
+        Api.STREAMS_GROUP_HEARTBEAT: (0, 1),
+        Api.STREAMS_GROUP_DESCRIBE: (0, 1),
+        Api.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: (0, 0),
+    },
+)
+
 # All APIs of a single broker.
 APIS = served_by(
     "handlers",
@@ -89,6 +125,7 @@ APIS = served_by(
         Api.UNREGISTER_BROKER: (0, 0),
     },
 )
+APIS |= SHARE_APIS | STREAMS_APIS
 
 # The requests that a client sends only for their response.
 QUESTIONS = frozenset(
@@ -96,7 +133,7 @@ QUESTIONS = frozenset(
 ) | {api for api in Api if api.name.startswith(("DESCRIBE_", "LIST_"))}
 
 # Kafka has these in KRaft mode, but not with ZooKeeper.
-KRAFT_APIS = frozenset((Api.DESCRIBE_QUORUM, Api.UNREGISTER_BROKER, Api.LIST_CONFIG_RESOURCES))
+KRAFT_APIS = frozenset((Api.DESCRIBE_QUORUM, Api.UNREGISTER_BROKER, Api.LIST_CONFIG_RESOURCES, *STREAMS_APIS))
 
 # Requests between the brokers of a cluster with ZooKeeper.
 CLUSTER_APIS = served_by(

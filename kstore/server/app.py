@@ -28,7 +28,7 @@ from kstore.cluster.access.acl import CLUSTER_NAME, ResourceType
 from kstore.cluster.access.rules import AccessRules
 from kstore.cluster.image import BROKER_RESOURCE, ClusterImage
 from kstore.cluster.topic_changes import TopicSize
-from kstore.cluster.topic_names import GROUPS_TOPIC, TRANSACTIONS_TOPIC
+from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC
 from kstore.errors import ConfigError, KafkaStorageError
 from kstore.log.dirs.manager import LogManager
 from kstore.replica.manager import ReplicaManager
@@ -54,6 +54,7 @@ from kstore.server.requests.fetch_session import FetchSessionCache
 from kstore.server.requests.flusher import Flusher
 from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
 from kstore.server.service_manager import notify
+from kstore.server.shares.shares import Shares
 from kstore.server.topic_stats import Traffic
 from kstore.server.transactions.transaction_coordinator import TransactionCoordinator
 
@@ -122,6 +123,7 @@ class App:
                 dispatch=context.backend.guard(self._new_dispatcher(context)),
                 end_turn=context.effects.end_turn,
                 readers=context.cold_reads,
+                on_closed=context.shares.on_connection_closed,
             )
             undo.callback(self.listeners.close)
             if context.secured_listeners is not None:
@@ -171,12 +173,17 @@ class App:
         timers = Timers(loop)
         context.groups = GroupCoordinator(context)
         context.transactions = TransactionCoordinator(context, context.groups)
+        context.shares = Shares(context, context.groups, context.transactions)
         context.fetch_sessions = FetchSessionCache(self.config.max_incremental_fetch_session_cache_slots)
         context.effects = Effects(
             ProducePurgatory(timers),
             FetchPurgatory(timers, context.fetch_sessions.subscriptions),
             DeletePurgatory(timers, lambda key: context.replicas.get(*key).low_watermark),
-            {GROUPS_TOPIC: context.groups, TRANSACTIONS_TOPIC: context.transactions},
+            {
+                GROUPS_TOPIC: context.groups,
+                TRANSACTIONS_TOPIC: context.transactions,
+                SHARE_GROUPS_TOPIC: context.shares,
+            },
             call_soon=loop.call_soon,
         )
         context.flusher = Flusher(loop, self.clock, context.effects, context.disk_threads)
@@ -238,6 +245,8 @@ class App:
         cannot be closed cleanly, `failure` says why.
         """
         await self.context.backend.hand_over()
+        # Before the connections close, because the end of a broker must not count as a failed delivery.
+        self.context.shares.stop()
         self.listeners.close()
         if self.listeners.authenticator is not None:
             await self.listeners.authenticator.wait_closed()

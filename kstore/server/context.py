@@ -11,17 +11,19 @@ from kstore.server.quotas.store import QuotaStore
 if TYPE_CHECKING:
     from kstore.server.groups.group_coordinator import GroupCoordinator
     from kstore.server.log_dir_moves.log_dir_moves import LogDirMoves
+    from kstore.server.shares.shares import Shares
     from kstore.server.transactions.transaction_coordinator import TransactionCoordinator
 
 
 class Context(CoreContext):
-    __slots__ = ("authorizer", "groups", "log_dir_moves", "quota_store", "quotas", "transactions", "users")
+    __slots__ = ("authorizer", "groups", "log_dir_moves", "quota_store", "quotas", "shares", "transactions", "users")
 
     authorizer: Authorizer
     groups: "GroupCoordinator"
     log_dir_moves: "LogDirMoves"
     quota_store: QuotaStore
     quotas: ClientQuotas
+    shares: "Shares"
     transactions: "TransactionCoordinator"
     users: UserStore
 

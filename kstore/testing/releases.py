@@ -75,6 +75,21 @@ CHANGES = {
     "ConsumerGroupDescribe": "3.8:0 4.0:1",
     "ListConfigResources": "4.0:0 4.1:1",
     "DescribeTopicPartitions": "4.0:0",
+    "ShareGroupHeartbeat": "4.1:1-1",
+    "ShareGroupDescribe": "4.1:1-1",
+    "ShareFetch": "4.1:1-1 4.2:1-2",
+    "ShareAcknowledge": "4.1:1-1 4.2:1-2",
+    "InitializeShareGroupState": "4.1:0",
+    "ReadShareGroupState": "4.1:0",
+    "WriteShareGroupState": "4.1:0 4.2:1",
+    "DeleteShareGroupState": "4.1:0",
+    "ReadShareGroupStateSummary": "4.1:0 4.2:1",
+    "StreamsGroupHeartbeat": "4.2:0 4.4:1",
+    "StreamsGroupDescribe": "4.2:0 4.4:1",
+    "DescribeShareGroupOffsets": "4.1:0 4.2:1",
+    "AlterShareGroupOffsets": "4.1:0",
+    "DeleteShareGroupOffsets": "4.1:0",
+    "StreamsGroupTopologyDescriptionUpdate": "4.4:0",
 }
 
 

@@ -26,11 +26,6 @@ pytestmark = pytest.mark.kafka
 
 # The reason -> keys, and Kafka's highest version or level where kstore's is lower.
 MISSING = {
-    "share groups": """share.version=2 ShareGroupHeartbeat:1 ShareGroupDescribe:1 ShareFetch:2 ShareAcknowledge:2
-        DescribeShareGroupOffsets:1 AlterShareGroupOffsets:0 DeleteShareGroupOffsets:0 InitializeShareGroupState:0
-        ReadShareGroupState:0 WriteShareGroupState:1 DeleteShareGroupState:0 ReadShareGroupStateSummary:1""",
-    "streams groups": """streams.version=1 StreamsGroupHeartbeat:1 StreamsGroupDescribe:1
-        StreamsGroupTopologyDescriptionUpdate:0""",
     "tools send these to the controllers": "AddRaftVoter:1 RemoveRaftVoter:0 UnregisterController:0",
     "metrics of clients": "GetTelemetrySubscriptions:0 PushTelemetry:0",
     "two-phase commit": "InitProducerId:6",

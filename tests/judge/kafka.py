@@ -34,6 +34,7 @@ ONE_NODE = {
 }
 ONE_NODE_4 = {
     "share.coordinator.state.topic.replication.factor": "1",
+    "share.coordinator.state.topic.num.partitions": "4",
     "share.coordinator.state.topic.min.isr": "1",
 }
 # Allocating the default of 128 MB can pause the JVM for seconds on a busy machine.

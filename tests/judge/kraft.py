@@ -17,8 +17,6 @@ from tests.judge.kafka import KafkaBroker
 from tests.judge.process import Probe
 
 FIRST_ID = 101
-# Kafka 4.3 enables these by default, and kstore does not serve them.
-FEATURES_OFF = ("share.version=0", "streams.version=0")
 
 
 class ControllerProbe(Probe):
@@ -65,7 +63,7 @@ class Quorum:
         *,
         size: int = 1,
         dynamic: bool = False,
-        features: Sequence[str] = FEATURES_OFF,
+        features: Sequence[str] = (),
         overrides: Mapping[str, str] | None = None,
         jvm_flags: Sequence[str] = QUICK_JVM,
     ) -> None:

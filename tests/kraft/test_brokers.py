@@ -182,11 +182,11 @@ def test_quotas_and_users_come_from_the_metadata_log(members: list[Member], tool
     )
 
 
-def test_a_feature_that_kstore_lacks_cannot_be_turned_on(members: list[Member], tools_4: KafkaTools) -> None:
+def test_cluster_has_the_default_features_of_kafka(members: list[Member], tools_4: KafkaTools) -> None:
     listed = features(tools_4, "--bootstrap-server", members[0].bootstrap, "describe")
     assert re.search(r"transaction.version.*FinalizedVersionLevel: 2", listed)
-    with pytest.raises(Exception, match=r"does not support|only supports"):
-        features(tools_4, "--bootstrap-server", members[0].bootstrap, "upgrade", "--feature", "share.version=1")
+    assert re.search(r"share.version.*FinalizedVersionLevel: [12]", listed)
+    assert re.search(r"streams.version.*FinalizedVersionLevel: 1", listed)
 
 
 def test_cluster_status_shows_the_quorum(members: list[Member], quorum: Quorum) -> None:

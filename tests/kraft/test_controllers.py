@@ -1,7 +1,6 @@
 """kstore brokers under controllers of other versions and settings, and under controllers that fail."""
 
 import json
-import shlex
 import signal
 from pathlib import Path
 
@@ -16,13 +15,16 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 
+from kstore.errors import ConfigError
+from kstore.server.backends.kraft.features import check_features
+from kstore.server.config.cluster.controllers import ControllerAddress
 from tests.judge.home import KAFKA_4
 from tests.judge.java import free_port
-from tests.judge.kraft import FEATURES_OFF, Controller, Quorum
+from tests.judge.kraft import Controller, Quorum
 from tests.judge.process import MetadataProbe
 from tests.judge.secured_listeners import Pki
 from tests.judge.tools import KafkaTools, config_command
-from tests.kraft.members import StartQuorum, admin_of, errors_of, features, kstore_member, refusal, running
+from tests.kraft.members import StartQuorum, admin_of, errors_of, kstore_member, running
 from tests.zk.members import (
     Ledger,
     Member,
@@ -58,17 +60,9 @@ def active(quorum: Quorum) -> Controller:
     return next(each for each in quorum.controllers if each.node_id == leader)
 
 
-def test_the_command_in_the_refusal_turns_off_what_kstore_lacks(
-    start_quorum: StartQuorum, tools_4: KafkaTools, tmp_path: Path
-) -> None:
-    server = kstore_member(tmp_path, 1, start_quorum(features=()))
-    line = refusal(server)
-    assert "share.version=1 and streams.version=1" in line
-    assert "share consumers stop working" in line
-    assert not (server.log_directory / "meta.properties").exists()
-    features(tools_4, *shlex.split(line.partition("kafka-features.sh")[2]))
-    with running(server) as members:
-        assert_replicates(members, "orders")
+def test_feature_level_of_a_later_kafka_is_refused_with_the_command_that_lowers_it() -> None:
+    with pytest.raises(ConfigError, match=r"has share.version=3.* c1:9093 downgrade --feature share.version=2$"):
+        check_features({"share.version": 3, "streams.version": 1}, ControllerAddress("c1", 9093))
 
 
 @pytest.mark.parametrize(("version", "dynamic"), [(KAFKA_4, False), (KAFKA_4, True), ("3.9.1", False), ("3.9.1", True)])
@@ -94,7 +88,7 @@ def test_brokers_follow_a_new_leader_of_the_controllers(
 def test_transactions_of_the_java_producer_at_each_version(
     start_quorum: StartQuorum, tools_4: KafkaTools, tmp_path: Path, level: int
 ) -> None:
-    quorum = start_quorum(features=(*FEATURES_OFF, f"transaction.version={level}"))
+    quorum = start_quorum(features=[f"transaction.version={level}"])
     with running(*(kstore_member(tmp_path, number, quorum) for number in (1, 2, 3))) as members:
         create_topic(members, "orders", [[1, 2, 3]])
         load = ("--topic", "orders", "--num-records", 200, "--record-size", 10, "--throughput", 200)

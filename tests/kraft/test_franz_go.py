@@ -1,7 +1,7 @@
-"""The tests of franz-go against three brokers under a controller of Kafka 4.3 (`make franz-go-test`).
+"""The tests of franz-go against three brokers under a controller of Kafka 4 (`make franz-go-test`).
 
-The cluster has Kafka 4's defaults: transaction version 2, the consumer protocol and eligible leader replicas. Only the
-share and streams features are off, because kstore does not serve them.
+The cluster has Kafka 4's defaults: transaction version 2, the consumer protocol, share groups and eligible leader
+replicas.
 """
 
 import json

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from kstore.protocol import messages
+from kstore.protocol.api_keys import api_name
 from kstore.protocol.messages.control_records import CONTROL_RECORD_TYPES
 from kstore.protocol.messages.group_records import (
     GroupMetadataKey,
@@ -19,6 +20,7 @@ from kstore.protocol.messages.group_records import (
 )
 from kstore.protocol.messages.metadata_records import RECORD_TYPES
 from kstore.protocol.schema import Message, within
+from kstore.server.apis import SHARE_APIS, STREAMS_APIS
 from tests.judge import home
 from tests.judge.java import java_command
 from tests.marks import slow
@@ -61,6 +63,7 @@ NOT_IN_39 = {
     "ListTransactions": 2,
     # It had another name.
     "ListConfigResources": 0,
+    **{api_name(key): 0 for key in SHARE_APIS | STREAMS_APIS},
 }
 # The oldest version of each message that Kafka 4 still knows.
 OLDEST_IN_4 = {

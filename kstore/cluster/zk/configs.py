@@ -1,4 +1,4 @@
-"""Configurations of topics and brokers in ZooKeeper. Every broker may change them.
+"""Configurations of topics, groups and brokers in ZooKeeper. Every broker may change them.
 
 A write succeeds only if the znode still has the version that was read. In the same transaction it adds a change
 notification, which all brokers watch.
@@ -9,8 +9,9 @@ Kafka: AdminZkClient.changeEntityConfig, ZkConfigManager.scala, ZkNodeChangeNoti
 import logging
 from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
+from urllib.parse import quote, unquote
 
-from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
+from kstore.cluster.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE
 from kstore.cluster.topic_names import LEGAL
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.pipeline import pipelined
@@ -57,9 +58,10 @@ class ConfigStore:
         return {resource: found.configs for resource, found in stored.items() if found.configs}
 
     async def resources(self) -> list[Resource]:
-        """All topics, and the defaults for all brokers."""
+        """All topics, the groups with a configuration, and the defaults for all brokers."""
         names = await self._session.children(znodes.CONFIG_TOPICS)
-        return [*((TOPIC_RESOURCE, name) for name in names), (BROKER_RESOURCE, "")]
+        groups = [(GROUP_RESOURCE, unquote(name)) for name in await self._session.children(znodes.CONFIG_GROUPS)]
+        return [*((TOPIC_RESOURCE, name) for name in names), *groups, (BROKER_RESOURCE, "")]
 
     async def read(self, resources: Iterable[Resource]) -> dict[Resource, StoredConfig]:
         """Reads the configurations of these resources, with their znode versions.
@@ -87,6 +89,8 @@ class ConfigStore:
         kind, name = resource
         if kind == TOPIC_RESOURCE:
             operations.append(Check(znodes.topic(name), -1))
+        elif kind == GROUP_RESOURCE and version < 0:
+            await self._session.create(znodes.CONFIG_GROUPS)
         done = await self._session.multi(operations)
         if isinstance(done, OperationFailed) and done.number == 2:
             raise UnknownTopicOrPartitionError(f"there is no topic {name!r}")
@@ -125,6 +129,8 @@ def _may_exist(resource: Resource) -> bool:
     kind, name = resource
     if kind == TOPIC_RESOURCE:
         return bool(name) and name not in (".", "..") and LEGAL.issuperset(name)
+    if kind == GROUP_RESOURCE:
+        return bool(name)
     return kind == BROKER_RESOURCE and (not name or (name.isascii() and name.isdecimal()))
 
 
@@ -134,6 +140,8 @@ def _change(name: str) -> str:
 
 def _entity(resource: Resource) -> str:
     kind, name = resource
+    if kind == GROUP_RESOURCE:
+        return "groups/" + quote(name, safe="").replace(".", "%2E")  # "." and ".." are no names of znodes
     return f"topics/{name}" if kind == TOPIC_RESOURCE else f"brokers/{name or ALL_BROKERS}"
 
 
@@ -151,6 +159,8 @@ def _parse_resource(name: str, data: bytes) -> Resource | None:
     kind, _, name = entity_path.partition("/")
     if kind == "topics":
         return TOPIC_RESOURCE, name
+    if kind == "groups":
+        return GROUP_RESOURCE, unquote(name)
     if kind == "brokers":
         return BROKER_RESOURCE, "" if name == ALL_BROKERS else name
     return None

@@ -1,5 +1,5 @@
-"""Groups of consumers and their offsets. `classic` and `consumer` have the two protocols, the rest is common to both.
+"""Groups of consumers and their offsets. `classic`, `consumer` and `share` have the protocols, the rest is common.
 
 In dependency order: config, topics, requests, results, state, records, newer_groups, offsets, group, decision_context,
-classic, consumer, committing, cleanup, streams_members, loading, shard.
+classic, consumer, share, committing, cleanup, streams_members, loading, shard.
 """

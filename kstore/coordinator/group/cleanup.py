@@ -20,6 +20,7 @@ from kstore.coordinator.group.group import Group
 from kstore.coordinator.group.offsets import PartitionKey
 from kstore.coordinator.group.records import offset_tombstone
 from kstore.coordinator.group.results import ErrorCodes
+from kstore.coordinator.group.share.group import ShareGroup
 from kstore.coordinator.group.topics import Topics
 from kstore.coordinator.writes import Record, Ticket
 from kstore.errors import (
@@ -197,6 +198,8 @@ def expire(group: Group, context: DecisionContext, wall_ms: int) -> None:
     newer = context.state.newer_groups.get(group.group_id)
     if group.tombstone_write is not None or (newer is not None and not newer.is_consumer_group):
         return
+    if isinstance(group, ShareGroup):
+        return
     expired = group.expired_offsets(wall_ms=wall_ms, retention_ms=context.config.offsets_retention_ms)
     deletes_group = (
         group.is_empty
@@ -229,7 +232,7 @@ def delete_groups(
             group = context.state.groups[group_id] = ClassicGroup(group_id, context.wall_ms)
         if group is None or group.is_dead:
             codes[index] = GroupIdNotFoundError.code
-        elif not group.is_empty or context.is_reserved(group_id):
+        elif not _may_be_deleted(group, context):
             codes[index] = NonEmptyGroupError.code
         else:
             write_tombstones(
@@ -238,10 +241,19 @@ def delete_groups(
     deletion.maybe_respond(context)
 
 
+def _may_be_deleted(group: Group, context: DecisionContext) -> bool:
+    """The states of a share group are deleted first, or a new group with its id would find them."""
+    if isinstance(group, ShareGroup):
+        return group.is_empty and not group.states.names
+    return group.is_empty and not context.is_reserved(group.group_id)
+
+
 def delete_offsets(group: Group, partitions: Sequence[PartitionKey], context: DecisionContext, ticket: Ticket) -> None:
     """Handles OffsetDelete. Raises KafkaError if the whole request fails."""
     if group.is_dead:
         raise GroupIdNotFoundError(f"{group.group_id!r} is being deleted")
+    if isinstance(group, ShareGroup):
+        raise GroupIdNotFoundError(f"{group.group_id!r} is a share group, which has no committed offsets")
     if context.is_reserved(group.group_id):
         raise NonEmptyGroupError(f"{group.group_id!r} is a share or streams group of Kafka")
     if not group.is_empty and not group.has_known_topics:

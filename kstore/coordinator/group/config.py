@@ -9,7 +9,7 @@ DAY_MS = 24 * 60 * 60 * 1000
 
 
 class Timing(NamedTuple):
-    """The times of a group of the consumer protocol. A group can have its own, without the prefix `group.`."""
+    """The times of a consumer group or a share group. A group can have its own, without the prefix `group.`."""
 
     session_timeout_ms: int = 45_000  # group.consumer.session.timeout.ms
     heartbeat_interval_ms: int = 5000  # group.consumer.heartbeat.interval.ms
@@ -27,6 +27,7 @@ class GroupConfig(NamedTuple):
     consumer_max_size: int = 2**31 - 1  # group.consumer.max.size
     assignors: tuple[str, ...] = ("uniform", "range")  # group.consumer.assignors; the first is the default
     pattern_refresh_interval_ms: int = 600_000  # group.consumer.regex.refresh.interval.ms
+    share_max_size: int = 200  # group.share.max.size
     streams_session_timeout_ms: int = 45_000  # group.streams.session.timeout.ms
     # group.consumer.migration.policy: a group with members may change from the classic protocol, or back to it.
     may_upgrade: bool = True

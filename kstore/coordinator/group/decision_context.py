@@ -11,7 +11,7 @@ from kstore.coordinator.group.config import GroupConfig, Timing
 from kstore.coordinator.group.group import Group
 from kstore.coordinator.group.newer_groups import NewerGroup
 from kstore.coordinator.group.records import group_key
-from kstore.coordinator.group.results import NO_DECISION, Decision, Response, Result
+from kstore.coordinator.group.results import NO_DECISION, SHARE, Decision, Response, Result
 from kstore.coordinator.group.topics import NO_TOPICS, Topics
 from kstore.coordinator.timers import Timers
 from kstore.coordinator.writes import ProducerEpoch, Record, Ticket, Write, coordinator_error
@@ -40,7 +40,7 @@ class Metadata:
     def topics(self) -> Topics:
         return NO_TOPICS
 
-    def timing(self, group_id: str) -> Timing:
+    def timing(self, group: Group) -> Timing:
         return Timing()
 
 
@@ -64,6 +64,7 @@ class ShardState:
         "metadata",
         "newer_groups",
         "open_transactions",
+        "stopped_streams_groups",
         "timers",
         "wall_offset_ms",
     )
@@ -84,6 +85,11 @@ class ShardState:
         self.committed_offsets = 0
         self.expired_offsets = 0
         self.deleted_offsets = 0
+        self.stopped_streams_groups = 0
+
+    def is_share_group(self, group_id: str) -> bool:
+        group = self.groups.get(group_id)
+        return group is not None and group.TYPE == SHARE
 
 
 class DecisionContext:
@@ -120,9 +126,9 @@ class DecisionContext:
             write.ends_newer_group = newer.has_classic_record = True
 
     def is_reserved(self, group_id: str) -> bool:
-        """True if Kafka has a share group with this id, or a streams group with members."""
+        """True if a share group has this id, or a streams group with members."""
         newer = self.state.newer_groups.get(group_id)
-        return newer is not None and newer.is_reserved
+        return self.state.is_share_group(group_id) if newer is None else newer.is_reserved
 
     def decision(self) -> Decision:
         return Decision(self.responses, self.writes) if self.responses or self.writes else NO_DECISION

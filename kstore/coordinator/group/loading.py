@@ -17,14 +17,17 @@ from kstore.coordinator.group.consumer.changes import resume
 from kstore.coordinator.group.consumer.group import ConsumerGroup
 from kstore.coordinator.group.decision_context import DecisionContext, GroupWrite, ShardState
 from kstore.coordinator.group.group import Group
-from kstore.coordinator.group.newer_groups import CONSUMER, NewerGroup
+from kstore.coordinator.group.newer_groups import CONSUMER, SHARE_TYPES, NewerGroup
 from kstore.coordinator.group.records import GroupKey, NewerKey, OffsetKey, read_key, read_offset_value
+from kstore.coordinator.group.share.group import ShareGroup
 from kstore.coordinator.group.state import EMPTY, STABLE
-from kstore.coordinator.group.streams_members import start_sessions
+from kstore.coordinator.group.streams_members import on_loaded
 from kstore.errors import CorruptRecordError
 
-# The consumer groups during a replay. They enter the shard at its end, when their ids are known to be free.
+# Consumer groups and share groups during a replay. They enter the shard at its end, if their ids are free.
 ConsumerGroups = dict[str, ConsumerGroup]
+# Record type -> the class of its group.
+GROUP_KINDS = dict.fromkeys(CONSUMER.tombstone_order, ConsumerGroup) | dict.fromkeys(SHARE_TYPES, ShareGroup)
 
 
 def replay(
@@ -47,9 +50,10 @@ def replay(
     elif isinstance(read, OffsetKey):
         _replay_offset(state, read, value, offset, producer_id)
     elif isinstance(read, NewerKey):
-        if read.record_type in CONSUMER.tombstone_order:
-            if read.group_id not in consumer_groups:
-                consumer_groups[read.group_id] = ConsumerGroup(read.group_id)
+        kind = GROUP_KINDS.get(read.record_type)
+        if kind is not None and value is not None and type(consumer_groups.get(read.group_id)) is not kind:
+            consumer_groups[read.group_id] = kind(read.group_id)
+        if read.group_id in consumer_groups:
             consumer_groups[read.group_id].replay(read, value)
         _replay_newer(state, read, is_tombstone=value is None)
         if read.group_id not in state.newer_groups:
@@ -135,7 +139,7 @@ def finish_loading(context: DecisionContext, consumer_groups: ConsumerGroups) ->
     for consumer_group in consumer_groups.values():
         _install(consumer_group, context.state)
     for newer in context.state.newer_groups.values():
-        start_sessions(newer, context)
+        on_loaded(newer, context)
     for group in list(context.state.groups.values()):
         resume(group, context)
         if not isinstance(group, ClassicGroup):
@@ -150,7 +154,9 @@ def finish_loading(context: DecisionContext, consumer_groups: ConsumerGroups) ->
 
 def _install(group: ConsumerGroup, state: ShardState) -> None:
     newer, known = state.newer_groups.get(group.group_id), state.groups.get(group.group_id)
-    if newer is None or not newer.is_consumer_group or (known is not None and known.is_stored):
+    if newer is None or (known is not None and known.is_stored):
+        return
+    if any(GROUP_KINDS.get(key.record_type) is not type(group) for key in newer.keys):
         return
     del state.newer_groups[group.group_id]
     if known is not None:

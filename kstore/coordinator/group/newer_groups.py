@@ -1,5 +1,5 @@
-"""Groups in the log that kstore does not serve: share groups (KIP-932), streams groups (KIP-1071), and the remains of
-a consumer group whose id a classic group has taken without ending it, as Kafka 3.9 and earlier versions of kstore do.
+"""Groups in the log that kstore does not serve: streams groups (KIP-1071), and the remains of a consumer group or
+share group whose id a classic group has taken without ending it, as Kafka 3.9 and earlier versions of kstore do.
 
 Kafka may come back to the directory. It refuses to load a whole partition whose records contradict each other. So
 (GroupMetadataManager.java, ConsumerGroup.createGroupTombstoneRecords):

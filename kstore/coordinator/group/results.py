@@ -10,6 +10,7 @@ from kstore.errors import KafkaError
 # Types of groups.
 CLASSIC = "classic"
 CONSUMER = "consumer"
+SHARE = "share"
 
 
 class Decision(NamedTuple):

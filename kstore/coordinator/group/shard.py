@@ -50,6 +50,7 @@ from kstore.coordinator.group.results import (
     LeftMember,
     ListedGroup,
 )
+from kstore.coordinator.group.share.group import ShareGroup, find_share_group
 from kstore.coordinator.group.state import COMPLETING_REBALANCE, DEAD, STABLE
 from kstore.coordinator.timers import Key
 from kstore.coordinator.writes import Marker, Ticket, Write, is_too_long
@@ -270,7 +271,7 @@ class GroupShard:
             self._check_group_id(request.group_id)
             self._check_join(request)
             if context.is_reserved(request.group_id):
-                raise InconsistentGroupProtocolError(f"{request.group_id!r} is a share or streams group of Kafka")
+                raise InconsistentGroupProtocolError(f"{request.group_id!r} is a share or streams group")
             group = self._group_to_join(request, context)
             try:
                 if isinstance(group, ConsumerGroup):
@@ -343,7 +344,7 @@ class GroupShard:
         context = DecisionContext(self.state, monotonic_ms)
         try:
             self._check_group_id(group_id)
-            if group_id not in self.state.groups:
+            if group_id not in self.state.groups or self.state.is_share_group(group_id):
                 code = UnknownMemberIdError.code
                 unknown = [LeftMember(member.member_id, member.group_instance_id, code) for member in members]
                 context.respond(ticket, LeaveResult(unknown))
@@ -373,6 +374,24 @@ class GroupShard:
         self._check_loaded()
         heartbeat.find_group(request, DecisionContext(self.state, monotonic_ms))
 
+    # --- share groups ---
+
+    def share_group(self, group_id: str, *, may_be_new: bool = False) -> ShareGroup:
+        self._check_group_id(group_id)
+        return find_share_group(self.state, group_id, may_be_new=may_be_new)
+
+    def change_share_group(
+        self, ticket: Ticket, change: Callable[[DecisionContext, Ticket], None], monotonic_ms: int
+    ) -> Decision:
+        """Runs a function of the package `share`."""
+        context = DecisionContext(self.state, monotonic_ms)
+        try:
+            self._check_loaded()
+            change(context, ticket)
+        except KafkaError as error:
+            context.respond(ticket, error)
+        return self._decision(context)
+
     # --- offsets ---
 
     def commit_offsets(self, ticket: Ticket, request: CommitRequest, monotonic_ms: int) -> Decision:
@@ -381,6 +400,8 @@ class GroupShard:
             self._check_group_id(request.group_id, may_be_empty=request.producer is None)
             committing.check_not_reserved(self.state.newer_groups.get(request.group_id))
             group = self.state.groups.get(request.group_id)
+            if type(group) is ShareGroup:
+                raise GroupIdNotFoundError(f"{request.group_id!r} is a share group, which has no committed offsets")
             if group is None:
                 if request.generation_id >= 0:
                     kind = GroupIdNotFoundError if request.knows_group_errors else IllegalGenerationError
@@ -418,7 +439,7 @@ class GroupShard:
         does not matter, because some groups only store their offsets here."""
         self._check_group_id(group_id, may_be_empty=True)
         group = self.state.groups.get(group_id)
-        if isinstance(group, ConsumerGroup):
+        if type(group) is ConsumerGroup:
             offset_checks.check_fetch(group, member_id, member_epoch)
         offsets = None if group is None or group.is_dead else group.offsets
         return committing.fetch(offsets, topics, self.state.metadata.topics(), require_stable=require_stable)
@@ -456,7 +477,7 @@ class GroupShard:
     def describe_consumer_group(self, group_id: str) -> describing.ConsumerGroupDescription:
         self._check_group_id(group_id)
         group = self.state.groups.get(group_id)
-        if not isinstance(group, ConsumerGroup) or group.is_dead:
+        if type(group) is not ConsumerGroup or group.is_dead:
             raise GroupIdNotFoundError(f"there is no group {group_id!r} of the consumer protocol")
         return describing.describe(group, self.config)
 

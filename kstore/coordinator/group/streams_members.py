@@ -14,6 +14,17 @@ from kstore.errors import KafkaError
 logger = logging.getLogger(__name__)
 
 
+def on_loaded(group: NewerGroup, context: DecisionContext) -> None:
+    if group.streams_member_keys():
+        context.state.stopped_streams_groups += 1
+        logger.error(
+            "streams group %r has members, and kstore does not serve it: its application stops, and needs"
+            " group.protocol=classic",
+            group.group_id,
+        )
+    start_sessions(group, context)
+
+
 def start_sessions(group: NewerGroup, context: DecisionContext) -> None:
     if group.streams_member_keys():
         deadline_ms = context.monotonic_ms + context.config.streams_session_timeout_ms

@@ -19,7 +19,7 @@ REASONS = {
     "magic": "kstore keeps records of format version 2 only and never converts them",
     "mechanisms": "it belongs to GSSAPI or OAUTHBEARER, which kstore does not have",
     "metrics": "kstore loads no reporters and keeps its own figures",
-    "newgroups": "kstore has no share groups and no streams groups, and one group coordinator",
+    "newgroups": "kstore has no streams groups, and its coordinators have no such choice",
     "openssl": "kstore uses OpenSSL instead of Java's providers",
     "plugins": "kstore cannot load Java classes",
     "purgatory": "waiting requests are forgotten when they are answered",
@@ -58,6 +58,8 @@ controller.quorum.bootstrap.servers list '' ro
 controller.quorum.voters list '' ro
 default.replication.factor int 1 ro
 delete.topic.enable boolean true ro
+errors.deadletterqueue.auto.create.topics.enable boolean false cluster,4
+errors.deadletterqueue.topic.name.prefix string dlq. cluster,4
 fetch.max.bytes int 57671680 ro 1024..
 follower.replication.throttled.rate long 9223372036854775807 cluster 0..
 group.consumer.assignment.interval.ms int 1000 cluster,4 0..
@@ -78,6 +80,27 @@ group.initial.rebalance.delay.ms int 3000 ro
 group.max.session.timeout.ms int 1800000 ro
 group.max.size int 2147483647 ro 1..
 group.min.session.timeout.ms int 6000 ro
+group.share.assignment.interval.ms int 1000 cluster,4 0..
+group.share.delivery.count.limit int 5 ro 2..10
+group.share.heartbeat.interval.ms int 5000 ro 1..
+group.share.initialize.retry.interval.ms int 30000 ro,4,i 1..
+group.share.max.assignment.interval.ms int 15000 ro,4 0..
+group.share.max.delivery.count.limit int 10 ro,4 5..25
+group.share.max.heartbeat.interval.ms int 15000 ro 1..
+group.share.max.partition.max.record.locks int 4000 ro,4 2000..10000
+group.share.max.record.lock.duration.ms int 60000 ro 30000..3600000
+group.share.max.session.timeout.ms int 60000 ro 1..
+group.share.max.share.sessions int 2000 ro,4 1..
+group.share.max.size short 200 ro 1..1000
+group.share.min.assignment.interval.ms int 0 ro,4 0..
+group.share.min.delivery.count.limit int 2 ro,4 2..5
+group.share.min.heartbeat.interval.ms int 5000 ro 1..
+group.share.min.partition.max.record.locks int 100 ro,4 100..2000
+group.share.min.record.lock.duration.ms int 15000 ro 1000..30000
+group.share.min.session.timeout.ms int 45000 ro 1..
+group.share.partition.max.record.locks int 200 ro 100..10000
+group.share.record.lock.duration.ms int 30000 ro 1000..3600000
+group.share.session.timeout.ms int 45000 ro 1..
 group.streams.session.timeout.ms int 45000 ro,4 1..
 inter.broker.listener.name string - ro
 leader.replication.throttled.rate long 9223372036854775807 cluster 0..
@@ -166,6 +189,15 @@ sasl.enabled.mechanisms list GSSAPI broker
 sasl.jaas.config password - broker
 sasl.server.max.receive.size int 524288 ro
 security.inter.broker.protocol string PLAINTEXT ro PLAINTEXT|SSL|SASL_PLAINTEXT|SASL_SSL
+share.coordinator.load.buffer.size int 5242880 ro,4 1..
+share.coordinator.snapshot.update.records.per.snapshot int 500 ro,4 0..500
+share.coordinator.state.topic.compression.codec int 0 ro,4
+share.coordinator.state.topic.min.isr short 2 ro,4 1..
+share.coordinator.state.topic.num.partitions int 50 ro,4 1..
+share.coordinator.state.topic.prune.interval.ms int 300000 ro,4,i 1..
+share.coordinator.state.topic.replication.factor short 3 ro,4 1..
+share.coordinator.state.topic.segment.bytes int 104857600 ro,4 1..
+share.coordinator.write.timeout.ms int 5000 ro,4 1..
 socket.listen.backlog.size int 50 ro 1..
 socket.receive.buffer.bytes int 102400 ro
 socket.request.max.bytes int 104857600 ro 1..
@@ -259,37 +291,14 @@ metrics.sample.window.ms long 30000 ro 1..
 telemetry.max.bytes int 1048576 ro 1..
 """,
     "newgroups": """
-errors.deadletterqueue.auto.create.topics.enable boolean false cluster,4
-errors.deadletterqueue.topic.name.prefix string dlq. cluster,4
 group.coordinator.cached.buffer.max.bytes int 1048588 cluster,4 524288..
 group.coordinator.new.enable boolean false ro,3,i
-group.share.assignment.interval.ms int 1000 cluster,4 0..
 group.share.assignor.offload.enable boolean true cluster,4,i
 group.share.assignors list simple ro,4
-group.share.delivery.count.limit int 5 ro 2..10
 group.share.dlq.manager.class.name string org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager ro,4,i
 group.share.enable boolean false ro,3,i
-group.share.heartbeat.interval.ms int 5000 ro 1..
-group.share.initialize.retry.interval.ms int 30000 ro,4,i 1..
-group.share.max.assignment.interval.ms int 15000 ro,4 0..
-group.share.max.delivery.count.limit int 10 ro,4 5..25
 group.share.max.groups short 10 ro,3 1..100
-group.share.max.heartbeat.interval.ms int 15000 ro 1..
-group.share.max.partition.max.record.locks int 4000 ro,4 2000..10000
-group.share.max.record.lock.duration.ms int 60000 ro 30000..3600000
-group.share.max.session.timeout.ms int 60000 ro 1..
-group.share.max.share.sessions int 2000 ro,4 1..
-group.share.max.size short 200 ro 1..1000
-group.share.min.assignment.interval.ms int 0 ro,4 0..
-group.share.min.delivery.count.limit int 2 ro,4 2..5
-group.share.min.heartbeat.interval.ms int 5000 ro 1..
-group.share.min.partition.max.record.locks int 100 ro,4 100..2000
-group.share.min.record.lock.duration.ms int 15000 ro 1000..30000
-group.share.min.session.timeout.ms int 45000 ro 1..
-group.share.partition.max.record.locks int 200 ro 100..10000
 group.share.persister.class.name string org.apache.kafka.server.share.persister.DefaultStatePersister ro,4,i
-group.share.record.lock.duration.ms int 30000 ro 1000..3600000
-group.share.session.timeout.ms int 45000 ro 1..
 group.streams.acceptable.recovery.lag long 10000 ro,4,i 0..
 group.streams.assignment.interval.ms int 1000 cluster,4 0..
 group.streams.assignor.offload.enable boolean true cluster,4,i
@@ -314,16 +323,7 @@ group.streams.topology.description.plugin.class class - ro,4
 share.coordinator.append.linger.ms int -1 ro,4 -1..
 share.coordinator.cached.buffer.max.bytes int 1048588 cluster,4 524288..
 share.coordinator.cold.partition.snapshot.interval.ms int 300000 ro,4,i 1..
-share.coordinator.load.buffer.size int 5242880 ro,4 1..
-share.coordinator.snapshot.update.records.per.snapshot int 500 ro,4 0..500
-share.coordinator.state.topic.compression.codec int 0 ro,4
-share.coordinator.state.topic.min.isr short 2 ro,4 1..
-share.coordinator.state.topic.num.partitions int 50 ro,4 1..
-share.coordinator.state.topic.prune.interval.ms int 300000 ro,4,i 1..
-share.coordinator.state.topic.replication.factor short 3 ro,4 1..
-share.coordinator.state.topic.segment.bytes int 104857600 ro,4 1..
 share.coordinator.threads int 1 ro,4 1..
-share.coordinator.write.timeout.ms int 5000 ro,4 1..
 share.fetch.purgatory.purge.interval.requests int 1000 ro,4
 """,
     "plugins": """

@@ -17,8 +17,9 @@ SWALLOWED_LINE = "the value includes the next line, because its line ends with a
 
 # Limits of kstore for keys without a bound, or with a very high one, in Kafka. They protect the machine.
 OWN_DEFAULTS = {
-    # As in Kafka 4. The table has the default of 3.9, in which the consumer protocol was a preview.
+    # As in Kafka 4. The table has the default of 3.9, in which these protocols were previews.
     "group.consumer.migration.policy": "bidirectional",
+    "group.share.partition.max.record.locks": "2000",
     # 16 MiB hold 600,000 keys. Kafka's 128 MiB would be more than the rest of a broker uses. A log with more keys takes
     # more cleanings.
     "log.cleaner.dedupe.buffer.size": str(16 * MIB),

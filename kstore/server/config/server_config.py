@@ -106,6 +106,8 @@ class ServerConfig:
     controlled_shutdown_retry_backoff_ms: int
     default_replication_factor: int
     delete_topic_enable: bool
+    errors_deadletterqueue_auto_create_topics_enable: bool
+    errors_deadletterqueue_topic_name_prefix: str
     fetch_max_bytes: int
     follower_replication_throttled_rate: int
     group_consumer_max_size: int
@@ -116,6 +118,9 @@ class ServerConfig:
     group_max_session_timeout_ms: int
     group_max_size: int
     group_min_session_timeout_ms: int
+    group_share_initialize_retry_interval_ms: int
+    group_share_max_share_sessions: int
+    group_share_max_size: int
     leader_imbalance_check_interval_seconds: int
     leader_imbalance_per_broker_percentage: int
     leader_replication_throttled_rate: int
@@ -167,6 +172,15 @@ class ServerConfig:
     replication_quota_window_num: int
     replication_quota_window_size_seconds: int
     reserved_broker_max_id: int
+    share_coordinator_load_buffer_size: int
+    share_coordinator_snapshot_update_records_per_snapshot: int
+    share_coordinator_state_topic_compression_codec: int
+    share_coordinator_state_topic_min_isr: int
+    share_coordinator_state_topic_num_partitions: int
+    share_coordinator_state_topic_prune_interval_ms: int
+    share_coordinator_state_topic_replication_factor: int
+    share_coordinator_state_topic_segment_bytes: int
+    share_coordinator_write_timeout_ms: int
     socket_listen_backlog_size: int
     socket_receive_buffer_bytes: int  # -1: the system's
     socket_request_max_bytes: int
@@ -425,8 +439,9 @@ class ServerConfig:
                     self.listener_connection_limits[prefixed.listener.upper()] = int(text)
 
     def _set_groups(self) -> None:
-        if not 0 <= self.offsets_topic_compression_codec <= 4:
-            self._fault("offsets.topic.compression.codec", "must be 0 none, 1 gzip, 2 snappy, 3 lz4 or 4 zstd")
+        for name in ("offsets.topic.compression.codec", "share.coordinator.state.topic.compression.codec"):
+            if not 0 <= self.value(name) <= 4:
+                self._fault(name, "must be 0 none, 1 gzip, 2 snappy, 3 lz4 or 4 zstd")
         if self.group_max_session_timeout_ms < self.group_min_session_timeout_ms:
             least = self.group_min_session_timeout_ms
             self._fault("group.max.session.timeout.ms", f"is less than group.min.session.timeout.ms, {least}")
@@ -436,16 +451,17 @@ class ServerConfig:
     def _set_consumer_protocol(self) -> None:
         protocols = self.value(GROUP_PROTOCOLS)
         self.has_consumer_protocol = "consumer" in protocols
-        if others := [each for each in protocols if each not in ("classic", "consumer")]:
+        if others := [each for each in protocols if each not in ("classic", "consumer", "share")]:
             self.warnings.append(f"{GROUP_PROTOCOLS}: {', '.join(others)} has no effect: kstore has no such groups")
         listed = self.value("group.consumer.assignors")
         if others := [each for each in listed if each not in ASSIGNORS]:
             self.warnings.append(f"group.consumer.assignors: {', '.join(others)} has no effect: {REASONS['plugins']}")
         known = [ASSIGNORS[each] for each in listed if each in ASSIGNORS]
         self.assignors = tuple(dict.fromkeys(known or ASSIGNORS.values()))
-        session, interval = "group.consumer.session.timeout.ms", "group.consumer.heartbeat.interval.ms"
-        if self.value(session) <= self.value(interval):
-            self.warnings.append(f"{session}: {self.value(session)} ends before {interval}, {self.value(interval)}")
+        for kind in ("consumer", "share"):
+            session, interval = f"group.{kind}.session.timeout.ms", f"group.{kind}.heartbeat.interval.ms"
+            if self.value(session) <= self.value(interval):
+                self.warnings.append(f"{session}: {self.value(session)} ends before {interval}, {self.value(interval)}")
 
     def _set_storage(self) -> None:
         directories = self.value("log.dirs") or self.value("log.dir")

@@ -5,6 +5,7 @@ A partition with records is loaded in the background when this broker becomes it
 first request (GroupCoordinator.scala, TransactionCoordinator.scala).
 """
 
+import asyncio
 from collections import deque
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
@@ -32,6 +33,18 @@ class Completable(Protocol):
     def complete(self, result: Any) -> None: ...
 
 
+class Reply(asyncio.Future[Any]):
+    """A Completable for a coroutine to await. A result that is a KafkaError is raised."""
+
+    def complete(self, result: Any) -> None:
+        if self.done():
+            return
+        if isinstance(result, KafkaError):
+            self.set_exception(result)
+        else:
+            self.set_result(result)
+
+
 class Coordinator(Generic[Runner]):
     """Runs a shard for each partition of an internal topic that this broker leads.
 
@@ -50,7 +63,7 @@ class Coordinator(Generic[Runner]):
         self._runners: dict[int, Runner] = {}
         self._unloaded: deque[Runner] = deque()
         self._loading = False
-        self._stopping = False
+        self.is_stopping = False
 
     # --- which partitions ---
 
@@ -82,7 +95,7 @@ class Coordinator(Generic[Runner]):
     async def _load(self) -> None:
         """Loads the waiting partitions one after the other, until none is left."""
         try:
-            while self._unloaded and not self._stopping:
+            while self._unloaded and not self.is_stopping:
                 runner = self._unloaded.popleft()
                 with isolated("loading %s", runner.topic_partition):
                     await runner.load()
@@ -95,7 +108,7 @@ class Coordinator(Generic[Runner]):
         """Retries a failed load. If the log directory is offline, this broker is no longer the leader, and there is
         nothing to retry."""
         index = failed.topic_partition.partition
-        if self._stopping or self._runners.get(index) is not failed:
+        if self.is_stopping or self._runners.get(index) is not failed:
             return
         runner = self._add_runner(index)
         runner.replace(failed)
@@ -109,9 +122,11 @@ class Coordinator(Generic[Runner]):
 
     def stop(self) -> None:
         """Stops all shards. After this, no shard changes and nothing is appended."""
-        self._stopping = True
+        self.is_stopping = True
+        self._led.clear()
+        # Unload the shards to end their waiting requests, which are tasks that the broker's shutdown waits for.
         for runner in self._runners.values():
-            runner.stop()
+            runner.unload()
 
     async def create_topic(self) -> None:
         """Creates the topic if it does not exist. Raises KafkaError."""

@@ -28,24 +28,29 @@ async def create_internal_topic(context: "CoreContext", topic: InternalTopic) ->
     """Creates the topic if it does not exist. Raises KafkaError."""
     config = context.config
     size = TopicSize(topic.partition_count(config), _replication_factor(context, topic))
-    configs = dict(topic.configs(config))
+    try:
+        await create_topic(context, topic.name, size, dict(topic.configs(config)))
+    except InvalidReplicationFactorError as error:
+        log.warning("%s cannot be created, %s: %s", topic.name, topic.replication_factor_key, error)
+        raise
+
+
+async def create_topic(context: "CoreContext", name: str, size: TopicSize, configs: dict[str, str]) -> None:
+    """Creates a topic for the broker's own use, if it does not exist. Raises KafkaError."""
 
     def decide(image: ClusterImage) -> list[Message]:
-        if topic.name in image.topics:
+        if name in image.topics:
             return []
         creation = context.topics.creation(image)
-        creation.add(topic.name, size, assignments={}, configs=configs)
+        creation.add(name, size, assignments={}, configs=configs)
         return creation.records
 
     try:
         await context.topics.change(decide)
     except NotControllerError:
-        await context.topics.create_elsewhere(topic.name, size, configs)
+        await context.topics.create_elsewhere(name, size, configs)
     except PartlyRefusedError as error:
         log.info("another broker has created the topic: %s", error)
-    except InvalidReplicationFactorError as error:
-        log.warning("%s cannot be created, %s: %s", topic.name, topic.replication_factor_key, error)
-        raise
 
 
 def _replication_factor(context: "CoreContext", topic: InternalTopic) -> int:

@@ -6,6 +6,7 @@ that depends on a write is sent after it. Deadlines use the monotonic clock, sto
 
 import asyncio
 import logging
+from asyncio.tasks import sleep
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
@@ -19,6 +20,7 @@ from kstore.errors import (
 )
 from kstore.isolation import isolated, log_failure
 from kstore.model import NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, TopicPartition
+from kstore.replica.partition import Partition
 from kstore.server.coordinators.coordinator_append import ALL_REPLICAS, CoordinatorAppend, marker_batch
 from kstore.server.coordinators.log_replay import load
 from kstore.server.coordinators.shared_batch import SharedBatch
@@ -27,6 +29,8 @@ if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
 
 log = logging.getLogger(__name__)
+
+METADATA_CHECK_S = 0.01
 
 Value = TypeVar("Value")
 
@@ -39,7 +43,7 @@ class Decision(Protocol):
 
 
 class Shard(Protocol):
-    """The interface that GroupShard and TransactionShard share."""
+    """The interface of GroupShard, StateShard and TransactionShard."""
 
     is_loaded: bool
     failure: KafkaError | None
@@ -95,7 +99,7 @@ class ShardRunner(Generic[ShardType]):
         self.is_gone = False
         self.load_ms = 0
         self._context = context
-        self.leader_epoch = leader_epoch
+        self.leader_epoch = self._elected_epoch = leader_epoch
         self._pending: deque[tuple[Write, CoordinatorAppend]] = deque()  # their results are reported in order
         # The writes after the pending ones. They are appended when those are done, or before a write that cannot join.
         self._shared: SharedBatch | None = None
@@ -114,12 +118,7 @@ class ShardRunner(Generic[ShardType]):
         """Loads the records of the partition. Requests get COORDINATOR_LOAD_IN_PROGRESS meanwhile."""
         began_ms = self._monotonic_ms()
         try:
-            records = await load(
-                self.shard,
-                self._context.replicas.get(*self.topic_partition),
-                max_bytes=self._settings().load_buffer_bytes,
-                is_given_up=lambda: self.is_gone,
-            )
+            records = await self.replay(self._context.replicas.get(*self.topic_partition))
             await self.on_replayed()
         except Exception as error:
             # Do not serve a partly loaded shard: a consumer whose offset is missing would start from the beginning or
@@ -135,6 +134,19 @@ class ShardRunner(Generic[ShardType]):
         self.load_ms = self._monotonic_ms() - began_ms
         self.finish_loading()
         log.info("loaded %s: %d records, %s in %d ms", self.topic_partition, records, self.shard.contents, self.load_ms)
+
+    async def replay(self, partition: Partition) -> int:
+        """Returns the number of records."""
+        max_bytes = self._settings().load_buffer_bytes
+        return await load(self.shard, partition, max_bytes=max_bytes, is_given_up=lambda: self.is_gone)
+
+    async def wait_for_metadata(self) -> None:
+        """Waits until the image has this election. With ZooKeeper, UpdateMetadata arrives after LeaderAndIsr."""
+        while not self.is_gone:
+            state = self._context.topics.image.partition(self.topic_partition)
+            if state is not None and state.leader_epoch >= self._elected_epoch:
+                return
+            await sleep(METADATA_CHECK_S)
 
     async def on_replayed(self) -> None:
         """Runs between the replay and the first request. An error fails the load."""

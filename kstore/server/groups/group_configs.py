@@ -1,14 +1,16 @@
-"""The configuration of one group of the consumer protocol (KIP-848; GroupConfig.java).
+"""The configuration of one consumer group or share group (KIP-848, KIP-932; GroupConfig.java).
 
-Each key overrides the broker's key with the prefix `group.`, within the broker's bounds. It is stored in the metadata
-log, so a cluster with ZooKeeper has none.
+A key without a default overrides the broker's key with the prefix `group.`, within the broker's bounds.
 """
 
+import re
 from collections.abc import Collection, Mapping
 from contextlib import suppress
+from typing import NamedTuple
 
-from kstore.config_def import ConfigKey
+from kstore.config_def import ConfigKey, KeyValue
 from kstore.coordinator.group.config import Timing
+from kstore.coordinator.group.results import CONSUMER, SHARE
 from kstore.errors import InvalidConfigError
 from kstore.server.config.describe_config import (
     DYNAMIC_GROUP_CONFIG,
@@ -19,28 +21,93 @@ from kstore.server.config.describe_config import (
 )
 from kstore.server.config.server_config import ServerConfig
 
-# In the order of the fields of Timing.
+OFFSET_RESET = "share.auto.offset.reset"
+DEAD_LETTER_TOPIC = "errors.deadletterqueue.topic.name"
+
 GROUP_KEYS = {
     key.name: key
     for key in (
         ConfigKey("consumer.session.timeout.ms", "int", None, "1.."),
         ConfigKey("consumer.heartbeat.interval.ms", "int", None, "1.."),
         ConfigKey("consumer.assignment.interval.ms", "int", None, "0.."),
+        ConfigKey("share.session.timeout.ms", "int", None, "1.."),
+        ConfigKey("share.heartbeat.interval.ms", "int", None, "1.."),
+        ConfigKey("share.assignment.interval.ms", "int", None, "0.."),
+        ConfigKey("share.record.lock.duration.ms", "int", None, "1000.."),
+        ConfigKey("share.delivery.count.limit", "int", None, "2.."),
+        ConfigKey("share.partition.max.record.locks", "int", None, "100.."),
+        ConfigKey(OFFSET_RESET, "string", "latest"),
+        ConfigKey("share.isolation.level", "string", "read_uncommitted", "read_committed|read_uncommitted"),
+        ConfigKey("share.renew.acknowledge.enable", "boolean", "true"),
+        ConfigKey(DEAD_LETTER_TOPIC, "string", ""),
+        ConfigKey("errors.deadletterqueue.copy.record.enable", "boolean", "false"),
     )
 }
 
+# ISO 8601, as far as Java's Duration reads it: days, hours, minutes and seconds.
+BY_DURATION = (
+    r"by_duration:(?i:P(?=.)(?:(\d{1,18})D)?"
+    r"(?:T(?=.)(?:(\d{1,18})H)?(?:(\d{1,18})M)?(?:(\d{1,18}(?:\.\d{0,9})?)S)?)?)"
+)
+UNITS_MS = (86_400_000, 3_600_000, 60_000, 1000)
 
-def broker_name(name: str) -> str:
-    return f"group.{name}"
+
+class ShareSettings(NamedTuple):
+    """The keys that the leader of a partition needs."""
+
+    lock_ms: int
+    max_deliveries: int
+    max_distance: int
+    offset_reset: str
+    is_read_committed: bool
+    may_renew: bool
+    dead_letter_topic: str
+    copies_dead_letters: bool
 
 
-def timing(configs: Mapping[str, str], config: ServerConfig) -> Timing:
-    """The times of a group whose own configuration is `configs`. A stored value that cannot be read is ignored."""
-    values = {name: config.value(broker_name(name)) for name in GROUP_KEYS}
-    for name in configs.keys() & GROUP_KEYS.keys():
+def reset_age_ms(offset_reset: str) -> int:
+    """The time in a value such as `by_duration:PT1H`. Raises InvalidConfigError."""
+    match = re.fullmatch(BY_DURATION, offset_reset, re.ASCII)
+    if match is None:
+        raise InvalidConfigError(f"{OFFSET_RESET}: {offset_reset!r} is not earliest, latest or like by_duration:PT1H")
+    return round(sum(float(part) * unit_ms for part, unit_ms in zip(match.groups("0"), UNITS_MS, strict=True)))
+
+
+def _parse(name: str, text: str | None) -> KeyValue:
+    value: KeyValue = GROUP_KEYS[name].parse(text)
+    if name == OFFSET_RESET and value not in ("earliest", "latest"):
+        reset_age_ms(value)
+    if name == DEAD_LETTER_TOPIC and value.startswith("__"):
+        raise InvalidConfigError(f"{name}: {value!r} must not start with '__'")
+    return value
+
+
+def _value(name: str, configs: Mapping[str, str], config: ServerConfig) -> KeyValue:
+    """`configs` is the group's own configuration. A stored value that cannot be read is ignored."""
+    if name in configs:
         with suppress(InvalidConfigError):
-            values[name] = GROUP_KEYS[name].parse(configs[name])
-    return Timing(*values.values())
+            return _parse(name, configs[name])
+        if name == OFFSET_RESET:
+            return "earliest"  # The default would skip records.
+    default = GROUP_KEYS[name].default
+    return config.value(f"group.{name}") if default is None else _parse(name, default)
+
+
+def timing(group_type: str, configs: Mapping[str, str], config: ServerConfig) -> Timing:
+    return Timing(*(_value(f"{group_type}.{field.replace('_', '.')}", configs, config) for field in Timing._fields))
+
+
+def share_settings(configs: Mapping[str, str], config: ServerConfig) -> ShareSettings:
+    return ShareSettings(
+        lock_ms=_value("share.record.lock.duration.ms", configs, config),
+        max_deliveries=_value("share.delivery.count.limit", configs, config),
+        max_distance=_value("share.partition.max.record.locks", configs, config),
+        offset_reset=_value(OFFSET_RESET, configs, config),
+        is_read_committed=_value("share.isolation.level", configs, config) == "read_committed",
+        may_renew=_value("share.renew.acknowledge.enable", configs, config),
+        dead_letter_topic=_value(DEAD_LETTER_TOPIC, configs, config),
+        copies_dead_letters=_value("errors.deadletterqueue.copy.record.enable", configs, config),
+    )
 
 
 def check_group(configs: Mapping[str, str], stored: Mapping[str, str], config: ServerConfig) -> None:
@@ -50,16 +117,15 @@ def check_group(configs: Mapping[str, str], stored: Mapping[str, str], config: S
             continue
         if name not in GROUP_KEYS:
             raise InvalidConfigError(f"{name[:100]!r} is not one of the keys of a group: {', '.join(GROUP_KEYS)}")
-        value = GROUP_KEYS[name].parse(text)
-        bounds = [f"group.consumer.{bound}.{name.removeprefix('consumer.')}" for bound in ("min", "max")]
-        lowest, highest = map(config.value, bounds)
-        if not lowest <= value <= highest:
-            raise InvalidConfigError(f"{name}: {value} is not in [{lowest}, {highest}] ({', '.join(bounds)})")
-    times = timing(configs, config)
-    if times.session_timeout_ms <= times.heartbeat_interval_ms:
-        raise InvalidConfigError(
-            f"a session of {times.session_timeout_ms} ms ends before a heartbeat after {times.heartbeat_interval_ms} ms"
-        )
+        value = _parse(name, text)
+        if GROUP_KEYS[name].default is None:
+            bounds = [f"group.{name.replace('.', bound, 1)}" for bound in (".min.", ".max.")]
+            lowest, highest = map(config.value, bounds)
+            if not lowest <= value <= highest:
+                raise InvalidConfigError(f"{name}: {value} is not in [{lowest}, {highest}] ({', '.join(bounds)})")
+    for session_ms, interval_ms, _ in (timing(each, configs, config) for each in (CONSUMER, SHARE)):
+        if session_ms <= interval_ms:
+            raise InvalidConfigError(f"a session of {session_ms} ms ends before a heartbeat after {interval_ms} ms")
 
 
 def describe_group(
@@ -67,9 +133,11 @@ def describe_group(
 ) -> list[ConfigEntry]:
     """The entries of a group whose own configuration is `configs`; `names` None or empty asks for all."""
     entries = []
-    for key, value in zip(GROUP_KEYS.values(), timing(configs, config), strict=True):
-        if not names or key.name in names:
-            own = [Synonym(key.name, str(value), DYNAMIC_GROUP_CONFIG)] if key.name in configs else []
-            synonyms = own + broker_synonyms(broker_name(key.name), config)
-            entries.append(config_entry(key, str(value), synonyms, read_only=False))
+    for name, key in GROUP_KEYS.items():
+        if not names or name in names:
+            text = key.format(_value(name, configs, config))
+            synonyms = [Synonym(name, text, DYNAMIC_GROUP_CONFIG)] if name in configs else []
+            if key.default is None:
+                synonyms += broker_synonyms(f"group.{name}", config)
+            entries.append(config_entry(key, text, synonyms, read_only=False))
     return entries

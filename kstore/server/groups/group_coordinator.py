@@ -57,6 +57,10 @@ class GroupCoordinator(Coordinator["GroupRunner"]):
         """Returns what `call` returns for the group's shard. Raises KafkaError."""
         return self.runner_for(group_id).ask(call)
 
+    def has_share_group(self, group_id: str) -> bool:
+        runner = self._runners.get(self.partition_for(group_id))
+        return runner is not None and runner.shard.state.is_share_group(group_id)
+
     def end_transaction(self, index: int, marker: "Marker", pending: Completable) -> None:
         """Writes the marker to a partition of the topic, and commits or drops the offsets of the transaction."""
         try:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from kstore.cluster.image import GROUP_RESOURCE, TopicImage
 from kstore.coordinator.group.config import Timing
 from kstore.coordinator.group.decision_context import Metadata
+from kstore.coordinator.group.group import Group
 from kstore.coordinator.group.topics import NO_TOPICS, Topic, Topics
 from kstore.model import ZERO_UUID
 from kstore.server.config.server_config import ServerConfig
@@ -36,12 +37,12 @@ class GroupMetadata(Metadata):
                 self._topics = Topics(by_name)
         return self._topics
 
-    def timing(self, group_id: str) -> Timing:
-        own = self._context.topics.image.configs.get((GROUP_RESOURCE, group_id), {})
-        return _timing(tuple(own.items()), self._context.config)
+    def timing(self, group: Group) -> Timing:
+        own = self._context.topics.image.configs.get((GROUP_RESOURCE, group.group_id), {})
+        return _timing(group.TYPE, tuple(own.items()), self._context.config)
 
 
 @lru_cache(maxsize=64)
-def _timing(configs: tuple[tuple[str, str], ...], config: ServerConfig) -> Timing:
+def _timing(group_type: str, configs: tuple[tuple[str, str], ...], config: ServerConfig) -> Timing:
     """Cached, because each heartbeat needs it."""
-    return timing(dict(configs), config)
+    return timing(group_type, dict(configs), config)

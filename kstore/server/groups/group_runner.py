@@ -4,7 +4,6 @@ A shard takes an offset with an unknown topic id for that of a deleted topic. So
 the election of this coordinator, and with it each topic that an earlier coordinator knew.
 """
 
-from asyncio.tasks import sleep
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
@@ -19,7 +18,6 @@ if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
 
 MINUTE_MS = 60 * 1000
-METADATA_CHECK_S = 0.01
 
 
 def group_config(config: "ServerConfig") -> GroupConfig:
@@ -35,6 +33,7 @@ def group_config(config: "ServerConfig") -> GroupConfig:
         consumer_max_size=config.group_consumer_max_size,
         assignors=config.assignors,
         pattern_refresh_interval_ms=config.group_consumer_regex_refresh_interval_ms,
+        share_max_size=config.group_share_max_size,
         streams_session_timeout_ms=config.group_streams_session_timeout_ms,
         may_upgrade=policy in ("upgrade", "bidirectional"),
         may_downgrade=policy in ("downgrade", "bidirectional"),
@@ -48,7 +47,6 @@ class GroupRunner(ShardRunner[GroupShard]):
         shard = GroupShard(topic_partition.partition, group_config(context.config), metadata)
         super().__init__(context, topic_partition, shard, self._log_settings, leader_epoch=leader_epoch)
         self.deleted_topics: list[str] = []  # topics that were deleted while the log was being loaded
-        self._elected_epoch = leader_epoch
 
     def _log_settings(self) -> LogSettings:
         config = self._context.config
@@ -64,13 +62,7 @@ class GroupRunner(ShardRunner[GroupShard]):
         self.deleted_topics = failed.deleted_topics
 
     async def on_replayed(self) -> None:
-        """With ZooKeeper, UpdateMetadata arrives after the LeaderAndIsr request that elects this broker."""
-        while not self.is_gone and not self._has_current_metadata():
-            await sleep(METADATA_CHECK_S)
-
-    def _has_current_metadata(self) -> bool:
-        state = self._context.topics.image.partition(self.topic_partition)
-        return state is not None and state.leader_epoch >= self._elected_epoch
+        await self.wait_for_metadata()
 
     async def load(self) -> None:
         await super().load()

@@ -10,6 +10,7 @@ from collections.abc import Awaitable
 from functools import partial
 
 from kstore._native.network.connection import Request
+from kstore.cluster.image import GROUP_VERSION
 from kstore.coordinator.group.requests import JOIN_EPOCH, HeartbeatRequest, check_counts
 from kstore.coordinator.group.results import HeartbeatResult
 from kstore.coordinator.group.topics import by_topic
@@ -24,14 +25,12 @@ from kstore.server.access.actions import DESCRIBE_TOPIC, READ_GROUP
 from kstore.server.context import Context
 from kstore.server.responses.live_brokers import client_host
 from kstore.server.responses.pending_response import PendingResponse
-from kstore.server.responses.respond import respond, run_for
+from kstore.server.responses.respond import error_fields, respond, run_for
 
 log = logging.getLogger(__name__)
 refusals = RateLimitedLogger(log)
 
 MEMBER_ID_REQUIRED_FROM = 1
-# An error message may quote several ids, each as long as a string can be.
-MAX_MESSAGE_LENGTH = 1000
 
 
 def handle(context: Context, request: Request) -> object:
@@ -51,7 +50,7 @@ def handle(context: Context, request: Request) -> object:
     pending = PendingResponse(request, answer)
     preparation = None
     if asked.member_epoch == JOIN_EPOCH:
-        preparation = context.backend.prepare_consumer_group(partial(check_join, context, heartbeat))
+        preparation = context.backend.prepare_feature(GROUP_VERSION, 1, partial(check_join, context, heartbeat))
     if preparation is None:
         decide(context, heartbeat, pending)
     else:
@@ -110,7 +109,7 @@ async def decide_after(
 
 def answer(result: HeartbeatResult | KafkaError) -> ConsumerGroupHeartbeatResponse:
     if isinstance(result, KafkaError):
-        return ConsumerGroupHeartbeatResponse(error_code=result.code, error_message=str(result)[:MAX_MESSAGE_LENGTH])
+        return ConsumerGroupHeartbeatResponse(**error_fields(result))
     assignment = None
     if result.assignment is not None:
         assignment = ConsumerGroupHeartbeatResponse.Assignment(

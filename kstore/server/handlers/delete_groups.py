@@ -45,16 +45,20 @@ def handle(context: Context, request: Request) -> object:
     asked = DeleteGroupsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     denials = context.authorizer.denials(request, DELETE_GROUP, asked.groups_names)
     codes = {group_id: denial.code for group_id, denial in denials.items()}
-    shards = context.groups.by_shard([group_id for group_id in asked.groups_names if group_id not in denials])
-    if not shards:
+    allowed = dict.fromkeys(group_id for group_id in asked.groups_names if group_id not in denials)
+    if not allowed:
         return respond(request, answer(codes))
     whole = PendingResponse(request, answer)
     waiting: set[Part] = set()
+    # A share group is a part of its own, because its states are deleted first.
+    shared = dict.fromkeys(filter(context.groups.has_share_group, allowed))
+    shards = context.groups.by_shard([group_id for group_id in allowed if group_id not in shared])
     chunks = [
         group_ids[first : first + GROUPS_AT_ONCE]
         for group_ids in shards.values()
         for first in range(0, len(group_ids), GROUPS_AT_ONCE)
     ]
+    chunks += [[group_id] for group_id in shared]
     parts = [(Part(group_ids, codes, whole, waiting), group_ids) for group_ids in chunks]
     run_for(context, request, delete_all(context, parts))
     return whole.response_or_pending()
@@ -63,7 +67,13 @@ def handle(context: Context, request: Request) -> object:
 async def delete_all(context: Context, parts: list[tuple[Part, list[str]]]) -> None:
     slices = TimeSlices(context.effects.end_turn)
     for part, group_ids in parts:
-        delete(context, part, group_ids)
+        try:
+            if context.groups.has_share_group(group_ids[0]) and len(group_ids) == 1:
+                await context.shares.group_states.delete_offsets(group_ids[0], None)
+        except KafkaError as error:
+            part.complete(error)
+        else:
+            delete(context, part, group_ids)
         await slices.give_way()
     context.effects.end_turn()
 

@@ -1,13 +1,14 @@
 """FindCoordinator
 
 API 10, versions 0-6 (version 0 must be in range, or librdkafka does not use LZ4)
-KIP-699 many keys a request (4)
+KIP-699 many keys a request (4), KIP-932 share coordinators (6)
 Kafka: KafkaApis.handleFindCoordinatorRequest, FindCoordinatorRequest.json
 
 The coordinator of a group or transactional id leads its partition of the internal topic. The first request creates the
 topic.
 """
 
+import re
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
@@ -18,8 +19,9 @@ from kstore.errors import (
     InvalidRequestError,
     KafkaError,
 )
+from kstore.protocol.api_keys import Api
 from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
-from kstore.server.access.actions import DESCRIBE_GROUP, DESCRIBE_TRANSACTIONAL_ID
+from kstore.server.access.actions import CLUSTER_ACTION, DESCRIBE_GROUP, DESCRIBE_TRANSACTIONAL_ID
 from kstore.server.context import Context
 from kstore.server.coordinators.coordinator import Coordinator
 from kstore.server.responses.live_brokers import brokers, partition_state
@@ -29,7 +31,10 @@ AnyCoordinator = Coordinator[Any]
 
 GROUP = 0
 TRANSACTION = 1
+SHARE = 2
 BATCHED_FROM = 4
+SHARE_FROM = 6
+SHARE_KEY = r"(?sa).+:[\w-]{22}:\d+"
 
 
 class Node(NamedTuple):
@@ -45,16 +50,27 @@ class Node(NamedTuple):
 def handle(context: Context, request: Request) -> object:
     asked = FindCoordinatorRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     keys = asked.coordinator_keys if request.api_version >= BATCHED_FROM else [asked.key]
-    if asked.key_type not in (GROUP, TRANSACTION):
+    coordinator: AnyCoordinator
+    if asked.key_type == GROUP:
+        coordinator, denials = context.groups, context.authorizer.denials(request, DESCRIBE_GROUP, keys)
+    elif asked.key_type == TRANSACTION:
+        coordinator = context.transactions
+        denials = context.authorizer.denials(request, DESCRIBE_TRANSACTIONAL_ID, keys)
+    elif asked.key_type == SHARE and request.api_version >= SHARE_FROM and Api.SHARE_FETCH in context.backend.apis:
+        coordinator, denials = context.shares, share_refusals(context, request, keys)
+    else:
         refusal = InvalidRequestError(f"there are no coordinators of type {asked.key_type}")
         return respond(request, answer(request, keys, [refused(refusal)] * len(keys)))
-    coordinator = context.groups if asked.key_type == GROUP else context.transactions
-    denials = context.authorizer.denials(
-        request, DESCRIBE_GROUP if asked.key_type == GROUP else DESCRIBE_TRANSACTIONAL_ID, keys
-    )
     if coordinator.topic.name not in context.topics.image.topics and any(key not in denials for key in keys):
         return respond_later(context, request, create_and_find(context, request, coordinator, keys, denials))
     return respond(request, find(context, request, coordinator, keys, denials))
+
+
+def share_refusals(context: Context, request: Request, keys: Sequence[str]) -> dict[str, KafkaError]:
+    if denial := context.authorizer.denial(request, CLUSTER_ACTION):
+        return dict.fromkeys(keys, denial)
+    wrong = [key for key in keys if not re.fullmatch(SHARE_KEY, key)]
+    return {key: InvalidRequestError(f"{key[:100]!r} is not like group:topicId:partition") for key in wrong}
 
 
 async def create_and_find(

@@ -13,7 +13,13 @@ from collections.abc import Mapping, Sequence
 
 from kstore._native.network.connection import Connection, Request
 from kstore.cluster.image import TopicImage
-from kstore.cluster.topic_names import GROUPS_TOPIC, INTERNAL_TOPICS, TRANSACTIONS_TOPIC, validate_topic_name
+from kstore.cluster.topic_names import (
+    GROUPS_TOPIC,
+    INTERNAL_TOPICS,
+    SHARE_GROUPS_TOPIC,
+    TRANSACTIONS_TOPIC,
+    validate_topic_name,
+)
 from kstore.errors import (
     NONE,
     InvalidReplicationFactorError,
@@ -82,7 +88,7 @@ def begin_creation(context: Context, names: Sequence[str], client: Connection) -
 
 async def create(context: Context, names: Sequence[str], client: Connection) -> None:
     try:
-        for coordinator in (context.groups, context.transactions):
+        for coordinator in (context.groups, context.transactions, context.shares):
             if coordinator.topic.name in names:
                 with contextlib.suppress(KafkaError):
                     await coordinator.create_topic()
@@ -117,6 +123,7 @@ def creation_codes(context: Context, names: Sequence[str]) -> dict[str, int]:
     creation, placement = context.topics.creation(context.topics.image), context.topics.placement()
     factors = {
         GROUPS_TOPIC: config.offsets_topic_replication_factor,
+        SHARE_GROUPS_TOPIC: config.share_coordinator_state_topic_replication_factor,
         TRANSACTIONS_TOPIC: config.transaction_state_log_replication_factor,
     }
     codes = dict.fromkeys(names, LeaderNotAvailableError.code)

@@ -15,7 +15,7 @@ from typing import NamedTuple, Protocol
 
 from kstore._native.network.connection import Request
 from kstore.cluster.access.rules import AccessRules
-from kstore.cluster.image import BrokerImage, ClusterImage, PartitionImage
+from kstore.cluster.image import DEAD_LETTERS_LEVEL, BrokerImage, ClusterImage, PartitionImage
 from kstore.errors import KafkaError
 from kstore.log.dirs.manager import IsStray, LogManager
 from kstore.log.dirs.space_check import SpaceCheck
@@ -202,8 +202,13 @@ class MetadataBackend(ABC):
         """The setting that turns the consumer protocol on, if the back end keeps it off."""
         return None
 
-    def prepare_consumer_group(self, check: Callable[[], None]) -> Awaitable[object] | None:
-        """The work before a member of the consumer protocol may join, if there is any.
+    @property
+    def share_version(self) -> int:
+        """The level of share groups that this broker serves now. 0 turns them off."""
+        return DEAD_LETTERS_LEVEL
+
+    def prepare_feature(self, name: str, level: int, check: Callable[[], object]) -> Awaitable[object] | None:
+        """The work before a group may use this level of a feature, if there is any.
 
         `check` raises the KafkaError of a join that would be refused.
         """

@@ -21,6 +21,7 @@ from kstore.server.context import Context
 from kstore.server.metrics.group_metrics import count_groups, describe_groups
 from kstore.server.metrics.quota_metrics import copy_usage, describe_usage
 from kstore.server.metrics.replication_metrics import gauge, replication_metrics
+from kstore.server.metrics.share_metrics import share_metrics
 from kstore.server.metrics.transaction_metrics import copy_transactions, describe_transactions, partition_transactions
 from kstore.server.network.listener import Listeners
 from kstore.server.topic_stats import TopicTraffic
@@ -60,6 +61,7 @@ def collect(context: Context, listeners: Listeners) -> Iterable[Metric]:
     return chain(
         told,
         describe_groups(count_groups(context)),
+        list(share_metrics(context)),
         describe_transactions(copy_transactions(context)),
         describe_usage(copy_usage(context)),
     )

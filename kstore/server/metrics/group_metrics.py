@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from kstore.coordinator.group.results import CLASSIC, CONSUMER
+from kstore.coordinator.group.results import CLASSIC, CONSUMER, SHARE
 from kstore.server.context import Context
 
 if TYPE_CHECKING:
@@ -19,12 +19,22 @@ if TYPE_CHECKING:
 PREFIX = "kafka_server_group_coordinator_metrics"
 STATES = ("PreparingRebalance", "CompletingRebalance", "Stable", "Empty", "Dead")
 CONSUMER_STATES = ("Assigning", "Reconciling", "Stable", "Empty", "Dead")
+SHARE_STATES = ("Stable", "Empty", "Dead")
 COUNTERS = (
-    ("offset_commit", "committed_offsets", "Offsets that were committed"),
-    ("offset_expiration", "expired_offsets", "Offsets that outlived offsets.retention.minutes"),
-    ("offset_deletion", "deleted_offsets", "Offsets that were deleted on request, or with their topic or group"),
-    ("group_completed_rebalance", "completed_rebalances", "Rebalances that led to a new generation of a group"),
-    ("consumer_group_rebalance", "consumer_rebalances", "New epochs of groups of the consumer protocol"),
+    (f"{PREFIX}_offset_commit", "committed_offsets", "Offsets that were committed"),
+    (f"{PREFIX}_offset_expiration", "expired_offsets", "Offsets that outlived offsets.retention.minutes"),
+    (
+        f"{PREFIX}_offset_deletion",
+        "deleted_offsets",
+        "Offsets that were deleted on request, or with their topic or group",
+    ),
+    (
+        f"{PREFIX}_group_completed_rebalance",
+        "completed_rebalances",
+        "Rebalances that led to a new generation of a group",
+    ),
+    (f"{PREFIX}_consumer_group_rebalance", "consumer_rebalances", "New epochs of groups of the consumer protocol"),
+    ("kstore_stopped_streams_groups", "stopped_streams_groups", "Streams groups that came to kstore with members"),
 )
 
 
@@ -54,7 +64,7 @@ def count_groups(context: Context) -> Counted:
 
 def describe_groups(counted: Counted) -> Iterator[Metric]:
     for (name, _, text), value in zip(COUNTERS, counted.counters, strict=True):
-        yield CounterMetricFamily(f"{PREFIX}_{name}", text, value=value)
+        yield CounterMetricFamily(name, text, value=value)
     states = Counter((group.type, group.state) for group in counted.groups)
     members = GaugeMetricFamily("kafka_consumergroup_members", "Members of a group", labels=["consumergroup"])
     labels = ["consumergroup", "topic", "partition"]
@@ -84,4 +94,7 @@ def describe_groups(counted: Counted) -> Iterator[Metric]:
     )
     for state in CONSUMER_STATES:
         consumer_groups.add_metric([state.lower()], states[CONSUMER, state])
-    yield from (consumer_groups, members, offsets, lags)
+    share_groups = GaugeMetricFamily(f"{PREFIX}_share_group_count", "Share groups by their state", labels=["state"])
+    for state in SHARE_STATES:
+        share_groups.add_metric([state.lower()], states[SHARE, state])
+    yield from (consumer_groups, share_groups, members, offsets, lags)

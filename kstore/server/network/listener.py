@@ -63,6 +63,7 @@ class Listeners:
         dispatch: Callable[[Request], object],
         end_turn: Callable[[], None],
         readers: Executor | None = None,
+        on_closed: Callable[[Connection], None] = lambda _connection: None,
     ) -> None:
         self.config = config
         # The open connections, oldest first.
@@ -83,6 +84,7 @@ class Listeners:
         # Watches the sockets of all clients, from the first one on.
         self._poller: Poller | None = None
         self._readers = readers
+        self._on_closed = on_closed
         self._limits = ConnectionLimits()
         self._limited_hosts: dict[str, int] = {}
         self._old_clients = OldClients()
@@ -306,3 +308,4 @@ class Listeners:
         self._idle_ms.pop(connection, None)
         self._frame_ms.pop(connection, None)
         self._limits.closed(ip, connection.listener_name)
+        self._on_closed(connection)

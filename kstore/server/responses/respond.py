@@ -1,12 +1,26 @@
 """Builds and sends response frames for the APIs whose messages are declared as tables."""
 
 from collections.abc import Callable, Coroutine
+from typing import TypedDict
 
 from kstore._native.network.connection import PENDING, Request
+from kstore.errors import KafkaError
 from kstore.protocol.headers import encode_response_header
 from kstore.protocol.schema import Message
 from kstore.server.context import Context
 from kstore.server.responses.failure import fail_request, kept_body
+
+# An error message may quote several ids, each as long as a string can be.
+MAX_MESSAGE_LENGTH = 1000
+
+
+class ErrorFields(TypedDict, total=False):
+    error_code: int
+    error_message: str
+
+
+def error_fields(error: KafkaError | None) -> ErrorFields:
+    return {} if error is None else {"error_code": error.code, "error_message": str(error)[:MAX_MESSAGE_LENGTH]}
 
 
 def respond(request: Request, response: Message, *, version: int | None = None) -> bytes:

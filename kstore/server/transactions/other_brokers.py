@@ -1,4 +1,4 @@
-"""Requests of transaction coordinators and partition leaders to each other, in a cluster."""
+"""Requests of coordinators and partition leaders to each other, in a cluster."""
 
 import asyncio
 from collections.abc import Collection

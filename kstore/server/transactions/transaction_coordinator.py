@@ -131,9 +131,6 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
 
     def stop(self) -> None:
         super().stop()
-        # Unload the shards to end their waiting requests, which are tasks that the broker's shutdown waits for.
-        for runner in self._runners.values():
-            runner.unload()
         if self.other_brokers is not None:
             self.other_brokers.close()
 

@@ -6,6 +6,7 @@ from kstore.coordinator.group.consumer.member import Subscription
 from kstore.coordinator.group.consumer.records import GROUP_EPOCH, MATCHES, SUBSCRIPTION, GroupEpoch, Matches
 from kstore.coordinator.group.records import NewerKey, OffsetAndMetadata, newer_key, offset_record
 from kstore.coordinator.group.requests import OffsetToCommit
+from kstore.coordinator.group.share import records as share
 from kstore.errors import (
     GroupIdNotFoundError,
     InconsistentGroupProtocolError,
@@ -27,7 +28,7 @@ CONSUMER = [
     GROUP_EPOCH.record("g", "", GroupEpoch()),
     MATCHES.record("g", "t*", Matches(frozenset(), 0)),
 ]
-SHARE = with_keys((11, b""), (10, MEMBER))
+SHARE = [share.GROUP_EPOCH.record("g", "", GroupEpoch()), share.SUBSCRIPTION.record("g", "m", Subscription())]
 STREAMS = with_keys((17, b""), (19, MEMBER), (23, b""))
 END_OF_CONSUMER = "8x 7x 6x 5x 16x 4x 3x"
 MONTH_MS = 30 * 24 * 60 * 60 * 1000
@@ -153,3 +154,8 @@ def test_removal_of_streams_members_is_repeated_after_a_failed_write():
     assert coordinator.error(coordinator.join()) is InconsistentGroupProtocolError
     coordinator.advance(coordinator.config.streams_session_timeout_ms)
     coordinator.stable_group()
+
+
+def test_streams_group_with_members_is_logged_and_counted(caplog):
+    assert left_by_kafka(STREAMS).shard.state.stopped_streams_groups == 1
+    assert [each.levelname for each in caplog.records if "streams group 'g' has members" in each.message] == ["ERROR"]

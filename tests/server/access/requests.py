@@ -72,6 +72,7 @@ def samples(topic_ids):
         "operation": 3,
         "permission_type": 3,
     }
+    states = {"group_id": "readers", "topics": topics(partitions=[{"partition": 9}])}
     stale = {"broker_id": 77, "broker_epoch": 0, "controller_epoch": -1}
     return {
         "Produce": [produce(batch(b"v")), produce(transactional, transactional_id="copier")],
@@ -149,6 +150,15 @@ def samples(topic_ids):
         "ListTransactions": [{}],
         "ListConfigResources": [{}],
         "DescribeTopicPartitions": [{"topics": named(*TOPICS, "orders-new")}, {}],
+        "ShareGroupHeartbeat": [{**member, "member_epoch": 7, "subscribed_topic_names": list(TOPICS)}],
+        "ShareGroupDescribe": [{"group_ids": ["readers"]}],
+        "ShareFetch": [{**member, "share_session_epoch": 7}],
+        "ShareAcknowledge": [{**member, "share_session_epoch": 7}],
+        "DescribeShareGroupOffsets": [{"groups": [all_offsets]}],
+        "AlterShareGroupOffsets": [member],
+        "DeleteShareGroupOffsets": [member],
+        **{f"{verb}ShareGroupState": [states] for verb in ("Initialize", "Read", "Write", "Delete")},
+        "ReadShareGroupStateSummary": [states],
         "LeaderAndIsr": [stale],
         "StopReplica": [stale],
         "UpdateMetadata": [stale],

@@ -17,6 +17,7 @@ from tests.server.transactions.test_transactions import TransactionalProducer
 WITHOUT_AUTHORIZATION = {
     *("ApiVersions", "SaslHandshake", "SaslAuthenticate"),
     *(f"{verb}DelegationToken" for verb in ("Create", "Renew", "Expire", "Describe")),
+    *(f"StreamsGroup{name}" for name in ("Heartbeat", "Describe", "TopologyDescriptionUpdate")),
 }
 # Their responses may leave out resources instead of having an error.
 FILTERED = {

@@ -125,7 +125,7 @@ def test_every_broker_synonym_of_a_topic_key_is_a_broker_key() -> None:
 
 
 def test_unlimited_defaults_of_kafka_are_finite_here() -> None:
-    limits = set(OWN_DEFAULTS) - {"group.consumer.migration.policy"}
+    limits = set(OWN_DEFAULTS) - {"group.consumer.migration.policy", "group.share.partition.max.record.locks"}
     assert limits == {
         "log.cleaner.dedupe.buffer.size",
         "max.connections",

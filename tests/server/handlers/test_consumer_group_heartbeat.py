@@ -106,7 +106,7 @@ def configure(client, name, value):
 def test_group_has_its_own_heartbeat_interval_within_the_bounds_of_the_broker(kstore_broker):
     name = "consumer.heartbeat.interval.ms"
     with connect(kstore_broker) as client:
-        for refused in [(name, "15001"), (name, "soon"), ("share.session.timeout.ms", "45000")]:
+        for refused in [(name, "15001"), (name, "soon"), ("streams.session.timeout.ms", "45000")]:
             assert configure(client, *refused) == InvalidConfigError.code
         assert configure(client, name, "7000") == 0
         client.heartbeat("a", 0, **JOIN)

@@ -34,7 +34,7 @@ def start_at_level(start_broker, level):
 
 
 def test_api_versions_returns_the_features(client):
-    from_zero = {TRANSACTION_VERSION, "kraft.version", "group.version"}
+    from_zero = {TRANSACTION_VERSION, "kraft.version", "group.version", "share.version"}
     for version, supported in ((3, {METADATA_VERSION}), (4, {METADATA_VERSION, *from_zero})):
         answer = client.ask(ApiVersionsRequest(client_software_name="test", client_software_version="1"), version)
         assert {each.name for each in answer.supported_features} == supported
@@ -90,7 +90,7 @@ def test_version_0_of_the_request_allows_a_downgrade_in_its_own_way(start_broker
         (METADATA_VERSION, 21, 0),
         ("kraft.version", 0, SAFE_DOWNGRADE),
         ("group.version", 2, UPGRADE),
-        ("share.version", 1, UPGRADE),
+        ("streams.version", 1, UPGRADE),
     ],
 )
 def test_levels_that_a_feature_cannot_have_are_refused(client, name, level, kind):

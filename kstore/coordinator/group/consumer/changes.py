@@ -148,7 +148,7 @@ def _undo(undos: Sequence[Undo], group_id: str, context: DecisionContext) -> Non
 
 def renew_session(group: ConsumerGroup, member_id: str, context: DecisionContext) -> None:
     classic = group.subscriptions[member_id].classic
-    timeout_ms = (classic or context.state.metadata.timing(group.group_id)).session_timeout_ms
+    timeout_ms = (classic or context.state.metadata.timing(group)).session_timeout_ms
     context.timers.set((SESSION, group.group_id, member_id), context.monotonic_ms + timeout_ms)
 
 

@@ -73,6 +73,7 @@ def _count(counter: Counter[Item], item: Item, change: int) -> None:
 
 class ConsumerGroup(Group):
     TYPE = CONSUMER
+    PROTOCOL_TYPE = CONSUMER_PROTOCOL_TYPE
 
     def __init__(self, group_id: str) -> None:
         super().__init__(group_id)
@@ -254,10 +255,10 @@ class ConsumerGroup(Group):
             DescribedMember(member_id, each.instance_id, each.client_id, each.client_host, b"", b"")
             for member_id, each in self.subscriptions.items()
         ]
-        return GroupDescription(self.group_id, self.state.value, CONSUMER_PROTOCOL_TYPE, "", members, CONSUMER)
+        return GroupDescription(self.group_id, self.state.value, self.PROTOCOL_TYPE, "", members, self.TYPE)
 
     def listed(self) -> ListedGroup:
-        return ListedGroup(self.group_id, CONSUMER_PROTOCOL_TYPE, self.state.value, CONSUMER)
+        return ListedGroup(self.group_id, self.PROTOCOL_TYPE, self.state.value, self.TYPE)
 
 
 def _index_owner(owners: dict[Item, str], item: Item, member_id: str, change: int) -> None:

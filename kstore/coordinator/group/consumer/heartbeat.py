@@ -42,8 +42,8 @@ from kstore.errors import (
 from kstore.patterns import compile_pattern
 
 
-def check_request(request: HeartbeatRequest, config: GroupConfig) -> None:
-    """The checks that need no group. Raises KafkaError."""
+def check_names(request: HeartbeatRequest) -> None:
+    """Raises InvalidRequestError."""
     epoch = request.member_epoch
     ids = {"group id": request.group_id, "instance id": request.instance_id, "rack id": request.rack_id}
     if request.requires_member_id or epoch > JOIN_EPOCH or epoch == LEAVE_EPOCH:
@@ -54,6 +54,12 @@ def check_request(request: HeartbeatRequest, config: GroupConfig) -> None:
     texts = (*ids.values(), request.member_id, request.client_id, request.pattern, *(request.topics or ()))
     if any(map(is_too_long, filter(None, texts))):
         raise InvalidRequestError("a name of the member is too long for a record")
+
+
+def check_request(request: HeartbeatRequest, config: GroupConfig) -> None:
+    """The checks that need no group. Raises KafkaError."""
+    check_names(request)
+    epoch = request.member_epoch
     if epoch == JOIN_EPOCH:
         _check_join(request)
     elif epoch == STATIC_LEAVE_EPOCH and request.instance_id is None:
@@ -80,9 +86,8 @@ def find_group(request: HeartbeatRequest, context: DecisionContext) -> ConsumerG
     """The group of the request. For a join it may be a new one that is not in the shard yet. Raises KafkaError."""
     group_id = request.group_id
     group = context.state.groups.get(group_id)
-    newer = context.state.newer_groups.get(group_id)
-    if newer is not None and newer.is_reserved:
-        raise GroupIdNotFoundError(f"{group_id!r} is a share or streams group of Kafka")
+    if context.is_reserved(group_id):
+        raise GroupIdNotFoundError(f"{group_id!r} is a share or streams group")
     if group is not None:
         group.check_not_dead()
     if not isinstance(group, ConsumerGroup):
@@ -111,7 +116,7 @@ def _stay(changes: Changes, request: HeartbeatRequest) -> HeartbeatResult:
         group.validate_member(member_id, request.instance_id)
         _check_epoch(group.assignments[member_id], request)
     before = group.assignments.get(member_id, NO_ASSIGNMENT)
-    subscription = _updated(group.subscriptions.get(member_id, NO_SUBSCRIPTION), request)
+    subscription = updated_subscription(group.subscriptions.get(member_id, NO_SUBSCRIPTION), request)
     after = membership.advance(changes, member_id, subscription, request.owned, request.may_describe)
     renew_session(group, member_id, context)
     if after is not before:
@@ -122,7 +127,7 @@ def _stay(changes: Changes, request: HeartbeatRequest) -> HeartbeatResult:
     has_subscription = request.topics is not None or request.pattern is not None
     is_full = has_subscription and request.rebalance_timeout_ms != NO_TIMEOUT_MS and request.owned is not None
     has_news = is_full or (after is not before and after.assigned != before.assigned)
-    interval_ms = context.state.metadata.timing(group.group_id).heartbeat_interval_ms
+    interval_ms = context.state.metadata.timing(group).heartbeat_interval_ms
     return HeartbeatResult(member_id, after.epoch, interval_ms, after.assigned if has_news else None)
 
 
@@ -147,7 +152,7 @@ def _check_epoch(assignment: Assignment, request: HeartbeatRequest) -> None:
         raise FencedMemberEpochError(f"member {request.member_id!r} is at epoch {assignment.epoch}, not {epoch}")
 
 
-def _updated(known: Subscription, request: HeartbeatRequest) -> Subscription:
+def updated_subscription(known: Subscription, request: HeartbeatRequest) -> Subscription:
     if request.member_epoch == JOIN_EPOCH:
         known = Subscription(instance_id=known.instance_id)
     timeout_ms = request.rebalance_timeout_ms

@@ -71,22 +71,22 @@ class RecordKind(NamedTuple, Generic[Value]):
         return key.rest[LENGTH_BYTES:].decode(errors="replace")
 
 
-def _decode(kind: type[MessageKind], data: bytes) -> MessageKind:
-    return decode_part(kind, data, version_of(data, "a consumer group's value"))
+def decode_value(kind: type[MessageKind], data: bytes) -> MessageKind:
+    return decode_part(kind, data, version_of(data, "a group's value"))
 
 
 def _read_group_epoch(data: bytes) -> GroupEpoch:
-    stored = _decode(GroupEpochValue, data)
+    stored = decode_value(GroupEpochValue, data)
     return GroupEpoch(stored.epoch, stored.metadata_hash)
 
 
 def _read_target_epoch(data: bytes) -> TargetEpoch:
-    stored = _decode(TargetEpochValue, data)
+    stored = decode_value(TargetEpochValue, data)
     return TargetEpoch(stored.assignment_epoch, stored.assignment_timestamp)
 
 
 def _read_matches(data: bytes) -> Matches:
-    stored = _decode(MatchesValue, data)
+    stored = decode_value(MatchesValue, data)
     return Matches(frozenset(stored.topics), stored.timestamp)
 
 
@@ -114,7 +114,7 @@ def _subscription_message(subscription: Subscription) -> Message:
 
 
 def _read_subscription(data: bytes) -> Subscription:
-    stored = _decode(SubscriptionValue, data)
+    stored = decode_value(SubscriptionValue, data)
     classic = None
     if (metadata := stored.classic_member_metadata) is not None and metadata.supported_protocols:
         protocols = tuple((each.name, bytes(each.metadata)) for each in metadata.supported_protocols)
@@ -142,7 +142,7 @@ def _target_message(target: Target) -> Message:
 
 
 def _read_target(data: bytes) -> Target:
-    topics = _decode(TargetValue, data).topic_partitions
+    topics = decode_value(TargetValue, data).topic_partitions
     return frozenset((topic.topic_id, partition) for topic in topics for partition in topic.partitions)
 
 
@@ -177,7 +177,7 @@ def _assignment_message(assignment: Assignment) -> Message:
 
 
 def _read_assignment(data: bytes) -> Assignment:
-    stored = _decode(AssignmentValue, data)
+    stored = decode_value(AssignmentValue, data)
     # A member in a state of a later Kafka has to confirm its partitions before it moves on.
     is_known = stored.state in tuple(MemberState)
     return Assignment(

@@ -15,8 +15,9 @@ from zlib import crc32
 from kstore.coordinator.group.consumer.assignors import ASSIGNORS, Candidate
 from kstore.coordinator.group.consumer.changes import Changes
 from kstore.coordinator.group.consumer.group import ConsumerGroup, PatternCheck
-from kstore.coordinator.group.consumer.member import NO_SUBSCRIPTION, NO_TARGET, Subscription
+from kstore.coordinator.group.consumer.member import NO_SUBSCRIPTION, NO_TARGET, Subscription, Target
 from kstore.coordinator.group.consumer.records import WHOLE_GROUP, GroupEpoch, Matches, TargetEpoch
+from kstore.coordinator.group.results import CONSUMER
 from kstore.coordinator.group.topics import Topics
 from kstore.patterns import match_some
 
@@ -82,7 +83,7 @@ def begin_epoch(changes: Changes, topics: Topics) -> None:
     group = changes.group
     changes.put(group.group_epochs, WHOLE_GROUP, GroupEpoch(group.epoch + 1, metadata_hash(group, topics)))
     group.hashed_topics = topics
-    changes.context.state.consumer_rebalances += 1
+    changes.context.state.consumer_rebalances += group.TYPE == CONSUMER
 
 
 def set_empty_target(changes: Changes) -> None:
@@ -90,18 +91,20 @@ def set_empty_target(changes: Changes) -> None:
     changes.put(changes.group.target_epochs, WHOLE_GROUP, TargetEpoch(changes.group.epoch, 0))
 
 
-def update_targets(changes: Changes, topics: Topics) -> None:
+def update_targets(
+    changes: Changes, topics: Topics, assign: Callable[[list[Candidate], Topics], dict[str, Target]] | None = None
+) -> None:
     """Computes the target assignment of the group epoch, unless it exists or the last one is too young."""
     group, context = changes.group, changes.context
     if group.target_epoch.epoch >= group.epoch:
         return
     age_ms = context.wall_ms - group.target_epoch.timestamp_ms
     # A negative age comes from a clock that was set back. Classic members ask only when they join, and must not wait.
-    is_young = 0 <= age_ms < context.state.metadata.timing(group.group_id).assignment_interval_ms
+    is_young = 0 <= age_ms < context.state.metadata.timing(group).assignment_interval_ms
     if is_young and not group.has_only_classic_members:
         return
     assignor = group.preferred_assignor(context.config.assignors)
-    for member_id, target in ASSIGNORS[assignor](_candidates(group), topics).items():
+    for member_id, target in (assign or ASSIGNORS[assignor])(_candidates(group), topics).items():
         if target != group.targets.get(member_id):
             changes.put(group.targets, member_id, target)
     changes.put(group.target_epochs, WHOLE_GROUP, TargetEpoch(group.epoch, context.wall_ms))

@@ -14,6 +14,7 @@ from kstore.cluster.image import (
     BROKER_RESOURCE,
     GROUP_VERSION,
     KRAFT_VERSION,
+    SHARE_VERSION,
     BrokerImage,
     ClusterImage,
     PartitionImage,
@@ -272,6 +273,10 @@ class KraftBackend(ClusterBackend):
         return (
             None if self.member.image.features.get(GROUP_VERSION) else f"the feature {GROUP_VERSION}=1 in the cluster"
         )
+
+    @property
+    def share_version(self) -> int:
+        return self.member.image.features.get(SHARE_VERSION, 0)
 
     async def _claim_producer_ids(self) -> int:
         """Raises an error after which the producer asks again."""

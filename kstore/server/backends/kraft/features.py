@@ -1,4 +1,4 @@
-"""The features that kstore claims at its registration. It claims only what it serves (KIP-584).
+"""The features that kstore claims at its registration (KIP-584).
 
 The controller does not choose leaders by their abilities, so a false claim would stall clients. It refuses to raise a
 feature while a broker without it is registered.
@@ -6,7 +6,15 @@ feature while a broker without it is registered.
 
 from collections.abc import Mapping
 
-from kstore.cluster.image import GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION, TRANSACTION_VERSION
+from kstore.cluster.image import (
+    DEAD_LETTERS_LEVEL,
+    GROUP_VERSION,
+    KRAFT_VERSION,
+    METADATA_VERSION,
+    SHARE_VERSION,
+    STREAMS_VERSION,
+    TRANSACTION_VERSION,
+)
 from kstore.cluster.records import METADATA_VERSION_39, NEWEST_METADATA_VERSION
 from kstore.coordinator.transaction.metadata import EPOCH_PER_TRANSACTION
 from kstore.errors import ConfigError
@@ -18,15 +26,12 @@ SUPPORTED = {
     GROUP_VERSION: Levels(0, 1),
     KRAFT_VERSION: Levels(0, 1),
     METADATA_VERSION: Levels(METADATA_VERSION_39, NEWEST_METADATA_VERSION),
+    SHARE_VERSION: Levels(0, DEAD_LETTERS_LEVEL),
+    # As a Kafka broker without `streams` in group.coordinator.rebalance.protocols: its clients fail at once.
+    STREAMS_VERSION: Levels(0, 1),
     TRANSACTION_VERSION: Levels(0, EPOCH_PER_TRANSACTION),
 }
 NOT_SERVED = Levels(0, 0)
-
-# Feature -> the cost of turning it off.
-COSTS = {
-    "share.version": "share consumers stop working",
-    "streams.version": "Kafka Streams applications need group.protocol=classic",
-}
 
 
 def check_features(finalized: Mapping[str, int], controller: ControllerAddress) -> None:
@@ -47,8 +52,7 @@ def check_features(finalized: Mapping[str, int], controller: ControllerAddress) 
     if too_high:
         levels = " and ".join(f"{name}={finalized[name]}" for name in too_high)
         options = " ".join(f"--feature {name}={SUPPORTED.get(name, NOT_SERVED).highest}" for name in too_high)
-        costs = ", and ".join(COSTS.get(name, f"all brokers lose that level of {name}") for name in too_high)
         raise ConfigError(
-            f"the cluster has {levels}, which kstore does not serve. Without that, {costs}. To go on, run:"
+            f"the cluster has {levels}, which kstore does not serve. Use a newer kstore, or let all brokers do without:"
             f" {command} downgrade {options}"
         )

@@ -5,7 +5,14 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import ExitStack
 
 from kstore.cluster.access.rules import AccessRules
-from kstore.cluster.image import GROUP_VERSION, BrokerEndpoint, BrokerImage, ClusterImage, PartitionImage
+from kstore.cluster.image import (
+    DEAD_LETTERS_LEVEL,
+    SHARE_VERSION,
+    BrokerEndpoint,
+    BrokerImage,
+    ClusterImage,
+    PartitionImage,
+)
 from kstore.cluster.metadata_log.metadata_log import MetadataLog
 from kstore.cluster.producer_id_blocks import BLOCK_SIZE, next_block_start
 from kstore.errors import KstoreError
@@ -152,18 +159,19 @@ class StandaloneBackend(MetadataBackend):
 
         return features_of(self.metadata)
 
-    def prepare_consumer_group(self, check: Callable[[], None]) -> Awaitable[object] | None:
-        """Sets group.version with the first group. Kafka 4 needs the feature to serve the group, but Kafka 3.9 does
-        not open a directory that has it."""
+    def prepare_feature(self, name: str, level: int, check: Callable[[], object]) -> Awaitable[object] | None:
+        """Sets a feature with the first group that uses it. Kafka 4 needs the feature to serve the group, but an older
+        Kafka does not open a directory that has it."""
 
         def add_feature(image: ClusterImage) -> list[Message]:
             check()
-            if image.features.get(GROUP_VERSION):
+            if image.features.get(name, 0) >= level:
                 return []
-            log.warning("setting %s=1: Apache Kafka 3.9 does not start on this directory any more", GROUP_VERSION)
-            return [FeatureLevelRecord(name=GROUP_VERSION, feature_level=1)]
+            older = "4.3" if (name, level) == (SHARE_VERSION, DEAD_LETTERS_LEVEL) else "3.9"
+            log.warning("setting %s=%d: Apache Kafka %s does not start on this directory any more", name, level, older)
+            return [FeatureLevelRecord(name=name, feature_level=level)]
 
-        return None if self.metadata.image.features.get(GROUP_VERSION) else self._topics.change(add_feature)
+        return None if self.metadata.image.features.get(name, 0) >= level else self._topics.change(add_feature)
 
     async def _claim_producer_ids(self) -> int:
         def decide(image: ClusterImage) -> list[Message]:

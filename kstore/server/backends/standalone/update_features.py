@@ -11,7 +11,7 @@ import logging
 from asyncio.tasks import sleep
 
 from kstore._native.network.connection import Request
-from kstore.cluster.image import GROUP_VERSION, METADATA_VERSION, TRANSACTION_VERSION, ClusterImage
+from kstore.cluster.image import GROUP_VERSION, METADATA_VERSION, SHARE_VERSION, TRANSACTION_VERSION, ClusterImage
 from kstore.errors import InvalidUpdateVersionError, KafkaError
 from kstore.protocol.messages.metadata_records import FeatureLevelRecord
 from kstore.protocol.messages.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
@@ -29,7 +29,7 @@ UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE = 1, 2, 3
 SNAPSHOT_CHECK_S = 0.1
 
 # Kafka 3.9 does not know these. They can be lowered again.
-KAFKA_4_FEATURES = (GROUP_VERSION, TRANSACTION_VERSION)
+KAFKA_4_FEATURES = (GROUP_VERSION, SHARE_VERSION, TRANSACTION_VERSION)
 CHANGEABLE = (METADATA_VERSION, *KAFKA_4_FEATURES)
 
 
@@ -73,8 +73,8 @@ async def on_kafka_4_feature(context: Context, name: str) -> None:
     level = context.backend.features().finalized.get(name, 0)
     if level:
         log.warning("Apache Kafka 3.9 does not start on this directory while %s is %d", name, level)
-    else:
-        # Write a snapshot to hide earlier levels of the feature. Kafka 3.9 refuses them too, but reads only
+    if level < context.backend.features().supported[name].highest:
+        # Write a snapshot to hide earlier levels of the feature. An older Kafka refuses them too, but reads only
         # what follows the last snapshot.
         while metadata_of(context).is_writing_snapshot:
             await sleep(SNAPSHOT_CHECK_S)

@@ -14,12 +14,13 @@ from kstore.errors import SessionLostError
 from kstore.log.dirs.manager import LogManager
 from kstore.model import TopicPartition
 from kstore.protocol.api_keys import Api
-from kstore.server.apis import APIS, CLUSTER_APIS, KRAFT_APIS, Apis
+from kstore.server.apis import APIS, CLUSTER_APIS, KRAFT_APIS, SHARE_APIS, Apis
 from kstore.server.backends.in_cluster import ClusterBackend
 from kstore.server.backends.zookeeper.cluster_member import ClusterMember
 from kstore.server.backends.zookeeper.cluster_topics import ClusterTopics
 from kstore.server.backends.zookeeper.stores.access import ZooKeeperAcls, ZooKeeperUsers
 from kstore.server.backends.zookeeper.stores.quotas import ZooKeeperQuotas
+from kstore.server.config.server_config import GROUP_PROTOCOLS
 from kstore.server.context import Context
 from kstore.server.metadata.backend import Dispatch, Reconfigure, Results, Status, Stores, Targets
 from kstore.server.metadata.dialect import ZOOKEEPER
@@ -35,11 +36,12 @@ log = logging.getLogger(__name__)
 class ZooKeeperBackend(ClusterBackend):
     """It has no check for stray logs, because Kafka 3.9 has that only during the migration to KRaft."""
 
-    dialect = ZOOKEEPER
-
     def __init__(self, context: Context, *, boot_id: str | None, zookeeper: "KazooClient | None") -> None:
         self.member = ClusterMember(context, context.config, boot_id=boot_id, zookeeper=zookeeper)
         super().__init__(context, self.member, self.member.fetchers)
+        # Off by default, because a broker of Kafka 3.9 can take none of their roles.
+        self._has_share_groups = "share" in context.config.value(GROUP_PROTOCOLS)
+        self.dialect = ZOOKEEPER._replace(has_group_configs=self._has_share_groups)
 
     # --- start and end ---
 
@@ -111,7 +113,12 @@ class ZooKeeperBackend(ClusterBackend):
     def apis(self) -> Apis:
         features = APIS[Api.UPDATE_FEATURES]._replace(handler="backends.zookeeper.handlers.update_features")
         own = {**CLUSTER_APIS, Api.UPDATE_FEATURES: features}
-        return {key: api for key, api in APIS.items() if key not in KRAFT_APIS} | own
+        absent = KRAFT_APIS.union(() if self._has_share_groups else SHARE_APIS)
+        return {key: api for key, api in APIS.items() if key not in absent} | own
+
+    @property
+    def share_version(self) -> int:
+        return super().share_version if self._has_share_groups else 0
 
     @property
     def may_lead(self) -> bool:

@@ -1,4 +1,4 @@
-"""Topic and broker configurations of a cluster member, read from ZooKeeper.
+"""Topic, group and broker configurations of a cluster member, read from ZooKeeper.
 
 They are read at the start, when the broker gets a replica of a new topic, and after every change, which a znode in
 /config/changes announces. A read that fails with the session is retried until it succeeds. Kafka:
@@ -80,7 +80,7 @@ class ConfigListener:
 
     def _is_ours(self, resource: Resource) -> bool:
         kind, name = resource
-        return kind == TOPIC_RESOURCE or name in ("", str(self._context.node_id))
+        return kind != BROKER_RESOURCE or name in ("", str(self._context.node_id))
 
     def _on_change_znode(self) -> None:
         async def update() -> None:

@@ -11,7 +11,7 @@
     cmd: runuser --user kafka-controller -- bash -c "{{ controller_java }} -Dlog.level=WARN @<(cat)"
     stdin: >-
       kafka.tools.StorageTool format --config /etc/kafka-controller/server.properties
-      --cluster-id={{ controller_cluster_id }} --feature share.version=0 --feature streams.version=0
+      --cluster-id={{ controller_cluster_id }} --feature streams.version=0
       {% for user in (['admin', 'broker'] if cluster_is_secured | bool else []) %}
       --add-scram SCRAM-SHA-512=[name={{ user }},password={{ cluster_passwords[user] }}]
       {% endfor %}

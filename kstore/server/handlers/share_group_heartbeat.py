@@ -1,0 +1,63 @@
+"""ShareGroupHeartbeat
+
+API 76, version 1
+KIP-932
+Kafka: KafkaApis.handleShareGroupHeartbeat, ShareGroupHeartbeatRequest.json
+"""
+
+from kstore._native.network.connection import Request
+from kstore.coordinator.group.requests import HeartbeatRequest, check_counts
+from kstore.coordinator.group.topics import by_topic
+from kstore.errors import (
+    KafkaError,
+)
+from kstore.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
+from kstore.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatResponse as Response
+from kstore.server.access.actions import (
+    DESCRIBE_TOPIC,
+    READ_GROUP,
+)
+from kstore.server.context import Context
+from kstore.server.responses.live_brokers import client_host
+from kstore.server.responses.respond import error_fields, respond, respond_later
+
+
+def handle(context: Context, request: Request) -> object:
+    asked = ShareGroupHeartbeatRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    try:
+        context.shares.check_enabled()
+        context.authorizer.require(request, READ_GROUP, asked.group_id)
+        check_counts(len(asked.subscribed_topic_names or ()), 0)
+        for topic in asked.subscribed_topic_names or ():
+            context.authorizer.require(request, DESCRIBE_TOPIC, topic)
+    except KafkaError as error:
+        return respond(request, Response(**error_fields(error)))
+    heartbeat = HeartbeatRequest(
+        group_id=asked.group_id,
+        member_id=asked.member_id,
+        member_epoch=asked.member_epoch,
+        client_id=request.client_id or "",
+        client_host=client_host(request),
+        rack_id=asked.rack_id,
+        topics=asked.subscribed_topic_names,
+    )
+    request.connection.mute()  # A member that leaves must not overtake its own join.
+    return respond_later(context, request, answer(context, request, heartbeat))
+
+
+async def answer(context: Context, request: Request, heartbeat: HeartbeatRequest) -> Response:
+    try:
+        result = await context.shares.group_states.heartbeat(heartbeat)
+    except KafkaError as error:
+        return Response(**error_fields(error))
+    finally:
+        request.connection.unmute()
+    response = Response(
+        member_id=result.member_id, member_epoch=result.member_epoch, heartbeat_interval_ms=result.heartbeat_interval_ms
+    )
+    if result.assignment is not None:
+        topics = by_topic(result.assignment)
+        response.assignment = Response.Assignment(
+            topic_partitions=[Response.TopicPartitions(topic_id=each, partitions=topics[each]) for each in topics]
+        )
+    return response

@@ -1,0 +1,9 @@
+"""Share groups (KIP-932) in their three roles, each of which may be on another broker.
+
+- The share coordinator stores record states: `state_runner`. The other roles reach it through `state_client`.
+- The leader of a partition hands out records and takes acknowledgements: from `loading` to `sessions`.
+- The group coordinator creates, resets and deletes the states of its groups: `group_states`, `lags`.
+
+In dependency order: counters, state_runner, state_client, loading, dead_letters, share_partition, sessions,
+group_states, lags, shares.
+"""

@@ -1,0 +1,65 @@
+"""A leader loads the state of a share group's partition (SharePartition.maybeInitialize).
+
+Two steps keep records that Kafka would skip:
+- A start offset that the leader chooses is stored before any response, so `latest` is chosen only once.
+- A log may lose its tail in a power cut or an unclean election. New records then get offsets that the group has
+  finished, so the state is cut back to the end of the leader epoch that wrote it.
+"""
+
+import logging
+
+from kstore.coordinator.share_state.state import NO_STATE, UNSET, ShareKey, ShareState
+from kstore.errors import NotCachedError
+from kstore.log.segment.page_cache_warmup import warm_page_cache
+from kstore.replica.partition import Partition
+from kstore.server.groups.group_configs import reset_age_ms
+from kstore.server.shares.state_client import INITIALIZE, READ, SUMMARIZE, WRITE, StateClient
+
+log = logging.getLogger(__name__)
+
+
+async def load_state(
+    client: StateClient, key: ShareKey, partition: Partition, offset_reset: str, latest_offset: int
+) -> ShareState:
+    """The state, with a start offset. Raises KafkaError."""
+    leader_epoch = partition.leader_epoch
+    stored_epoch = (await client.ask(SUMMARIZE, key, NO_STATE)).leader_epoch
+    if UNSET < stored_epoch < leader_epoch:
+        await _cut_to_log(client, key, partition, stored_epoch)
+    state = await client.ask(READ, key, ShareState(leader_epoch=leader_epoch))
+    if state.start_offset < 0:
+        start_offset = await _choose_start(client, partition, offset_reset, latest_offset)
+        state = ShareState(state.state_epoch, leader_epoch, start_offset, 0)
+        await client.ask(WRITE, key, state)
+    return state
+
+
+async def _cut_to_log(client: StateClient, key: ShareKey, partition: Partition, stored_epoch: int) -> None:
+    leader_epoch = partition.leader_epoch
+    # The read has the old epoch, because the next leader needs it if this one fails before the cut.
+    state = await client.ask(READ, key, ShareState(leader_epoch=stored_epoch))
+    partition.require_leader(leader_epoch)
+    end_offset = partition.log.epoch_end_offset(stored_epoch).end_offset
+    if end_offset < 0:
+        end_offset = partition.log.log_end_offset
+    used_end = max([state.start_offset, *(each.last_offset + 1 for each in state.state_batches)])
+    if used_end > end_offset:
+        start_offset = min(state.start_offset, end_offset)
+        message = "%s: the log was truncated at %d, share group %r goes back from offset %d to %d"
+        log.warning(message, partition.topic_partition, end_offset, key.group_id, used_end, start_offset)
+        await client.ask(INITIALIZE, key, ShareState(state.state_epoch, start_offset=start_offset))
+
+
+async def _choose_start(client: StateClient, partition: Partition, offset_reset: str, latest_offset: int) -> int:
+    if offset_reset == "latest":
+        return latest_offset
+    if offset_reset == "earliest":
+        return partition.log.log_start_offset
+    context = client.context
+    timestamp = max(0, context.clock.now_ms() - reset_age_ms(offset_reset))
+    try:
+        found = partition.log.offset_for_timestamp(timestamp, wait=False)
+    except NotCachedError as error:
+        await context.loop.run_in_executor(context.cold_reads, warm_page_cache, error.warmup)
+        found = partition.log.offset_for_timestamp(timestamp, wait=True)
+    return latest_offset if found is None else min(found.offset, latest_offset)

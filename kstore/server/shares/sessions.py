@@ -1,0 +1,183 @@
+"""Share sessions, and the partitions of their groups on this broker (SharePartitionManager.java).
+
+- A session belongs to a group and a member id. The leader never asks the group coordinator about them.
+- Epoch 0 opens a session, each request adds 1, and -1 closes it. A session that replaces another one keeps its locks.
+- A session ends with the connection that opened it, and its records are released at once.
+- A group's partitions are forgotten when its last session has ended and their changes are written.
+"""
+
+from itertools import count
+from typing import TYPE_CHECKING, Protocol
+
+from kstore._native.network.connection import Connection
+from kstore.cluster.image import DEAD_LETTERS_LEVEL, GROUP_RESOURCE
+from kstore.coordinator.group.topics import PartitionId
+from kstore.coordinator.share_state.state import ShareKey
+from kstore.errors import (
+    InvalidShareSessionEpochError,
+    NotLeaderOrFollowerError,
+    ShareSessionLimitReachedError,
+    ShareSessionNotFoundError,
+)
+from kstore.model import TopicPartition
+from kstore.replica.partition import Partition
+from kstore.server.groups.group_configs import ShareSettings, share_settings
+from kstore.server.shares.counters import ShareCounters
+from kstore.server.shares.share_partition import SharePartition
+from kstore.server.shares.state_client import StateClient
+
+if TYPE_CHECKING:
+    from kstore.server.core_context import CoreContext
+
+OPENING_EPOCH, CLOSING_EPOCH = 0, -1
+LAST_EPOCH = 2**31 - 1
+
+
+class WaitingFetch(Protocol):
+    def on_new_data(self, topic_partition: TopicPartition) -> None: ...
+    def give_up(self) -> None: ...
+
+
+class Session:
+    def __init__(self, group: "LocalGroup", member_id: str, owner: int, connection: Connection) -> None:
+        self.group = group
+        self.member_id = member_id
+        self.owner = owner  # of its locks
+        self.connection = connection
+        self.next_epoch = 1
+        self.fetch_count = 0
+        self.is_closed = False
+        # Partition -> True if the next response has to name it, because it is new or had an error.
+        self.partitions: dict[PartitionId, bool] = {}
+
+    def end_wait(self) -> None:
+        if fetch := self.group.waiting.get(self):
+            fetch.give_up()
+
+
+class LocalGroup:
+    """The sessions and partitions of one group."""
+
+    def __init__(self, owner: "Sessions", group_id: str) -> None:
+        self.group_id = group_id
+        self.client, self.counters = owner.client, owner.counters
+        self.sessions: dict[str, Session] = {}
+        self.partitions: dict[PartitionId, SharePartition] = {}
+        self.waiting: dict[Session, WaitingFetch] = {}  # the longest waiting first
+        self._owner = owner
+        self._settings = self._read_settings()
+
+    @property
+    def settings(self) -> ShareSettings:
+        """The present ones. The partitions get each change."""
+        context = self.client.context
+        if context.topics.image is not self._image or context.config is not self._config:
+            before, self._settings = self._settings, self._read_settings()
+            for share in self.partitions.values() if self._settings != before else ():
+                share.configure()
+        return self._settings
+
+    def _read_settings(self) -> ShareSettings:
+        context = self.client.context
+        self._image, self._config = context.topics.image, context.config
+        found = share_settings(self._image.configs.get((GROUP_RESOURCE, self.group_id), {}), self._config)
+        return found if context.backend.share_version >= DEAD_LETTERS_LEVEL else found._replace(dead_letter_topic="")
+
+    def led_partition(self, topic: str, key: PartitionId) -> Partition:
+        """Raises KafkaError."""
+        topic_id, index = key
+        partition = self.client.context.replicas.get(topic, index)
+        partition.require_leader(partition.leader_epoch)
+        if partition.log.topic_id != topic_id or partition.awaits_epoch or self.client.is_stopping:
+            raise NotLeaderOrFollowerError(f"{partition.topic_partition} is not served here now")
+        return partition
+
+    def load(self, topic: str, key: PartitionId) -> SharePartition:
+        """The partition in its present leader epoch, which may still be loading. Raises KafkaError."""
+        if (old := self.partitions.get(key)) and not old.is_current:
+            old.end()
+        if key not in self.partitions:
+            self.partitions[key] = SharePartition(self, ShareKey(self.group_id, *key), self.led_partition(topic, key))
+        return self.partitions[key]
+
+    def on_change(self, share: SharePartition) -> None:
+        key = share.partition_id
+        if not self.sessions and not share.is_busy:
+            share.end()
+        if share.error is not None and self.partitions.get(key) is share:
+            del self.partitions[key]
+            self.forget_if_unused()
+        for fetch in list(self.waiting.values()):
+            if share.error is None and not share.has_records():
+                break
+            fetch.on_new_data(share.partition.topic_partition)
+
+    def forget_if_unused(self) -> None:
+        if not self.sessions and not self.partitions and self._owner.groups.get(self.group_id) is self:
+            del self._owner.groups[self.group_id]
+
+
+class Sessions:
+    def __init__(self, context: "CoreContext", client: StateClient) -> None:
+        self.client = client
+        self.counters = ShareCounters()
+        self.groups: dict[str, LocalGroup] = {}
+        self.count = 0
+        self._context = context
+        self._by_connection: dict[Connection, dict[Session, None]] = {}
+        self._owners = count(1)
+
+    def open(self, group_id: str, member_id: str, connection: Connection) -> Session:
+        """Raises ShareSessionLimitReachedError."""
+        group = self.groups.get(group_id) or LocalGroup(self, group_id)
+        old, limit = group.sessions.get(member_id), self._context.config.group_share_max_share_sessions
+        if old is not None:
+            self._remove(old)
+        elif self.count >= limit:
+            raise ShareSessionLimitReachedError(f"the broker has {limit} sessions (group.share.max.share.sessions)")
+        session = Session(group, member_id, next(self._owners) if old is None else old.owner, connection)
+        self.groups[group_id], group.sessions[member_id] = group, session
+        self._by_connection.setdefault(connection, {})[session] = None
+        self.count += 1
+        return session
+
+    def resume(self, group_id: str, member_id: str, epoch: int) -> Session:
+        """The session of a request that does not open one. Raises KafkaError."""
+        if epoch == OPENING_EPOCH:
+            raise InvalidShareSessionEpochError("only ShareFetch opens a session")
+        group = self.groups.get(group_id)
+        session = None if group is None else group.sessions.get(member_id)
+        if session is None:
+            raise ShareSessionNotFoundError(f"member {member_id!r} has no session on this broker")
+        if epoch not in (CLOSING_EPOCH, session.next_epoch):
+            raise InvalidShareSessionEpochError(f"the session expects epoch {session.next_epoch}, not {epoch}")
+        session.next_epoch = session.next_epoch % LAST_EPOCH + 1
+        return session
+
+    def close(self, session: Session) -> None:
+        if session.is_closed:
+            return
+        self._remove(session)
+        group = session.group
+        for share in list(group.partitions.values()):
+            share.release(session.owner)
+            group.on_change(share)
+        group.forget_if_unused()
+
+    def _remove(self, session: Session) -> None:
+        session.is_closed = True
+        self.count -= 1
+        of_connection = self._by_connection[session.connection]
+        del session.group.sessions[session.member_id], of_connection[session]
+        if not of_connection:
+            del self._by_connection[session.connection]
+        session.end_wait()
+
+    def on_connection_closed(self, connection: Connection) -> None:
+        # Not at once, because a connection may close while a partition sends a response.
+        for session in self._by_connection.get(connection, ()):
+            self._context.loop.call_soon(self.close, session)
+
+    def stop(self) -> None:
+        for share in [share for group in self.groups.values() for share in group.partitions.values()]:
+            share.end()

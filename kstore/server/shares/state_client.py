@@ -1,0 +1,190 @@
+"""Requests to the share coordinator of a key, on this broker or on another one (PersisterStateManager.java).
+
+A request is repeated while the coordinator moves or loads. Requests of one kind and group to another broker wait for
+the one under way, and then go together, because Kafka handles the requests of a connection one by one.
+"""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from itertools import islice
+from typing import TYPE_CHECKING, NamedTuple
+
+from kstore.coordinator.share_state.records import state_of, struct_of
+from kstore.coordinator.share_state.shard import Operation, StateShard
+from kstore.coordinator.share_state.state import UNSET, ShareKey, ShareState
+from kstore.errors import (
+    BrokerUnreachableError,
+    CoordinatorLoadInProgressError,
+    CoordinatorNotAvailableError,
+    KafkaError,
+    NotCoordinatorError,
+    UnknownTopicOrPartitionError,
+    error_of,
+)
+from kstore.isolation import isolated
+from kstore.model import NO_LEADER, TopicPartition
+from kstore.protocol.api_keys import Api
+from kstore.protocol.messages import schema
+from kstore.protocol.schema import MessageStruct
+from kstore.server.coordinators.coordinator import Completable, Coordinator, Reply
+from kstore.server.shares.state_runner import StateRunner
+
+if TYPE_CHECKING:
+    from kstore.server.core_context import CoreContext
+    from kstore.server.transactions.other_brokers import OtherBrokers
+
+# A coordinator fails over within this time, and a client still waits for its response (request.timeout.ms).
+RETRY_FOR_MS = 20_000
+FIRST_BACKOFF_S, LONGEST_BACKOFF_S = 0.01, 0.5
+KEYS_AT_ONCE = 250
+# The coordinator may also learn of a new topic later than this broker.
+TRANSIENT = (
+    CoordinatorLoadInProgressError,
+    CoordinatorNotAvailableError,
+    NotCoordinatorError,
+    UnknownTopicOrPartitionError,
+)
+
+Result = ShareState | KafkaError
+
+
+class StateApi(NamedTuple):
+    key: Api
+    operation: Operation
+    struct_prefix: str  # of a topic in its request and response
+
+
+INITIALIZE = StateApi(Api.INITIALIZE_SHARE_GROUP_STATE, StateShard.initialize, "InitializeState")
+READ = StateApi(Api.READ_SHARE_GROUP_STATE, StateShard.read, "ReadState")
+WRITE = StateApi(Api.WRITE_SHARE_GROUP_STATE, StateShard.write, "WriteState")
+DELETE = StateApi(Api.DELETE_SHARE_GROUP_STATE, StateShard.delete, "DeleteState")
+SUMMARIZE = StateApi(Api.READ_SHARE_GROUP_STATE_SUMMARY, StateShard.summarize, "ReadStateSummary")
+STATE_APIS: dict[int, StateApi] = {each.key: each for each in (INITIALIZE, READ, WRITE, DELETE, SUMMARIZE)}
+
+
+class Route(NamedTuple):
+    broker_id: int
+    api: StateApi
+    group_id: str
+
+
+class Call:
+    """One request with its repetitions. After the last one a transient error becomes COORDINATOR_NOT_AVAILABLE."""
+
+    __slots__ = ("_backoff_s", "_client", "_deadline_ms", "_on_result", "api", "given", "key")
+
+    def __init__(
+        self,
+        client: "StateClient",
+        api: StateApi,
+        key: ShareKey,
+        given: ShareState,
+        on_result: Callable[[Result], None],
+    ) -> None:
+        self.api, self.key, self.given = api, key, given
+        self._client, self._on_result = client, on_result
+        self._deadline_ms = client.context.clock.monotonic_ms() + RETRY_FOR_MS
+        self._backoff_s = FIRST_BACKOFF_S
+
+    def complete(self, result: Result) -> None:
+        context = self._client.context
+        if not isinstance(result, TRANSIENT):
+            self._on_result(result)
+        elif context.topics.name_of(self.key.topic_id) is None:
+            self._on_result(UnknownTopicOrPartitionError(f"the topic of {self.key} was deleted"))
+        elif self._client.is_stopping or context.clock.monotonic_ms() >= self._deadline_ms:
+            self._on_result(CoordinatorNotAvailableError(f"the share coordinator does not serve: {result}"))
+        else:
+            context.loop.call_later(self._backoff_s, self._client.send, self)
+            self._backoff_s = min(2 * self._backoff_s, LONGEST_BACKOFF_S)
+
+
+class StateClient:
+    def __init__(
+        self, context: "CoreContext", coordinator: Coordinator[StateRunner], others: "OtherBrokers | None"
+    ) -> None:
+        self.context = context
+        self.coordinator = coordinator
+        self.others = others
+        self._queues: dict[Route, list[Call]] = {}
+
+    @property
+    def is_stopping(self) -> bool:
+        return self.coordinator.is_stopping
+
+    def ask(self, api: StateApi, key: ShareKey, given: ShareState) -> "asyncio.Future[ShareState]":
+        """Raises KafkaError when it is awaited."""
+        reply = Reply()
+        self.send(Call(self, api, key, given, reply.complete))
+        return reply
+
+    async def ask_all(self, api: StateApi, given: Mapping[ShareKey, ShareState]) -> dict[ShareKey, ShareState]:
+        """Raises the first KafkaError, when no request is under way any more."""
+        found, keys = {}, iter(given)
+        while some := list(islice(keys, KEYS_AT_ONCE)):
+            results = await asyncio.gather(*(self.ask(api, key, given[key]) for key in some), return_exceptions=True)
+            for key, result in zip(some, results, strict=True):
+                if isinstance(result, BaseException):
+                    raise result
+                found[key] = result
+            await asyncio.sleep(0)
+        return found
+
+    def serve_here(self, api: StateApi, key: ShareKey, given: ShareState, pending: Completable) -> None:
+        self.coordinator.decide(
+            str(key), pending, lambda shard, now_ms: shard.serve(pending, api.operation, key, given, now_ms)
+        )
+
+    def send(self, call: Call) -> None:
+        broker_id, coordinator = NO_LEADER, self.coordinator
+        if self.others is not None and not self.is_stopping:
+            index = coordinator.partition_for(str(call.key))
+            broker_id = self.others.leader_of(TopicPartition(coordinator.topic.name, index))
+        if broker_id in (NO_LEADER, self.context.node_id):
+            self.serve_here(call.api, call.key, call.given, call)
+            return
+        route = Route(broker_id, call.api, call.key.group_id)
+        if route not in self._queues:
+            self._queues[route] = []
+            self.context.start_task(self._send_queue(route))
+        self._queues[route].append(call)
+
+    async def _send_queue(self, route: Route) -> None:
+        try:
+            while waiting := self._queues[route]:
+                calls = {call.key: call for call in reversed(waiting[:KEYS_AT_ONCE])}  # each key once
+                self._queues[route] = [call for call in waiting if calls.get(call.key) is not call]
+                reason = f"broker {route.broker_id} has left out a partition"
+                try:
+                    results = await self._exchange(route, calls)
+                except (BrokerUnreachableError, KafkaError) as error:
+                    results, reason = {}, str(error)
+                for key, call in calls.items():
+                    with isolated("the share state of %s", key):
+                        call.complete(results.get(key) or CoordinatorNotAvailableError(reason))
+        finally:
+            del self._queues[route]
+
+    async def _exchange(self, route: Route, calls: Mapping[ShareKey, Call]) -> dict[ShareKey, Result]:
+        assert self.others is not None
+        kind: MessageStruct = schema(route.api.key)[0]
+        topics: dict[bytes, list[MessageStruct]] = {}
+        for key, call in calls.items():
+            part = struct_of(kind, kind.PartitionData, call.given, partition=key.partition)
+            topics.setdefault(key.topic_id, []).append(part)
+        topic_kind = getattr(kind, f"{route.api.struct_prefix}Data")
+        listed = [topic_kind(topic_id=topic_id, partitions=parts) for topic_id, parts in topics.items()]
+        request = kind(group_id=route.group_id, topics=listed)
+        response = await self.others.ask(route.broker_id, request, kind.max_version)
+        return {
+            ShareKey(route.group_id, topic.topic_id, part.partition): _result_of(part)
+            for topic in response.results
+            for part in topic.partitions
+        }
+
+
+def _result_of(part: MessageStruct) -> Result:
+    if part.error_code:
+        return error_of(part.error_code, part.error_message or "the share coordinator has refused the request")
+    state = state_of(part)
+    return state._replace(leader_epoch=UNSET) if state.leader_epoch == 0 else state  # 0 also stands for none

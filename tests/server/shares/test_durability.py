@@ -1,0 +1,164 @@
+"""Restarts, failovers, damage and slips of an operator make records return at most. They never skip one."""
+
+import os
+import shutil
+
+import pytest
+
+from kstore.server.shares import state_client
+from kstore.testing import EphemeralCluster
+from tests.server.access.requests import ask
+from tests.server.shares.members import ACCEPT, REJECT, RELEASE, SMALL, letters, wait
+
+STATES = "__share_group_state"
+SEGMENT = f"{0:020}.log"
+
+
+@pytest.fixture
+def server(start_kstore):
+    return start_kstore(overrides=SMALL)
+
+
+def accept_all(queue, *sizes):
+    member = queue.member()
+    assert member.fetch() == []
+    queue.produce(*sizes)
+    [(first, last, _)] = member.take()
+    assert member.acknowledge((first, last, ACCEPT)) == "NONE"
+    return member
+
+
+def restart(server, queue):
+    server.start()
+    queue.move_to(server.port)
+    queue.subscribe()
+
+
+@pytest.mark.parametrize("end", ["kill", "stop"])
+def test_acknowledgements_survive_and_the_end_of_a_broker_is_no_failed_delivery(server, new_queue, end):
+    queue = new_queue(server.port, share_delivery_count_limit=2)
+    queue.produce(6)
+    member = queue.member()
+    member.take()
+    assert member.fetch((0, 2, ACCEPT, RELEASE, REJECT), (4, 4, ACCEPT)) == [(1, 1, 2)]
+    getattr(server, end)()
+    restart(server, queue)
+    assert queue.member().take() == [(1, 1, 2), (3, 3, 1), (5, 5, 1)]
+
+
+def test_new_records_at_the_offsets_of_a_lost_tail_are_delivered(server, new_queue):
+    queue = new_queue(server.port)
+    accept_all(queue, 3, 3)
+    server.kill()
+    file = server.partition_directory(queue.name) / SEGMENT
+    os.truncate(file, file.stat().st_size // 2)
+    restart(server, queue)
+    queue.produce(10)
+    assert queue.member().take() == [(3, 12, 1)]
+
+
+def test_reset_that_no_leader_has_read_holds_in_a_later_epoch(server, new_queue):
+    queue = new_queue(server.port)
+    for _ in range(2):
+        queue.produce(5)
+        assert queue.reset(8) == "NONE"
+        server.kill()
+        restart(server, queue)
+    assert queue.member().take() == [(8, 9, 1)]
+
+
+@pytest.mark.parametrize("slip", ["removed", "flipped"])
+def test_records_return_after_the_loss_of_their_state(server, new_queue, slip):
+    queue = new_queue(server.port, share_auto_offset_reset="latest")
+    accept_all(queue, 3).leave()
+    queue.reset(1)
+    size = (file := server.partition_directory(STATES) / SEGMENT).stat().st_size
+    new_queue(server.port, partitions=100)  # The start of a broker checks the end of a log.
+    server.stop()
+    if slip == "removed":
+        shutil.rmtree(file.parent)
+    else:
+        data = bytearray(file.read_bytes())
+        data[size - 9] ^= 1
+        file.write_bytes(data)
+    restart(server, queue)
+    assert queue.member().take() == [(0, 2, 1)]
+    assert "delivered again" in server.log_file.read_text()
+
+
+def test_topic_of_the_same_name_inherits_no_state(broker, new_queue):
+    queue = new_queue(broker.port)
+    member = accept_all(queue, 5)
+    ask(queue.client, "DeleteTopics", 4, topic_names=[queue.name])
+    assert member.fetch() == "UNKNOWN_TOPIC_ID"
+    queue = new_queue(broker.port, queue.name)
+    queue.produce(7)
+    assert (queue.member("b").fetch(), queue.offsets()) == ([(0, 6, 1)], {0: (0, 7)})
+
+
+@pytest.mark.parametrize("change", ["reset", "delete_offsets", "delete_group"])
+def test_change_holds_although_a_frozen_member_keeps_its_session(broker, new_queue, change):
+    queue = new_queue(broker.port)
+    accept_all(queue, 5)
+    assert getattr(queue, change)(*[0] * (change == "reset")) == "NONE"
+    queue.subscribe()
+    assert queue.member("b").take() == [(0, 4, 1)]
+
+
+def test_old_states_are_deleted_from_the_log(start_broker, new_queue):
+    settings = SMALL | {"share.coordinator.state.topic.prune.interval.ms": "20"}
+    broker = start_broker(overrides=settings)
+    queue = new_queue(broker.port)
+    accept_all(queue, 5)
+    stored = broker.app.context.replicas.get(STATES, 0).log
+    wait(lambda: stored.log_end_offset - stored.log_start_offset <= 2)
+    broker.stop()
+    queue.move_to(start_broker(overrides=settings).port)
+    assert queue.offsets() == {0: (5, 0)}
+
+
+def test_letter_that_waits_for_its_topic_is_written_after_a_restart(start_broker, new_queue):
+    broker = start_broker(overrides=SMALL)
+    queue = new_queue(broker.port, errors_deadletterqueue_topic_name="dlq.jobs")
+    queue.client.create_topic("dlq.jobs", errors_deadletterqueue_group_enable="true")
+    broker.app.context.replicas.get("dlq.jobs", 0).awaits_epoch = True
+    queue.produce(1)
+    member = queue.member()
+    assert (member.take(), member.acknowledge((0, 0, REJECT)), queue.offsets()) == ([(0, 0, 1)], "NONE", {0: (0, 1)})
+    broker.stop()
+    queue.move_to(start_broker(overrides=SMALL).port)
+    assert queue.member().fetch() == []
+    wait(lambda: len(letters(queue.client, "dlq.jobs")) == 1 and queue.offsets() == {0: (1, 0)})
+
+
+def test_acknowledgement_is_not_confirmed_before_it_is_written(start_broker, new_queue, monkeypatch):
+    monkeypatch.setattr(state_client, "RETRY_FOR_MS", 50)
+    broker = start_broker(overrides=SMALL)
+    queue = new_queue(broker.port)
+    queue.produce(1, 1)
+    member, states = queue.member(), broker.app.context.replicas.get(STATES, 0)
+    member.take(max_records=1)
+    states.awaits_epoch = True  # as with a full disk
+    assert [member.acknowledge((0, 0, ACCEPT)) for _ in range(2)] == ["COORDINATOR_NOT_AVAILABLE"] * 2
+    assert member.fetch() == []
+    states.awaits_epoch = False
+    assert (member.take(), queue.offsets()) == ([(1, 1, 1)], {0: (1, 1)})
+
+
+def test_roles_move_between_the_brokers_of_a_cluster(new_queue):
+    with EphemeralCluster() as cluster:
+        ports = {number: int(address.rpartition(":")[2]) for number, address in cluster.brokers.items()}
+        cluster.create_topic("jobs")
+        cluster.configure_group("jobs", {"share.auto.offset.reset": "earliest"})
+        queue = new_queue(ports[cluster.leader("jobs")], "jobs", topic_id=cluster._nodes.image.topics["jobs"].id)
+        queue.produce(9)
+        for last in (8, 7, 6):
+            member = queue.member()
+            assert member.take() == [(0, last, 1)]
+            for _ in range(2):
+                cluster.faults.move_leader(STATES)
+            assert member.acknowledge((last, last, ACCEPT)) == "NONE"
+            queue.port = ports[leader := cluster.faults.move_leader("jobs")]
+            assert member.acknowledge((0, 0, ACCEPT)) == "NOT_LEADER_OR_FOLLOWER"
+            assert member.parts[0].current_leader.leader_id == leader
+            wait(lambda last=last: queue.offsets() == {0: (0, last)})
