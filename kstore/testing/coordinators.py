@@ -3,9 +3,11 @@
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
+from kstore.cluster.image import GROUP_RESOURCE
 from kstore.coordinator.group.state import STABLE
 from kstore.errors import KafkaError
 from kstore.model import TopicPartition
+from kstore.server.alter_configs import Wish, change_configs
 from kstore.server.context import Context
 from kstore.server.coordinators.coordinator import Coordinator
 from kstore.testing.node import Node
@@ -126,6 +128,20 @@ def committed_offsets(nodes: Nodes, group: str) -> dict[tuple[str, int], int]:
     access = group_shard(nodes, group)
     topics = access.ask(lambda shard: shard.fetch_offsets(group, None)) if access.has_coordinator else []
     return {(topic, each.partition): each.offset for topic, offsets in topics for each in offsets}
+
+
+def configure_group(nodes: Nodes, group: str, config: dict[str, str]) -> None:
+    """Returns when all brokers have the values. Raises KafkaError."""
+    node, wish = nodes.controller, Wish(GROUP_RESOURCE, group, lambda stored, _find_key: {**stored, **config})
+    [refusal] = node.host.run(change_configs(node.context, [wish], validate_only=False))
+    if refusal is not None:
+        raise refusal
+    wait_for(
+        f"the configuration of group {group!r}",
+        lambda: all(
+            config.items() <= each.image.configs.get((GROUP_RESOURCE, group), {}).items() for each in nodes.running
+        ),
+    )
 
 
 def group_ids(nodes: Nodes) -> list[str]:

@@ -7,7 +7,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
 from kstore._native.system_clock import SystemClock
-from kstore.cluster.image import GROUP_VERSION, TOPIC_RESOURCE, ClusterImage
+from kstore.cluster.image import GROUP_VERSION, SHARE_VERSION, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.topic_changes import delete_topics
 from kstore.embedded.closing import close_all
 from kstore.model import TopicPartition
@@ -15,7 +15,7 @@ from kstore.server.config.endpoints import Endpoint, parse_endpoints
 from kstore.testing.faults.dispatcher import FaultDispatcher
 from kstore.testing.faults.fault import FaultList
 from kstore.testing.node import WILDCARDS
-from kstore.testing.node_config import Config, broker_config, cluster_config, of_release
+from kstore.testing.node_config import Config, as_text, broker_config, cluster_config, of_release
 from kstore.testing.nodes import Nodes
 from kstore.testing.releases import api_versions
 from kstore.testing.snapshot import Snapshot, empty_snapshot, restore_snapshot, take_snapshot
@@ -99,6 +99,12 @@ class Ephemeral(TopicHelpers):
         from kstore.testing import coordinators
 
         return coordinators.committed_offsets(self._nodes, group)
+
+    def configure_group(self, group: str, config: Config) -> None:
+        """Sets keys of a group, such as share.auto.offset.reset, before or after it has members."""
+        from kstore.testing import coordinators
+
+        coordinators.configure_group(self._nodes, group, as_text(config))
 
     def wait_for_group(self, group: str, members: int = 1, *, timeout_s: float = CLIENT_TIMEOUT_S) -> list[str]:
         """Waits until the group is stable with so many members, and returns their ids. Raises AssertionError."""
@@ -208,8 +214,8 @@ def _address(endpoint: Endpoint) -> str:
 def _settings(image: ClusterImage) -> object:
     """The metadata that stays when all topics are deleted."""
     configs = {(kind, name): values for (kind, name), values in image.configs.items() if kind != TOPIC_RESOURCE}
-    # The first group of the consumer protocol sets group.version, which changes nothing for the next test.
-    return configs, {**image.features, GROUP_VERSION: 0}, image.kept
+    # The first group of a newer protocol sets its feature, which changes nothing for the next test.
+    return configs, {**image.features, GROUP_VERSION: 0, SHARE_VERSION: 0}, image.kept
 
 
 # Brokers run until they are closed, at the latest at exit. See `embedded/broker.py` for why this is not `atexit`.

@@ -3,11 +3,12 @@
 A clock that moved by seven days would also expire every live member, and every record that a client writes later.
 """
 
+from functools import partial
 from operator import methodcaller
 from typing import TYPE_CHECKING
 
 from kstore.embedded.standalone import find_topic
-from kstore.model import TopicPartition
+from kstore.model import LONG_MAX, TopicPartition
 from kstore.testing.coordinators import (
     committed_offsets,
     decide_while_stable,
@@ -15,9 +16,10 @@ from kstore.testing.coordinators import (
     group_shard,
     transaction_shard,
 )
+from kstore.testing.node import Node
 from kstore.testing.nodes import Nodes
 from kstore.testing.topics import wait_for_followers
-from kstore.testing.waiting import CLIENT_TIMEOUT_S, wait_for
+from kstore.testing.waiting import CLIENT_TIMEOUT_S, poll, wait_for
 
 if TYPE_CHECKING:
     from kstore.coordinator.group.results import Decision
@@ -89,6 +91,20 @@ class Expiry:
         if not expired:
             raise AssertionError(f"no offset of group {group!r} expires while its members subscribe to the topics")
         return len(expired)
+
+    def expire_locks(self, group: str, *, timeout_s: float = CLIENT_TIMEOUT_S) -> int:
+        """Waits until members of a share group hold records, and lets all their locks end. Returns how many."""
+
+        def expire_on(node: Node) -> int:
+            local = node.context.shares.sessions.groups.get(group)
+            return sum(share.expire(LONG_MAX) for share in list(local.partitions.values())) if local else 0
+
+        count = poll(
+            lambda: sum(node.host.do(partial(expire_on, node)) for node in self._nodes.running) or None, timeout_s
+        )
+        if count is None:
+            raise AssertionError(f"no member of share group {group!r} holds a record after {timeout_s:g} s")
+        return count
 
     def time_out_transaction(self, transactional_id: str, *, timeout_s: float = CLIENT_TIMEOUT_S) -> None:
         """Waits until a transaction is open, and lets it time out. Returns when its abort markers are written."""

@@ -15,10 +15,13 @@ DEFAULTS = {
     "listeners": f"PLAINTEXT://{LOOPBACK}:0",
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
-    # Members of the consumer protocol learn of their partitions with their heartbeats.
+    "share.coordinator.state.topic.num.partitions": "1",
+    # Members of the newer protocols learn of their partitions with their heartbeats.
     "group.consumer.heartbeat.interval.ms": "100",
     "group.consumer.assignment.interval.ms": "0",
-    "group.coordinator.rebalance.protocols": "classic,consumer",
+    "group.share.heartbeat.interval.ms": "100",
+    "group.share.assignment.interval.ms": "0",
+    "group.coordinator.rebalance.protocols": "classic,consumer,share",
     # Deleted topics must free their memory at once.
     "log.segment.delete.delay.ms": "0",
     # Records with old timestamps must not disappear at a random moment of a long session.
@@ -36,12 +39,14 @@ FIXED_KEYS = ("log.dir", "log.dirs", "metadata.log.dir", "zookeeper.connect")
 FIXED_CLUSTER_KEYS = ("inter.broker.listener.name", "security.inter.broker.protocol")
 
 
+def as_text(given: Config) -> dict[str, str]:
+    return {key: str(value).lower() if isinstance(value, bool) else str(value) for key, value in given.items()}
+
+
 def broker_config(given: Config) -> dict[str, str]:
     """Raises ConfigError."""
     _refuse(given, FIXED_KEYS)
-    config = DEFAULTS | {
-        key: str(value).lower() if isinstance(value, bool) else str(value) for key, value in given.items()
-    }
+    config = DEFAULTS | as_text(given)
     config["broker.id"] = config.pop("node.id", config["broker.id"])
     if not config["broker.id"].isdecimal():
         raise ConfigError(f"broker.id: {config['broker.id']!r} is not a number from 0 on")
@@ -59,6 +64,8 @@ def cluster_config(given: Config, size: int) -> dict[str, str]:
         "default.replication.factor": replicas,
         "offsets.topic.replication.factor": replicas,
         "transaction.state.log.replication.factor": replicas,
+        "share.coordinator.state.topic.replication.factor": replicas,
+        "share.coordinator.state.topic.min.isr": in_sync,
         "min.insync.replicas": in_sync,
         "transaction.state.log.min.isr": in_sync,
     }
