@@ -1,4 +1,4 @@
-"""The changes that the console can make, and `kstore topics empty`. All functions raise CommandError."""
+"""The changes that the console can make, and some commands too. All functions raise CommandError."""
 
 import random
 import time
@@ -16,12 +16,14 @@ from kstore.cli.terminal.places import ByTopic, Key, by_topic, require
 from kstore.embedded.partitioner import partition_of
 from kstore.error_names import ERROR_CODES, error_codes
 from kstore.model import JsonObject
+from kstore.protocol.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
 from kstore.protocol.messages.create_topics import CreateTopicsRequest
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
 from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
 from kstore.protocol.messages.offset_commit import OffsetCommitRequest
 from kstore.protocol.messages.produce import ProduceRequest
 
+SHARE_OFFSETS_VERSIONS = range(1)
 PRODUCE_VERSIONS = range(3, 9)
 CREATE_VERSIONS = range(2, 6)
 DELETE_VERSIONS = range(2)
@@ -131,3 +133,19 @@ def commit_offsets(survey: Survey, group: str, offsets: Mapping[Key, int]) -> No
                 raise CommandError(f"{group} has members: stop them first")
             if each.error_code:
                 raise CommandError(f"{topic.name}-{each.partition_index}: {reason(each.error_code, None)}")
+
+
+def set_start_offsets(survey: Survey, share_group: str, offsets: Mapping[Key, int]) -> None:
+    found = survey.pool.ask_any(FindCoordinatorRequest(key=share_group), FIND_VERSIONS)
+    raise_if_refused(found)
+    request = AlterShareGroupOffsetsRequest(group_id=share_group)
+    part = request.AlterShareGroupOffsetsRequestPartition
+    request.topics = [
+        request.AlterShareGroupOffsetsRequestTopic(
+            topic_name=name,
+            partitions=[part(partition_index=each, start_offset=offsets[name, each]) for each in numbers],
+        )
+        for name, numbers in by_topic(offsets).items()
+    ]
+    response = survey.pool.ask(Address(found.host, found.port), request, SHARE_OFFSETS_VERSIONS)
+    raise_if_refused(response, *(each for topic in response.responses for each in topic.partitions))

@@ -1,5 +1,6 @@
 """`kstore groups`: committed offsets, members, offset resets and deletions."""
 
+import json
 import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -14,6 +15,8 @@ from tests.judge.heartbeats import JOIN, GroupClient
 from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker
 from tests.judge.tools import KafkaTools
+
+SLOW_KAFKA = [pytest.mark.kafka, pytest.mark.slow]
 
 
 @pytest.fixture
@@ -245,3 +248,25 @@ def test_offsets_are_reset_while_the_coordinator_moves(kstore: Kstore, new_kstor
         broker.faults.error(error, api=api)
     ran = kstore("groups", "reset-offsets", "g", "--topic", "t", "--to", 1, "--execute", "-b", broker.bootstrap_servers)
     assert (ran.status, broker.committed_offsets("g")) == (0, {("t", 0): 1})
+
+
+@pytest.mark.parametrize("bootstrap", ["kstore_server", pytest.param("kafka_4", marks=SLOW_KAFKA)], indirect=True)
+def test_share_group_is_consumed_described_reset_and_deleted(kstore, bootstrap, filled, group) -> None:
+    def run(*words):
+        result = kstore(*words, "--json", "-b", bootstrap)
+        assert result.status == 0, result.err
+        return [json.loads(line) for line in result.out.splitlines()]
+
+    first = run("consume", filled, "--share-group", group, "--from-beginning", "-n", 1)
+    [row] = [each for each in run("groups", "list") if each["group"] == group]
+    assert (row["type"], row["state"], row["lag"]) == ("Share", "Empty", 20 - len(first))
+    assert len(first + run("consume", filled, "--share-group", group, "-e")) == 20
+    run("groups", "reset-offsets", group, "--all-topics", "--to", 7, "--execute")
+    run("groups", "reset-offsets", f"{group}-new", "--share", "--topic", filled, "--to", 7, "--execute")
+    for name in (group, f"{group}-new"):
+        assert [(each["committed"], each["lag"]) for each in run("groups", "describe", name)[0]["offsets"]] == [
+            (7, 3)
+        ] * 2
+        assert "START OFFSET" in kstore("groups", "describe", name, "-b", bootstrap).out
+        assert run("groups", "delete", name) == [{"group": name, "result": "deleted"}]
+    assert "leave out --grep" in kstore("consume", filled, "--share-group", group, "--grep", "x").err

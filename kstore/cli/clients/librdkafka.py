@@ -20,7 +20,7 @@ from kstore.cli.clients.refusals import NO_SUCH_TOPIC, no_broker_text, security_
 from kstore.cli.terminal.errors import CommandError, UsageError
 
 if TYPE_CHECKING:
-    from confluent_kafka import Consumer, KafkaError, Producer
+    from confluent_kafka import Consumer, KafkaError, Producer, ShareConsumer
     from confluent_kafka.admin import AdminClient, ClusterMetadata
 
     Client: TypeAlias = AdminClient | Consumer | Producer
@@ -114,6 +114,11 @@ class Connection:
 
     def consumer(self, config: ClientConfig) -> "Consumer":
         return self._make(self.kafka.Consumer, config)
+
+    def share_consumer(self, config: ClientConfig) -> "ShareConsumer":
+        if not hasattr(self.kafka, "ShareConsumer"):
+            raise CommandError("a share group needs confluent-kafka 2.15 or later: pip install -U confluent-kafka")
+        return self._make(self.kafka.ShareConsumer, config)
 
     def _make(self, client: Callable[[ClientConfig], Made], config: ClientConfig) -> Made:
         try:

@@ -1,4 +1,4 @@
-"""`kstore groups`: consumer groups of a running broker, their members and committed offsets."""
+"""`kstore groups`: consumer groups and share groups of a running broker, their members and offsets."""
 
 import argparse
 import sys
@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from confluent_kafka import KafkaError
     from confluent_kafka.admin import AdminClient, ConsumerGroupDescription, ConsumerGroupListing, MemberDescription
 
+    from kstore.cli.figures.groups import Member
+
 Value = TypeVar("Value")
 
 LIST_COLUMNS = (
@@ -43,6 +45,9 @@ OFFSET_COLUMNS = (
     Column("LAG", "lag", right=True),
     Column("MEMBER", "member"),
     Column("HOST", "host"),
+)
+SHARE_COLUMNS = tuple(
+    Column("START OFFSET", each.key, right=True) if each.key == "committed" else each for each in OFFSET_COLUMNS
 )
 MEMBER_COLUMNS = (
     Column("MEMBER", "member"),
@@ -105,6 +110,7 @@ def add_commands(commands: Commands) -> None:
     reset.add_argument("--all-topics", action="store_true", help="all topics with committed offsets of the group")
     reset.add_argument("--to", type=parse_offset, metavar="WHERE", help="beginning, end, an offset, -N, or a time")
     reset.add_argument("--by", type=int, metavar="N", help="add N to the committed offsets (-N: back)")
+    reset.add_argument("--share", action="store_true", help="create the group as a share group, if it is new")
     reset.add_argument("--execute", action="store_true", help="commit the offsets; without it they are only shown")
     add_json(reset)
     summary = "delete groups that have no members"
@@ -145,7 +151,7 @@ def group_state(group: "ConsumerGroupDescription | ConsumerGroupListing") -> str
 def run_list(options: argparse.Namespace) -> int:
     """librdkafka reads the list, because -X may have a login that only it knows."""
     from kstore.cli.clients.survey import optional_survey
-    from kstore.cli.figures.groups import read_groups
+    from kstore.cli.figures.groups import SHARE, read_groups
     from kstore.cli.figures.offsets import read_bounds
 
     connection, admin = connect(options)
@@ -159,23 +165,33 @@ def run_list(options: argparse.Namespace) -> int:
             groups = read_groups(survey)
             offsets = read_bounds(survey, {key for each in groups.values() for key in each.partitions})
             figures = {name: each.row(offsets) for name, each in groups.items()}
+    shared = {name: row for name, row in figures.items() if row["type"] == SHARE}
     unknown = dict.fromkeys(column.key for column in LIST_COLUMNS)
     rows = [
         figures.get(group.group_id, unknown)
         | {"group": group.group_id, "state": group_state(group), "type": state_name(group.type)}
-        for group in sorted(found.valid, key=lambda group: group.group_id)
+        for group in found.valid
+        if group.group_id not in shared
     ]
-    print_table(LIST_COLUMNS, rows, as_json=options.json)
+    print_table(
+        LIST_COLUMNS, sorted([*rows, *shared.values()], key=lambda row: str(row["group"])), as_json=options.json
+    )
     return 0
 
 
 def run_describe(options: argparse.Namespace) -> int:
+    from kstore.cli.commands.share_groups import find_share_group
+
     connection, admin = connect(options)
     for number, name in enumerate(options.groups):
         group = describe(connection, admin, name)
-        members = [member_row(member) for member in group.members]
-        offsets = [] if options.members and not options.json else offset_rows(connection, admin, name, group)
         state = group_state(group)
+        if shared := find_share_group(options, name) if state == "Dead" else None:
+            members = [member_row(member, None) for member in shared.group.members or ()]
+            state, offsets = shared.group.state, shared.offsets
+        else:
+            members = [member_row(member_of(each), each.group_instance_id) for each in group.members]
+            offsets = [] if options.members and not options.json else offset_rows(connection, admin, name, group)
         if state == "Dead" and not offsets:
             raise CommandError(f"{name}: there is no such group; `kstore groups list` shows all groups")
         if options.json:
@@ -190,7 +206,7 @@ def run_describe(options: argparse.Namespace) -> int:
         if options.members:
             print_table(MEMBER_COLUMNS, members)
         else:
-            print_table(OFFSET_COLUMNS, offsets)
+            print_table(SHARE_COLUMNS if shared else OFFSET_COLUMNS, offsets)
     return 0
 
 
@@ -214,17 +230,20 @@ def describe(connection: Connection, admin: "AdminClient", name: str) -> "Consum
     return at_coordinator(connection, name, ask)
 
 
-def assigned_to(member: "MemberDescription") -> list[Key]:
-    return [(each.topic, each.partition) for each in (member.assignment.topic_partitions if member.assignment else [])]
+def member_of(member: "MemberDescription") -> "Member":
+    from kstore.cli.figures.groups import Member
+
+    assigned = member.assignment.topic_partitions if member.assignment else []
+    return Member(member.member_id, member.client_id, member.host, [(each.topic, each.partition) for each in assigned])
 
 
-def member_row(member: "MemberDescription") -> JsonObject:
+def member_row(member: "Member", instance_id: str | None) -> JsonObject:
     return {
-        "member": member.member_id,
-        "instance": member.group_instance_id,
-        "client": member.client_id,
+        "member": member.id,
+        "instance": instance_id,
+        "client": member.client,
         "host": member.host,
-        "partitions": sorted(f"{topic}-{number}" for topic, number in assigned_to(member)),
+        "partitions": sorted(f"{topic}-{number}" for topic, number in member.partitions),
     }
 
 
@@ -248,9 +267,9 @@ def offset_rows(
     connection: Connection, admin: "AdminClient", name: str, group: "ConsumerGroupDescription"
 ) -> list[JsonObject]:
     """The rows whose sum `groups list` and the console show."""
-    from kstore.cli.figures.groups import Group, Member
+    from kstore.cli.figures.groups import Group
 
-    members = [Member(each.member_id, each.client_id, each.host, assigned_to(each)) for each in group.members]
+    members = [member_of(each) for each in group.members]
     committed = committed_offsets(connection, admin, name)
     figures = Group(name, group.coordinator.id, group_state(group), state_name(group.type), members, committed)
     topics = {topic: partitions_of(each) for topic, each in connection.metadata(admin).topics.items()}
@@ -270,12 +289,16 @@ class Move(NamedTuple):
 
 
 def run_reset(options: argparse.Namespace) -> int:
+    from kstore.cli.commands.share_groups import find_share_group, reset_share_group
+
     if (options.to is None) == (options.by is None):
         raise UsageError("give either --to or --by")
     if bool(options.topic) == options.all_topics:
         raise UsageError("give either --topic or --all-topics")
     connection, admin = connect(options)
     committed = committed_offsets(connection, admin, options.group)
+    if shared := None if committed else find_share_group(options, options.group):
+        committed = shared.group.committed or {}
     partitions = sorted(committed)
     if options.topic:
         partitions = [
@@ -284,7 +307,9 @@ def run_reset(options: argparse.Namespace) -> int:
     if not partitions:
         raise CommandError(f"{options.group} has committed no offsets; name a topic with --topic")
     moves = plan(connection, admin, options, partitions, committed)
-    if options.execute:
+    if options.execute and (shared or options.share):
+        reset_share_group(options, options.group, {(move.topic, move.partition): move.new for move in moves})
+    elif options.execute:
         execute(connection, admin, options.group, moves)
     rows = [move._asdict() | {"executed": options.execute} for move in moves]
     print_table(PLAN_COLUMNS, rows, as_json=options.json)

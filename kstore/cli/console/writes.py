@@ -7,7 +7,7 @@ from kstore.cli import changes
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
 from kstore.cli.console import arguments
-from kstore.cli.figures.groups import read_groups
+from kstore.cli.figures.groups import SHARE, read_groups
 from kstore.cli.figures.offsets import read_bounds
 from kstore.cli.figures.records import find_place
 from kstore.cli.terminal.errors import CommandError
@@ -84,7 +84,8 @@ def reset(pool: Pool, body: JsonObject) -> Plan:
     before, after = (sum(bounds[key].lag(each.get(key)) for key in keys) for each in (committed, offsets))
 
     def carry_out() -> str:
-        changes.commit_offsets(survey, name, offsets)
+        is_shared = group is not None and group.type == SHARE
+        (changes.set_start_offsets if is_shared else changes.commit_offsets)(survey, name, offsets)
         return f"Reset {count_text(len(keys), 'offset')} of {name}."
 
     partitions = count_text(len(keys), "partition")

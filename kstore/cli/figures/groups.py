@@ -1,4 +1,4 @@
-"""Consumer groups with their members, committed offsets and lag."""
+"""Consumer groups and share groups with their members, committed offsets and lag."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -13,15 +13,19 @@ from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.error_names import error_name
 from kstore.errors import InvalidRequestError
 from kstore.model import JsonObject
-from kstore.protocol.messages.consumer_group_describe import ConsumerGroupDescribeRequest
+from kstore.protocol.messages.consumer_group_describe import ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse
 from kstore.protocol.messages.consumer_protocol import ConsumerProtocolAssignment, decode_versioned
 from kstore.protocol.messages.describe_groups import DescribeGroupsRequest
+from kstore.protocol.messages.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
 from kstore.protocol.messages.list_groups import ListGroupsRequest
 from kstore.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
+from kstore.protocol.messages.share_group_describe import ShareGroupDescribeRequest, ShareGroupDescribeResponse
 
 LIST_VERSIONS = range(6)
 DESCRIBE_VERSIONS = range(6)
 CONSUMER_DESCRIBE_VERSIONS = range(1)
+SHARE_VERSIONS = range(1, 2)
+SHARE = "Share"
 ONE_GROUP_VERSIONS, MANY_GROUPS_VERSIONS = range(2, 8), range(8, 9)
 
 
@@ -34,7 +38,10 @@ class Member(NamedTuple):
 
 @dataclass
 class Group:
-    """`members` and `committed` are None if the coordinator has not sent them."""
+    """`members` and `committed` are None if the coordinator has not sent them.
+
+    A share group has its start offsets as `committed`, and its lags come from the coordinator.
+    """
 
     name: str
     coordinator: int
@@ -44,6 +51,7 @@ class Group:
     committed: dict[Key, int] | None = None
     # The partitions of all topics that the group has a commit or an assignment in.
     partitions: list[Key] = field(default_factory=list)
+    share_lags: dict[Key, int] = field(default_factory=dict)
 
     def find_partitions(self, topics: Mapping[str, Sequence[Partition]]) -> None:
         keys = [*(self.committed or ()), *(key for member in self.members or () for key in member.partitions)]
@@ -51,7 +59,10 @@ class Group:
         self.partitions = [(name, each.number) for name in names for each in topics.get(name, ())]
 
     def lag_of(self, key: Key, bounds: Mapping[Key, Bounds]) -> int | None:
-        return None if self.committed is None or key not in bounds else bounds[key].lag(self.committed.get(key))
+        if self.committed is None or key not in bounds:
+            return None
+        lag = bounds[key].lag(self.committed.get(key))
+        return min(lag, self.share_lags.get(key, lag))  # The coordinator also counts deleted records.
 
     def row(self, bounds: Mapping[Key, Bounds], topic: str | None = None) -> JsonObject:
         """In one topic, or in all. A partition without a commit counts with all its records."""
@@ -66,7 +77,10 @@ class Group:
         }
 
     def partition_rows(self, bounds: Mapping[Key, Bounds]) -> list[JsonObject]:
-        owners = {key: member for member in self.members or () for key in member.partitions}
+        owners: dict[Key, list[Member]] = {}
+        for member in self.members or ():
+            for key in member.partitions:
+                owners.setdefault(key, []).append(member)
         return [
             {
                 "topic": key[0],
@@ -74,14 +88,14 @@ class Group:
                 "committed": (self.committed or {}).get(key),
                 "end_offset": bounds[key].end_offset if key in bounds else None,
                 "lag": self.lag_of(key, bounds),
-                "member": owners[key].id if key in owners else None,
-                "host": owners[key].host if key in owners else None,
+                "member": ", ".join(each.id for each in owners[key]) if key in owners else None,
+                "host": ", ".join(sorted({each.host for each in owners[key]})) if key in owners else None,
             }
             for key in self.partitions
         ]
 
 
-def read_groups(survey: Survey) -> dict[str, Group]:
+def read_groups(survey: Survey, only: str | None = None) -> dict[str, Group]:
     groups = {}
     responses = survey.ask_all(ListGroupsRequest(), LIST_VERSIONS)
     has_coordinators = all(each.leader is not None for each in survey.topics.get(GROUPS_TOPIC, ()))
@@ -94,10 +108,12 @@ def read_groups(survey: Survey) -> dict[str, Group]:
             survey.notices.add(f"the groups of broker {broker} may be missing: {error_name(response.error_code)}")
         for each in response.groups:
             kind = (each.group_type or "classic").capitalize()
-            groups[each.group_id] = Group(each.group_id, broker, each.group_state, kind)
+            if only in (None, each.group_id):
+                groups[each.group_id] = Group(each.group_id, broker, each.group_state, kind)
     _describe_classic(survey, groups)
-    _describe_consumer(survey, groups)
-    _read_commits(survey, groups)
+    _describe_newer(survey, groups)
+    _read_commits(survey, {name: each for name, each in groups.items() if each.type != SHARE})
+    _read_share_offsets(survey, groups)
     for group in groups.values():
         group.find_partitions(survey.topics)
     return dict(sorted(groups.items()))
@@ -137,10 +153,17 @@ def _assigned(assignment: bytes) -> list[Key]:
     return []
 
 
-def _describe_consumer(survey: Survey, groups: Mapping[str, Group]) -> None:
+def _describe_newer(survey: Survey, groups: Mapping[str, Group]) -> None:
     asked = _by_coordinator(groups.values(), "Consumer")
     requests = {id: ConsumerGroupDescribeRequest(group_ids=names) for id, names in asked}
-    for response in survey.ask_each(requests, CONSUMER_DESCRIBE_VERSIONS).values():
+    of_shares = {
+        id: ShareGroupDescribeRequest(group_ids=names) for id, names in _by_coordinator(groups.values(), SHARE)
+    }
+    responses: list[ConsumerGroupDescribeResponse | ShareGroupDescribeResponse] = [
+        *survey.ask_each(requests, CONSUMER_DESCRIBE_VERSIONS).values(),
+        *survey.ask_each(of_shares, SHARE_VERSIONS).values(),
+    ]
+    for response in responses:
         for each in response.groups:
             if not each.error_code:
                 groups[each.group_id].members = [
@@ -180,3 +203,22 @@ def _read_commits(survey: Survey, groups: Mapping[str, Group]) -> None:
             for each in topic.partitions
             if each.committed_offset >= 0
         }
+
+
+def _read_share_offsets(survey: Survey, groups: Mapping[str, Group]) -> None:
+    kind = DescribeShareGroupOffsetsRequest
+    requests = {
+        broker: kind(groups=[kind.DescribeShareGroupOffsetsRequestGroup(group_id=name, topics=None) for name in names])
+        for broker, names in _by_coordinator(groups.values(), SHARE)
+    }
+    for response in survey.ask_each(requests, SHARE_VERSIONS).values():
+        for result in response.groups:
+            found = {
+                (topic.topic_name, each.partition_index): each for topic in result.topics for each in topic.partitions
+            }
+            if code := result.error_code or next((each.error_code for each in found.values() if each.error_code), 0):
+                survey.notices.add(f"the lag of some groups is unknown: {error_name(code)}")
+                continue
+            group = groups[result.group_id]
+            group.committed = {key: each.start_offset for key, each in found.items() if each.start_offset >= 0}
+            group.share_lags = {key: each.lag for key, each in found.items() if each.lag >= 0}

@@ -81,16 +81,16 @@ def decode_control(record: Record) -> Decoded:
 
 def decode_group(record: Record) -> Decoded:
     """A record of `__consumer_offsets`: a committed offset or a group. Raises KafkaError."""
+    from kstore.protocol.messages import consumer_group_records, share_group_records
     from kstore.protocol.messages import group_records as kinds
-    from kstore.protocol.messages.consumer_group_records import RECORDS
 
     key = bytes(record.key or b"")
     record_type = version_of(key, "the key")
     name = kinds.record_name(record_type)
     if record_type in (0, 1):
         return decode_pair(name, kinds.OffsetCommitKey, kinds.OffsetCommitValue, record)
-    if record_type in RECORDS:
-        return decode_pair(name, *RECORDS[record_type], record)
+    if classes := (consumer_group_records.RECORDS | share_group_records.RECORDS).get(record_type):
+        return decode_pair(name, *classes, record)
     if record_type != 2:
         raise UnsupportedVersionError(f"{name} is not supported")
     decoded = decode_pair(name, kinds.GroupMetadataKey, kinds.GroupMetadataValue, record)
@@ -108,6 +108,14 @@ def decode_transaction(record: Record) -> Decoded:
     if value is not None and 0 <= value["transaction_status"] < len(STATES):
         value["transaction_status"] = STATES[value["transaction_status"]]
     return decoded
+
+
+def decode_share_state(record: Record) -> Decoded:
+    """A record of `__share_group_state`. Raises KafkaError."""
+    from kstore.protocol.messages.share_state_records import ShareSnapshotValue, ShareStateKey, ShareUpdateValue
+
+    value_class = ShareUpdateValue if version_of(bytes(record.key or b""), "the key") else ShareSnapshotValue
+    return decode_pair(value_class.__name__.removesuffix("Value"), ShareStateKey, value_class, record)
 
 
 def version_of(data: bytes, what: str) -> int:
@@ -153,6 +161,7 @@ DECODERS: dict[str, Decoder] = {
     METADATA_TOPIC: decode_metadata,
     "__consumer_offsets": decode_group,
     "__transaction_state": decode_transaction,
+    "__share_group_state": decode_share_state,
 }
 
 

@@ -22,6 +22,7 @@ kstore consume orders --from -2h --until -1h --grep refund
 kstore consume orders -e --format '%p:%o:%k:%s\\n'
 kstore consume orders --schema-registry http://localhost:8081 --field customer.name=Ann
 kstore consume orders --group billing              as a member of a group, which commits offsets
+kstore consume jobs --share-group workers          as one of many workers; accepts what it prints
 """
 FOLLOWING_WAIT_MS = 500
 
@@ -76,6 +77,12 @@ def add_commands(commands: Commands) -> None:
         help="only this partition; repeatable",
     )
     parser.add_argument("-g", "--group", metavar="GROUP", help="consume as a member of this group, and commit")
+    parser.add_argument(
+        "--share-group",
+        metavar="GROUP",
+        help="consume as a member of this share group, and accept the records. A new group begins at the end, unless"
+        " --from-beginning sets its share.auto.offset.reset. -n is rounded up to whole batches",
+    )
     parser.add_argument("--keys", action="store_true", help="key and value, with a tab between them")
     parser.add_argument("-v", "--verbose", action="store_true", help="partition, offset, time, key, value, headers")
     parser.add_argument(
@@ -105,6 +112,10 @@ def run(options: argparse.Namespace) -> int:
         raise UsageError("--format cannot be used with --json, --verbose or --keys")
     decoding = Decoding(options)
     print_record, is_wanted = printer(options, decoding), selector(options, decoding)
+    if options.share_group is not None:
+        from kstore.cli.commands.consume.sharing import consume_shared
+
+        return consume_shared(options, print_record)
     if options.uncommitted:
         options.client_options = [*options.client_options, "isolation.level=read_uncommitted"]
     connection = Connection(options)

@@ -47,6 +47,9 @@ const LAGS = [
   { title: "Member", key: "member" },
 ];
 
+// A share group commits nothing. All records below its start offset are finished.
+const SHARE_LAGS = LAGS.map((each) => (each.key === "committed" ? numeric("Start offset", "committed") : each));
+
 function partitionsText({ partitions }) {
   const hidden = partitions.length - SHOWN_PARTITIONS;
   return partitions.slice(0, SHOWN_PARTITIONS).join(", ") + (hidden > 0 ? ` and ${number(hidden)} more` : "");
@@ -102,6 +105,6 @@ export function Group({ data, mayWrite }) {
     </dl>
     ${data.transactions.length > 0 && html`<${Transactions} rows=${data.transactions} />`}
     <${Plot} key="plot" label="Lag" history=${data.history} tone="second" />
-    <${Card} key="lags" title="Partitions"><${Table} columns=${LAGS} rows=${data.rows} id=${partitionId} empty="No commits and no assignments." /><//>
+    <${Card} key="lags" title="Partitions"><${Table} columns=${data.type === "Share" ? SHARE_LAGS : LAGS} rows=${data.rows} id=${partitionId} empty="No commits and no assignments." /><//>
     <${Card} key="members" title="Members"><${Table} columns=${MEMBERS} rows=${data.member_rows} id=${(row) => row.id} empty="No members." /><//>`;
 }

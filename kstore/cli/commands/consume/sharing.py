@@ -1,0 +1,87 @@
+"""`kstore consume --share-group`: prints records as a member of a share group, and accepts them afterwards.
+
+All acquired records are printed, also beyond -n. Returning them would count as a failed delivery, and the group would
+drop them after a few runs.
+"""
+
+import argparse
+import sys
+from collections.abc import Callable
+from contextlib import closing
+from typing import TYPE_CHECKING
+
+from kstore.cli.clients.librdkafka import Connection
+from kstore.cli.commands.share_groups import read_share_group
+from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.terminal.output import warn
+from kstore.model import LONG_MAX
+
+if TYPE_CHECKING:
+    from confluent_kafka import Message, ShareConsumer
+    from confluent_kafka.admin import AdminClient
+
+POLL_S = 0.5
+RECORDS_AT_ONCE = 500
+# The group decides on these. A filter would finish records that it does not print.
+REFUSED = {"start": "--from"} | {
+    name: f"--{name}" for name in ("group", "partition", "until", "uncommitted", "grep", "key", "field")
+}
+
+
+def consume_shared(options: argparse.Namespace, print_record: "Callable[[Message], None]") -> int:
+    if given := [flag for name, flag in REFUSED.items() if getattr(options, name) not in (None, False, [])]:
+        raise UsageError(f"--share-group takes the records that the group hands out: leave out {' and '.join(given)}")
+    connection, group, left = Connection(options), options.share_group, options.count or LONG_MAX
+    admin = connection.admin()
+    for topic in options.topics:
+        connection.metadata(admin, topic)
+    if options.from_beginning:
+        begin_at_earliest(connection, admin, group)
+    config = {
+        "group.id": group,
+        "share.acknowledgement.mode": "explicit",
+        "max.poll.records": min(left, RECORDS_AT_ONCE),
+    }
+    with connection.errors(group), closing(connection.share_consumer(config)) as consumer:
+        consumer.subscribe(options.topics)
+        while left > 0:
+            count = print_next(connection, consumer, print_record)
+            left -= count
+            if connection.is_refused:
+                connection.wait_for_broker(admin)
+            elif not count and options.exit_at_end and is_finished(options):
+                break
+    return 0
+
+
+def begin_at_earliest(connection: Connection, admin: "AdminClient", group: str) -> None:
+    kinds = connection.kafka.admin
+    entry = kinds.ConfigEntry("share.auto.offset.reset", "earliest", incremental_operation=kinds.AlterConfigOpType.SET)
+    resource = kinds.ConfigResource(kinds.ResourceType.GROUP, group, incremental_configs=[entry])
+    with connection.errors(f"{group}: share.auto.offset.reset"):
+        admin.incremental_alter_configs([resource], request_timeout=connection.timeout)[resource].result()
+
+
+def print_next(connection: Connection, consumer: "ShareConsumer", print_record: "Callable[[Message], None]") -> int:
+    messages = list(consumer.poll(POLL_S))
+    for message in messages:
+        if message.error() is not None:
+            raise CommandError(f"{message.topic()}-{message.partition()}: {connection.explain(message.error())}")
+        print_record(message)
+    sys.stdout.flush()
+    for message in messages:
+        consumer.acknowledge(message)
+    for place, error in consumer.commit_sync(connection.timeout).items():
+        if error is not None:
+            warn(
+                f"{place.topic}-{place.partition}: records may be delivered again: {connection.explain(error.args[0])}"
+            )
+    return len(messages)
+
+
+def is_finished(options: argparse.Namespace) -> bool:
+    """True if the group has no unfinished record in the topics."""
+    found = read_share_group(options, options.share_group)
+    rows = [row for row in found.offsets if row["topic"] in options.topics] if found else []
+    has_all = {row["topic"] for row in rows} == set(options.topics)
+    return has_all and all(row["lag"] == 0 and row["committed"] is not None for row in rows)
