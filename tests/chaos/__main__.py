@@ -12,6 +12,7 @@ import tempfile
 import time
 import traceback
 from collections import Counter
+from contextlib import nullcontext
 from pathlib import Path
 
 from tests.chaos.cluster import KAFKA, KSTORE, Cluster
@@ -20,6 +21,7 @@ from tests.chaos.history import History
 from tests.chaos.kraft_cluster import KraftCluster
 from tests.chaos.load import JavaProducer, Where, Worker
 from tests.chaos.random_faults import RandomFaults
+from tests.chaos.share_story import WITH_ZOOKEEPER, ShareStory
 from tests.chaos.story import Report, Story, counted, full_load, transactional_load
 from tests.chaos.transactional_load import JavaTransactions
 from tests.chaos.zookeeper_cluster import ZooKeeperCluster
@@ -36,7 +38,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--history", type=int, default=0, help="begin with this history of the seed")
     parser.add_argument("--seconds", type=float, default=60, help="how long the faults of one history last")
     parser.add_argument("--kafka", action="store_true", help="one of the three is an Apache Kafka broker")
-    parser.add_argument("--kraft", action="store_true", help="KRaft controllers of Kafka 4.3 in place of ZooKeeper")
+    parser.add_argument("--kraft", action="store_true", help="KRaft controllers of Kafka 4 in place of ZooKeeper")
     parser.add_argument("--directory", type=Path, default=None, help="where clusters live; kept after a failure")
     options = parser.parse_args(arguments)
     seed = random.SystemRandom().randrange(1 << 31) if options.seed is None else options.seed
@@ -53,6 +55,8 @@ class Chaos:
         self.faults: Counter[str] = Counter()
         self.reports: list[Report] = []
         self.transactions: Counter[str] = Counter()
+        self.shares: Counter[str] = Counter()
+        self.has_share_groups = options.kraft or not options.kafka  # Kafka 3.9 has none.
         self.late_ends: Counter[str] = Counter()
 
     def say(self, text: str) -> None:
@@ -89,7 +93,10 @@ class Chaos:
         voters = 3 if self.options.kraft else rng.choice((1, 1, 3))
         self.say(f"a cluster of {', '.join(kinds)} with {disks} disks each, and {voters} voters")
         kind = KraftCluster if self.options.kraft else ZooKeeperCluster
-        with kind(directory, kinds=kinds, disks=disks, voters=voters, failing_disks=can_fail) as cluster:
+        overrides = WITH_ZOOKEEPER if self.has_share_groups and not self.options.kraft else {}
+        with kind(
+            directory, kinds=kinds, disks=disks, voters=voters, failing_disks=can_fail, overrides=overrides
+        ) as cluster:
             number = first
             while number < first + HISTORIES_OF_A_CLUSTER and (self.left_s > 0 or number == first):
                 self._history(cluster, number, directory)
@@ -117,8 +124,11 @@ class Chaos:
             topic, PARTITIONS, seed=seed, disks_fail=cluster.failing_disks, kraft=self.options.kraft, say=self.say
         )
         transactions = Story(cluster, f"{topic}-transactions", partitions=PARTITIONS, load=load_transactions)
-        with story, transactions:
+        shares = ShareStory(cluster, f"{topic}-jobs", partitions=PARTITIONS)
+        with story, transactions, shares if self.has_share_groups else nullcontext():
             faults.run(cluster, min(self.options.seconds, max(20.0, self.left_s)))
+        self.shares.update(shares.counts)
+        self.say(f"history {number}: share group: {counted(shares.counts) or 'none'}")
         self.faults.update(faults.counts)
         self.reports.append(story.report)
         self.transactions.update(transactions.report.transactions)
@@ -130,6 +140,7 @@ class Chaos:
         acked, unknown = sum(each.acked for each in self.reports), sum(each.unknown for each in self.reports)
         self.say(f"seed {self.seed}: {len(self.reports)} histories, {acked} records acked, {unknown} unknown, in order")
         self.say(f"transactions: {counted(self.transactions)}, late ends: {counted(self.late_ends) or 'none'}")
+        self.say(f"share groups: {counted(self.shares) or 'none'}")
         self.say("faults: " + ", ".join(f"{count} {name}" for name, count in self.faults.most_common()))
         gaps = sorted(each.longest_gap_s for each in self.reports)
         if gaps:
