@@ -14,7 +14,7 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/*/*.p[xy][dx]) setup.py pyproject.toml
 
 .DEFAULT_GOAL := build
-.PHONY: help build run test judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-kraft bench-console bench-fixtures bench-growth bench-churn bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
+.PHONY: help build run test judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-shares bench-kraft bench-console bench-fixtures bench-growth bench-churn bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "make %-18s %s\n", $$1, $$2}' Makefile
@@ -186,7 +186,7 @@ sanitize: $(VENV)/.test ## the native code under AddressSanitizer and UBSan
 	    $(BIN)/python -m pytest -n 2 -m "not kafka and not kcat" -p no:cacheprovider -p no:kstore \
 	    -o "pythonpath=$(SANITIZED) ." tests/_native tests/replica tests/log/partition \
 	    tests/embedded/reading tests/embedded/queues tests/embedded/test_arguments.py tests/embedded/test_batch.py \
-	    tests/client tests/server/handlers/test_*fetch*.py tests/server/handlers/test_produce*.py
+	    tests/client tests/server/shares tests/server/handlers/test_*fetch*.py tests/server/handlers/test_produce*.py
 
 # libFuzzer over the C core: MINUTES=n for all targets together, or RUNS=n inputs for each.
 fuzz: ## libFuzzer over the C code
@@ -213,6 +213,11 @@ bench: $(VENV)/.bench ## measures the parts of kstore: ONLY=peers
 bench-consumers: $(VENV)/.test ## a large group of the consumer protocol, beside Kafka 4.3
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/python -m benchmarks.consumer_protocol
+
+# About ten minutes.
+bench-shares: $(VENV)/.test ## a share group, beside Kafka 4.4
+	@$(PYTHON) tests/setup/prepare.py packages jars
+	$(BIN)/python -m benchmarks.share_groups
 
 # About ten minutes. ONLY=cpu, failover or change.
 bench-kraft: $(VENV)/.test ## brokers under a KRaft controller
