@@ -21,16 +21,17 @@ from tests.zk.members import bootstrap
 GO_MODULE = home.REPOSITORY / "tests/interop/go"
 # The defaults of Kafka. The other tests have shorter times.
 SESSIONS = {"broker.session.timeout.ms": "9000", "broker.heartbeat.interval.ms": "2000"}
+SHARE_TESTS = {"TestShareGroupETL", "TestShareGroupAckOnClose", "TestShareGroupOffsetsAdmin"}
 # These need transactions and groups, and must not be skipped.
-REQUIRED = {"TestTxnEtl", "TestGroupETL", "Test848RegexBrokerResolves"}
+REQUIRED = {"TestTxnEtl", "TestGroupETL", "Test848RegexBrokerResolves", *SHARE_TESTS}
 # This test stops reading after any two topics. It fails if `__consumer_offsets` is one of them, so it gets more tries.
 RACY_TEST, TRIES = "Test848RegexBrokerResolves", 10
 PACKAGE = "kgo"
 
 
-def run_go_tests(seeds: str, pattern: str, output: Path) -> dict[str, set[str]]:
+def run_go_tests(seeds: str, pattern: str, output: Path, replicas: int = 3) -> dict[str, set[str]]:
     """The names of the tests by their outcome: pass, fail or skip. PACKAGE stands for the run as a whole."""
-    settings = {"KGO_SEEDS": seeds, "KGO_TEST_RF": "3", "KGO_TEST_RECORDS": "10000"}
+    settings = {"KGO_SEEDS": seeds, "KGO_TEST_RF": str(replicas), "KGO_TEST_RECORDS": "10000"}
     command = ["go", "test", "-json", "-count=1", "-timeout=20m", f"-run={pattern}"]
     ran = subprocess.run(
         [*command, "github.com/twmb/franz-go/pkg/kgo"],
@@ -70,3 +71,10 @@ def test_franz_go_passes_its_own_tests(tmp_path: Path) -> None:
     assert PACKAGE in tests["pass"]
     assert "KSTORE_GO_TESTS" in os.environ or tests["pass"] >= REQUIRED
     assert errors == []
+
+
+@pytest.mark.slow
+def test_franz_go_passes_its_share_tests_on_one_broker(tmp_path: Path) -> None:
+    with KstoreServer(tmp_path / "data") as server:
+        tests = run_go_tests(server.bootstrap, "TestShareGroup", tmp_path / "franz-go.txt", replicas=1)
+    assert tests["pass"] >= {PACKAGE, *SHARE_TESTS}, f"see {tmp_path}"
