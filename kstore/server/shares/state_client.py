@@ -6,6 +6,7 @@ the one under way, and then go together, because Kafka handles the requests of a
 
 import asyncio
 from collections.abc import Callable, Mapping
+from functools import lru_cache
 from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -46,6 +47,8 @@ TRANSIENT = (
 )
 
 Result = ShareState | KafkaError
+
+_text_of = lru_cache(maxsize=1024)(ShareKey.__str__)
 
 
 class StateApi(NamedTuple):
@@ -88,7 +91,7 @@ class Call:
 
     def complete(self, result: Result) -> None:
         context = self._client.context
-        if not isinstance(result, TRANSIENT):
+        if type(result) is ShareState or not isinstance(result, TRANSIENT):
             self._on_result(result)
         elif context.topics.name_of(self.key.topic_id) is None:
             self._on_result(UnknownTopicOrPartitionError(f"the topic of {self.key} was deleted"))
@@ -132,13 +135,13 @@ class StateClient:
 
     def serve_here(self, api: StateApi, key: ShareKey, given: ShareState, pending: Completable) -> None:
         self.coordinator.decide(
-            str(key), pending, lambda shard, now_ms: shard.serve(pending, api.operation, key, given, now_ms)
+            _text_of(key), pending, lambda shard, now_ms: shard.serve(pending, api.operation, key, given, now_ms)
         )
 
     def send(self, call: Call) -> None:
         broker_id, coordinator = NO_LEADER, self.coordinator
         if self.others is not None and not self.is_stopping:
-            index = coordinator.partition_for(str(call.key))
+            index = coordinator.partition_for(_text_of(call.key))
             broker_id = self.others.leader_of(TopicPartition(coordinator.topic.name, index))
         if broker_id in (NO_LEADER, self.context.node_id):
             self.serve_here(call.api, call.key, call.given, call)

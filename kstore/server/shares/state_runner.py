@@ -21,26 +21,24 @@ log = logging.getLogger(__name__)
 
 class StateRunner(ShardRunner[StateShard]):
     def __init__(self, context: "CoreContext", topic_partition: TopicPartition, leader_epoch: int) -> None:
-        config = StateConfig(
-            updates_per_snapshot=context.config.share_coordinator_snapshot_update_records_per_snapshot,
-            cleaning_interval_ms=context.config.share_coordinator_state_topic_prune_interval_ms,
+        config = context.config
+        cleaning = StateConfig(
+            updates_per_snapshot=config.share_coordinator_snapshot_update_records_per_snapshot,
+            cleaning_interval_ms=config.share_coordinator_state_topic_prune_interval_ms,
         )
-        shard = StateShard(config, self._has_partition)
-        super().__init__(context, topic_partition, shard, self._log_settings, leader_epoch=leader_epoch)
-
-    def _has_partition(self, key: ShareKey) -> bool:
-        image = self._context.topics.image
-        topic = image.topics.get(image.topic_names.get(key.topic_id, ""))
-        return topic is not None and key.partition in topic.partitions
-
-    def _log_settings(self) -> LogSettings:
-        config = self._context.config
-        return LogSettings(
+        settings = LogSettings(
             acks=ALL_REPLICAS,
             timeout_ms=config.share_coordinator_write_timeout_ms,
             load_buffer_bytes=config.share_coordinator_load_buffer_size,
             compression=config.share_coordinator_state_topic_compression_codec,
         )
+        shard = StateShard(cleaning, self._has_partition)
+        super().__init__(context, topic_partition, shard, lambda: settings, leader_epoch=leader_epoch)
+
+    def _has_partition(self, key: ShareKey) -> bool:
+        image = self._context.topics.image
+        topic = image.topics.get(image.topic_names.get(key.topic_id, ""))
+        return topic is not None and key.partition in topic.partitions
 
     async def replay(self, partition: Partition) -> int:
         """Replays all records, because the last one of a key has only a part of its state."""
