@@ -7,6 +7,7 @@ import pytest
 from tests.judge.home import KAFKA_4
 from tests.judge.kraft import Quorum
 from tests.kraft import members as kraft
+from tests.server.shares.members import SMALL
 from tests.slips.site import ALONE, ZOOKEEPER, Broker, Site
 from tests.zk import members as zk
 
@@ -29,11 +30,13 @@ def site(kind: str, request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[
     elif kind == ZOOKEEPER:
         shared = zk.QUICK | {"zookeeper.connect": request.getfixturevalue("empty_zookeeper").connect}
         shared |= {"zookeeper.session.timeout.ms": "6000", "controlled.shutdown.max.retries": "1"}
+        shared |= {"group.coordinator.rebalance.protocols": "classic,share"}
         settings = {number: shared | {"broker.id": str(number)} for number in (1, 2, 3)}
     else:
         controllers, first = request.getfixturevalue("quorum"), next(FIRST_IDS)
         settings = {number: kraft.QUICK | controllers.broker_settings(number) for number in range(first, first + 3)}
-    found = Site(kind, [Broker(tmp_path, number, each) for number, each in settings.items()])
+    states = SMALL | {"share.coordinator.state.topic.replication.factor": str(len(settings))}
+    found = Site(kind, [Broker(tmp_path, number, states | each) for number, each in settings.items()])
     try:
         found.start()
         yield found

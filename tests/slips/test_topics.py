@@ -49,11 +49,8 @@ def assert_only_new_records(site):
     assert not [each for disk in site.victim.disks for each in disk.glob("*-future")]
 
 
-@cases(ALL, LEFT_BEHIND, short=[(ALONE, "a damaged log"), (KRAFT, "a log without an id")])
-def test_new_topic_inherits_nothing_from_a_leader_that_was_away(site, name):
+def replace_topic_while_away(site, name, *, new_records):
     """With ZooKeeper the deletion waits for that broker, and a broker on its own cannot miss it."""
-    site.create_topic()
-    site.write(20)
     site.victim.stop()
     LEFT_BEHIND[name](site.partition)
     if site.kind == ALONE:
@@ -62,10 +59,17 @@ def test_new_topic_inherits_nothing_from_a_leader_that_was_away(site, name):
     if site.kind == ZOOKEEPER:
         site.victim.start(90)
     create_again(site)
-    site.write(30)
+    site.write(new_records)
     if site.kind == KRAFT:
         site.victim.start(90)
     assert_only_new_records(site)
+
+
+@cases(ALL, LEFT_BEHIND, short=[(ALONE, "a damaged log"), (KRAFT, "a log without an id")])
+def test_new_topic_inherits_nothing_from_a_leader_that_was_away(site, name):
+    site.create_topic()
+    site.write(20)
+    replace_topic_while_away(site, name, new_records=30)
 
 
 @cases([KRAFT], ["a log without an id", "an unfinished copy"])

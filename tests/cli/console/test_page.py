@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 import pytest
-from confluent_kafka import Producer
+from confluent_kafka import Producer, ShareConsumer
 from selenium.webdriver import Keys
 from selenium.webdriver.support.select import Select
 
@@ -150,6 +150,20 @@ def test_each_change_needs_a_confirmation(browser, console, kstore_cluster):
     browser.find("[name=to]").send_keys(Keys.CONTROL, "a", Keys.NULL, "-10", Keys.ENTER)
     carry_out(browser, "from 600 to 20.", "Reset 2 offsets of billing.")
     assert kstore_cluster.committed_offsets("billing") == {("orders", 0): 490, ("orders", 1): 490}
+
+
+def test_share_group_has_a_lag_and_can_be_reset(browser, console, kstore_cluster):
+    with ShareConsumer({"bootstrap.servers": kstore_cluster.bootstrap_servers, "group.id": "workers"}) as consumer:
+        consumer.subscribe(["orders"])
+        kstore_cluster.wait_for_group("workers")
+        browser.get(f"{console.url}#/groups")
+        browser.find("tr", "workers Stable Share 1")
+    browser.find("a", "workers").click()
+    browser.find("button", "Reset offsets").click()
+    browser.find("[name=to]").send_keys(Keys.CONTROL, "a", Keys.NULL, "-10", Keys.ENTER)
+    carry_out(browser, "to 20.", "Reset 2 offsets of workers.")
+    browser.find("th", "Start offset")
+    browser.find("tr", "orders 1 490 500 10")
 
 
 def test_page_asks_for_the_token_and_has_two_themes(browser, kstore_cluster, tmp_path):
