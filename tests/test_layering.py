@@ -86,8 +86,6 @@ def listed_order(package: Path) -> list[str]:
 PACKAGES = sorted(source.parent for source in KSTORE.rglob("__init__.py"))
 # These have one module for each API, and no list.
 BY_API = [KSTORE / "protocol" / "messages", KSTORE / "server" / "handlers"]
-# These have more files than a directory should.
-NOT_GROUPED = [KSTORE / "embedded"]
 # The top-level package lists layers instead.
 ORDERED_PACKAGES = [package for package in PACKAGES if package not in (KSTORE, *BY_API)]
 
@@ -132,7 +130,7 @@ def test_package_order_lists_all_files(package: Path) -> None:
 
 @pytest.mark.parametrize("package", PACKAGES, ids=lambda package: module_name(package / "__init__.py"))
 def test_directories_have_at_most_16_files(package: Path) -> None:
-    if package not in (*BY_API, *NOT_GROUPED):
+    if package not in BY_API:
         files = [source.name for source in package.iterdir() if source.suffix == ".py"]
         assert len(files) <= 16, "group the files into packages"
 

@@ -23,7 +23,7 @@ from kstore._native.library.batching import BatchCore, FillingCore, PendingCore
 from kstore._native.library.encoder import Encoder
 from kstore._native.monitor import Monitor
 from kstore._native.signals import uninterrupted
-from kstore.embedded.guard import AwaitedThread, Guard
+from kstore.embedded.process.guard import AwaitedThread, Guard
 from kstore.errors import KstoreError, MessageTooLargeError, ReentrantCallError
 from kstore.times import Duration, seconds_of
 

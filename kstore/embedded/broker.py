@@ -12,12 +12,12 @@ from kstore.clock import Clock
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize, delete_topics
 from kstore.embedded.broker_host import BrokerHost
-from kstore.embedded.closing import Closable, close_all, open_or_undo, take
-from kstore.embedded.home import expand_home
 from kstore.embedded.log import Log, OpenLogs
-from kstore.embedded.memory_directory import discard, memory_directory, remove_with
 from kstore.embedded.options import OptionValue, codec, topic_configs
 from kstore.embedded.partitioner import partition_of
+from kstore.embedded.paths.home import expand_home
+from kstore.embedded.paths.memory_directory import discard, memory_directory, remove_with
+from kstore.embedded.process.closing import Closable, close_all, open_or_undo, take
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.scan import Offsets, Scan, topic_ranges
 from kstore.embedded.standalone import config_of, find_topic

@@ -20,10 +20,10 @@ import uvloop
 from kstore._native.batches.record import Record
 from kstore._native.library.host import check_next_offset
 from kstore._native.signals import uninterrupted
-from kstore.embedded.descriptors import MAX_UNFLUSHED_SEGMENTS, limit_read_files
-from kstore.embedded.green_threads import refuse_green_threads
-from kstore.embedded.guard import Guard
-from kstore.embedded.wakeup import Wakeup
+from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS, limit_read_files
+from kstore.embedded.process.green_threads import refuse_green_threads
+from kstore.embedded.process.guard import Guard
+from kstore.embedded.process.wakeup import Wakeup
 from kstore.errors import ClosedError, UnknownTopicOrPartitionError
 from kstore.log.partition.append import LogAppendInfo
 from kstore.log.partition.partition_log import HIGH_WATERMARK, FetchData

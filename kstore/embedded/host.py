@@ -18,9 +18,9 @@ from typing import Protocol, TypeVar
 from kstore._native.batches.record import Record
 from kstore._native.library.host import HostCore
 from kstore.clock import Clock
-from kstore.embedded.closing import close_all
-from kstore.embedded.descriptors import MAX_UNFLUSHED_SEGMENTS
-from kstore.embedded.late_logging import log_after_steps
+from kstore.embedded.process.closing import close_all
+from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS
+from kstore.embedded.process.late_logging import log_after_steps
 from kstore.embedded.tending import MaintenanceThread, Tending
 from kstore.errors import (
     KafkaStorageError,

@@ -21,11 +21,11 @@ from kstore._native.monitor import Monitor
 from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
-from kstore.embedded.closing import Closable, Parts, close_all, open_when_free
-from kstore.embedded.home import expand_home
 from kstore.embedded.host import Host, LocalHost, has_too_many_rolled, read_with_warmup
 from kstore.embedded.message import Data, Message
 from kstore.embedded.options import OptionValue, codec
+from kstore.embedded.paths.home import expand_home
+from kstore.embedded.process.closing import Closable, Parts, close_all, open_when_free
 from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading import reader
 from kstore.embedded.reading.arguments import offset_of

@@ -14,13 +14,13 @@ from contextlib import ExitStack
 
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
-from kstore.embedded.closing import take
-from kstore.embedded.descriptors import limit_read_files
-from kstore.embedded.directories import refuse_foreign_folders
-from kstore.embedded.home import expand_home
 from kstore.embedded.host import LocalHost
-from kstore.embedded.memory_directory import discard, memory_directory, remove_with
 from kstore.embedded.options import OptionValue, log_config, topic_configs
+from kstore.embedded.paths.directories import refuse_foreign_folders
+from kstore.embedded.paths.home import expand_home
+from kstore.embedded.paths.memory_directory import discard, memory_directory, remove_with
+from kstore.embedded.process.closing import take
+from kstore.embedded.process.descriptors import limit_read_files
 from kstore.errors import ConfigError, KafkaStorageError
 from kstore.log.dirs.manager import LogManager
 from kstore.log.dirs.meta_properties import META_PROPERTIES

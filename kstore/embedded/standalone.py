@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from kstore.cluster.image import ClusterImage, TopicImage
-from kstore.embedded.directories import refuse_foreign_folders, refuse_partition
+from kstore.embedded.paths.directories import refuse_foreign_folders, refuse_partition
 from kstore.errors import ConfigError, UnknownTopicOrPartitionError
 from kstore.server.config.server_config import ServerConfig
 

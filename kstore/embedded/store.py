@@ -15,15 +15,15 @@ from kstore.clock import Clock
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.metadata_log.metadata_log import MetadataLog, SnapshotWrite
 from kstore.cluster.topic_changes import TopicSize, config_records, delete_topics, grow_topic
-from kstore.embedded.closing import Closable, close_all, open_or_undo, take
-from kstore.embedded.descriptors import limit_read_files
-from kstore.embedded.home import expand_home
 from kstore.embedded.host import LocalHost
 from kstore.embedded.log import Log, OpenLogs
-from kstore.embedded.memory_directory import discard, memory_directory, remove_with
 from kstore.embedded.metadata_creation import create_metadata, partitions_without_metadata
 from kstore.embedded.options import OptionValue, codec, topic_configs
 from kstore.embedded.partitioner import partition_of
+from kstore.embedded.paths.home import expand_home
+from kstore.embedded.paths.memory_directory import discard, memory_directory, remove_with
+from kstore.embedded.process.closing import Closable, close_all, open_or_undo, take
+from kstore.embedded.process.descriptors import limit_read_files
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.scan import Offsets, Scan, topic_ranges
 from kstore.embedded.standalone import config_of, find_topic

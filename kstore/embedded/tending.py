@@ -12,8 +12,8 @@ from typing import TypeVar
 
 from kstore._native.monitor import Monitor
 from kstore.clock import Clock
-from kstore.embedded.guard import Guard
-from kstore.embedded.wakeup import Wakeup
+from kstore.embedded.process.guard import Guard
+from kstore.embedded.process.wakeup import Wakeup
 from kstore.errors import ReentrantCallError
 from kstore.log.cleaner.cleaner import CleaningWork
 from kstore.log.dirs.background_work import FlushWork, Work

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Self
 from kstore._native.system_clock import SystemClock
 from kstore.cluster.image import GROUP_VERSION, SHARE_VERSION, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.topic_changes import delete_topics
-from kstore.embedded.closing import close_all
+from kstore.embedded.process.closing import close_all
 from kstore.model import TopicPartition
 from kstore.server.config.endpoints import Endpoint, parse_endpoints
 from kstore.testing.faults.dispatcher import FaultDispatcher

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from kstore._native.network.connection import Request
 from kstore.cluster.image import ClusterImage
 from kstore.embedded.broker_host import BrokerHost
-from kstore.embedded.memory_directory import memory_directory, remove_with
+from kstore.embedded.paths.memory_directory import memory_directory, remove_with
 from kstore.embedded.standalone import config_of
 from kstore.errors import ClosedError, ConfigError
 from kstore.server.app import App

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from kstore.cluster.image import ClusterImage, PartitionImage
 from kstore.cluster.topic_names import TRANSACTIONS_TOPIC
-from kstore.embedded.closing import close_all
+from kstore.embedded.process.closing import close_all
 from kstore.embedded.standalone import find_topic
 from kstore.errors import ClosedError, LeaderNotAvailableError, UnknownTopicOrPartitionError
 from kstore.model import NO_LEADER, TopicPartition

@@ -14,7 +14,7 @@ import pytest
 
 import kstore
 from kstore.embedded import tending
-from kstore.embedded.memory_directory import discard, memory_directory
+from kstore.embedded.paths.memory_directory import discard, memory_directory
 from tests.embedded.host_program import (
     BusyProgram,
     Lines,

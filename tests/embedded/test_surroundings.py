@@ -19,9 +19,9 @@ import pyarrow
 import pytest
 
 import kstore
-from kstore.embedded import descriptors
-from kstore.embedded.descriptors import MAX_READ_FILES, MAX_UNFLUSHED_SEGMENTS
-from kstore.embedded.memory_directory import discard, memory_directory
+from kstore.embedded.paths.memory_directory import discard, memory_directory
+from kstore.embedded.process import descriptors
+from kstore.embedded.process.descriptors import MAX_READ_FILES, MAX_UNFLUSHED_SEGMENTS
 from kstore.log.partition.flush_job import FlushJob
 from tests.embedded.logs import NOW, fill, first_segment, offsets, open_log
 
@@ -155,7 +155,7 @@ def test_tend_raises_in_a_child_whose_parent_was_tending(writer: kstore.Log, mon
 @pytest.fixture
 def no_other_broker(monkeypatch: pytest.MonkeyPatch) -> None:
     """The shared broker of other tests would raise the limit of open files."""
-    monkeypatch.setattr("kstore.embedded.descriptors._brokers", WeakValueDictionary())
+    monkeypatch.setattr("kstore.embedded.process.descriptors._brokers", WeakValueDictionary())
 
 
 def open_files(directory: str) -> int:

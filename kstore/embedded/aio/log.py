@@ -20,9 +20,9 @@ from kstore.embedded.aio.queue import AsyncQueue
 from kstore.embedded.aio.threads import LONGEST_TURN_S, Opening, in_thread
 from kstore.embedded.aio.waiting import deadline_after, wait_in_files, wait_in_log
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
-from kstore.embedded.closing import RETRY_S
 from kstore.embedded.log import Log
 from kstore.embedded.message import Data, Headers, Message
+from kstore.embedded.process.closing import RETRY_S
 from kstore.embedded.reading.arguments import limit_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
 from kstore.embedded.reading.scan import Scan

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, Self
 from kstore._native.batches.record import Record
 from kstore._native.queues.deliveries import ACCEPT, ACKNOWLEDGED, AVAILABLE, REJECT, RELEASE, RENEW
 from kstore.clock import Clock
-from kstore.embedded.closing import Closable
+from kstore.embedded.process.closing import Closable
 from kstore.embedded.queues.dispenser import Delivery, Dispenser
 from kstore.embedded.queues.queue_file import QueueFile
 from kstore.embedded.queues.settings import Settings, whole_ms

@@ -20,7 +20,7 @@ from zlib import crc32
 from kstore._native.queues.deliveries import ACKNOWLEDGED, ACQUIRED, AVAILABLE, Change, Deliveries
 from kstore._native.queues.journal import ENTRY_SIZE, JournalCore, encode_entries, last_record
 from kstore._native.queues.workers import Worker
-from kstore.embedded.guard import Guard
+from kstore.embedded.process.guard import Guard
 from kstore.embedded.reading.cursor_file import Place
 from kstore.embedded.reading.places import check_place, is_replaced, stored_at
 from kstore.embedded.reading.source import Source

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import Record
-from kstore.embedded.home import expand_home
+from kstore.embedded.paths.home import expand_home
 from kstore.embedded.reading.arguments import limit_of, offset_of
 from kstore.embedded.reading.cursor import Cursor
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation

@@ -15,8 +15,9 @@ from typing import NamedTuple, TypeVar
 from kstore._native.batches.record import Record
 from kstore._native.storage.file_records import FileSlice
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
-from kstore.embedded.closing import Closable
-from kstore.embedded.directories import has_segments
+from kstore.embedded.paths.directories import has_segments
+from kstore.embedded.process.closing import Closable
+from kstore.embedded.process.wakeup import Wakeup
 from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading.isolation import FindCommitted, find_visible
 from kstore.embedded.reading.truncation_watch import ChangedBatches, TruncationWatch
@@ -24,7 +25,6 @@ from kstore.embedded.readonly.cached_file import CachedFile
 from kstore.embedded.readonly.changes import changes, pauses_s
 from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
 from kstore.embedded.readonly.transaction_scan import TransactionScan
-from kstore.embedded.wakeup import Wakeup
 from kstore.errors import ClosedError, ConfigError, KstoreError, OffsetOutOfRangeError, UnknownTopicOrPartitionError
 from kstore.log.storage.checkpoint_file import LOG_START_OFFSET_CHECKPOINT, CorruptCheckpointError, read_offsets
 from kstore.log.storage.directory import (

@@ -7,7 +7,7 @@ import os
 import warnings
 from collections.abc import Callable
 
-from kstore.embedded.directories import has_segments
+from kstore.embedded.paths.directories import has_segments
 
 
 def _has_log(directory: str) -> bool:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import kstore
-from kstore.embedded import memory_directory
+from kstore.embedded.paths import memory_directory
 
 # More than any system's kernel.pid_max.
 NO_PROCESS = 2**22 + 1

@@ -1,0 +1,1 @@
+"""The directory of a log, a store or a broker. In dependency order: directories, home, memory_directory."""
