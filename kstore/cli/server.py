@@ -9,6 +9,7 @@ NOT_EPHEMERAL = {
     "properties": "server.properties",
     "data_dir": "--data-dir",
     "metrics_port": "--metrics-port",
+    "from_environment": "--from-environment",
     "check": "--check",
 }
 

@@ -293,6 +293,7 @@ def open_logs(config: ServerConfig) -> LogManager:
     return LogManager(
         config.log_dirs,
         log_config(config, {}),
+        cluster_id=config.cluster_id,
         node_id=config.node_id,
         retention_check_ms=config.log_retention_check_interval_ms,
         flush_check_ms=flush_check_ms(config),

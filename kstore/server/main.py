@@ -5,8 +5,9 @@
 
 import argparse
 import os
+import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from kstore import __version__
@@ -25,6 +26,9 @@ def new_parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("properties", nargs="?", metavar="server.properties", help="Kafka's configuration file")
     parser.add_argument("--override", action="append", default=[], metavar="KEY=VALUE", help="a key of that file")
+    parser.add_argument(
+        "--from-environment", action="store_true", help="read KAFKA_* and CLUSTER_ID, as Kafka's container images do"
+    )
     parser.add_argument("--data-dir", metavar="DIR", help="without a file: where the logs are kept")
     parser.add_argument("--port", type=int, default=9092, help="without a file: the port on localhost (0: any)")
     parser.add_argument(
@@ -51,7 +55,10 @@ def parse_arguments(
 ) -> argparse.Namespace:
     parser = parser or new_parser()
     options = parser.parse_args(arguments)
-    if (options.properties is None) == (options.data_dir is None):
+    if options.from_environment:
+        if options.data_dir is not None or options.port != parser.get_default("port"):
+            parser.error("with --from-environment, KAFKA_LOG_DIRS and KAFKA_LISTENERS replace --data-dir and --port")
+    elif (options.properties is None) == (options.data_dir is None):
         parser.error("give either a server.properties or --data-dir")
     return options
 
@@ -82,7 +89,11 @@ def topic_with_size(text: str) -> "tuple[str, TopicSize]":
     return name, TopicSize(*map(int, counts))
 
 
-def load_config(options: argparse.Namespace) -> ServerConfig:
+def load_config(options: argparse.Namespace, environment: Mapping[str, str] = os.environ) -> ServerConfig:
+    if options.from_environment:
+        from kstore.server.config.environment.loading import config_from_environment
+
+        return config_from_environment(environment, options.properties, options.override)
     if options.properties is not None:
         return ServerConfig.from_file(options.properties, options.override)
     return ServerConfig.from_arguments(options.data_dir, options.port, options.override)
@@ -120,6 +131,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def run_broker(options: argparse.Namespace) -> int:
     """Returns the exit status."""
     open_standard_streams()
+    if os.getpid() == 1:
+        # The kernel drops a signal for process 1 that has no handler, and the broker has its own only when it is ready.
+        signal.signal(signal.SIGTERM, lambda number, _frame: os._exit(128 + number))
     try:
         config = load_config(options)
     except (ConfigError, OSError) as error:

@@ -2,5 +2,5 @@
 
 Files in dependency order: broker_keys, config_keys, properties_file, config_providers, config_check, mistakes,
 endpoints, authorizer_config, listener_security, cluster, server_config, control_plane, describe_config,
-broker_loggers, stored_passwords, usable_values, dynamic_config.
+broker_loggers, stored_passwords, usable_values, dynamic_config, environment.
 """

@@ -90,6 +90,10 @@ def broker_key(name: str) -> ConfigKey | None:
     return ConfigKey(name, kind, shown_default, valid, mode, section, "i" in marks)
 
 
+def is_only_of_kafka_3(name: str) -> bool:
+    return name in _lines() and "3" in _lines()[name][0].split(" ")[3].split(",")
+
+
 def broker_key_names() -> list[str]:
     """The names of all broker keys, in order."""
     return sorted(_lines())

@@ -5,6 +5,7 @@ wins. A file with a byte-order mark is read in the encoding that the mark names.
 """
 
 import io
+import re
 import sys
 from types import ModuleType
 from typing import NamedTuple
@@ -57,6 +58,18 @@ def parse_overrides(overrides: list[str] | tuple[str, ...]) -> list[Property]:
             raise ConfigError(f"--override {override}: is not of the form key=value")
         properties.append(Property(key.strip(), value.strip(), "--override"))
     return properties
+
+
+def unescaped(entry: Property) -> Property:
+    """Joins the continued lines of a value and replaces its escapes, as in a file. Raises ConfigError."""
+    if "\\" not in entry.value:
+        return entry
+    reading = _javaproperties_reading()
+    joined = re.sub(r"(\\\\)|\\(?:\r?\n[ \t]*|\Z)", r"\1", entry.value)
+    try:
+        return entry._replace(value=reading.unescape(joined))
+    except reading.InvalidUEscapeError:
+        raise ConfigError(rf"{entry.origin}: has \u without four hex digits; a backslash is written as \\") from None
 
 
 def _javaproperties_reading() -> ModuleType:

@@ -70,6 +70,7 @@ class ServerConfig:
     """The effective configuration. `notes` and `warnings` are logged once at the start."""
 
     node_id: int  # -1: the id in meta.properties
+    cluster_id: str | None = None  # only for the start with `--from-environment`; no key has it
     listeners: tuple[Endpoint, ...]  # those to bind: a controller's listener is not among them
     advertised_listeners: tuple[Endpoint, ...]  # the same names in the same order
     protocols: dict[str, str]  # listener -> security protocol
@@ -238,7 +239,7 @@ class ServerConfig:
     @classmethod
     def from_file(cls, path: str, overrides: Sequence[str] = ()) -> "ServerConfig":
         """The configuration in the file at `path`, changed by `key=value` overrides. Raises ConfigError."""
-        return cls(_resolved([*read_properties(path), *parse_overrides(tuple(overrides))]))
+        return cls(with_providers([*read_properties(path), *parse_overrides(tuple(overrides))]))
 
     @classmethod
     def from_arguments(
@@ -253,7 +254,7 @@ class ServerConfig:
             Property("listeners", f"PLAINTEXT://{address}:{port}", PORT_ARGUMENT),
             Property("log.dirs", data_dir, "--data-dir"),
         ]
-        return cls(_resolved([*arguments, *parse_overrides(tuple(overrides))]), defaults=ONE_BROKER_DEFAULTS)
+        return cls(with_providers([*arguments, *parse_overrides(tuple(overrides))]), defaults=ONE_BROKER_DEFAULTS)
 
     def with_dynamic(self, cluster: Mapping[str, str], broker: Mapping[str, str]) -> "ServerConfig":
         """This configuration under the dynamic values of the cluster and of this broker."""
@@ -556,13 +557,13 @@ class ServerConfig:
             self._fault("broker.id", f"{self.node_id} is above reserved.broker.max.id, {most}: such ids are made up")
 
 
-def _resolved(properties: list[Property]) -> list[Property]:
+def with_providers(properties: list[Property], environment: Mapping[str, str] = os.environ) -> list[Property]:
     """Replaces references to `config.providers` by their values. Raises ConfigError."""
     if not any(entry.key == "config.providers" for entry in properties):
         return properties
     from kstore.server.config.config_providers import resolved
 
-    return resolved(properties, os.environ)
+    return resolved(properties, environment)
 
 
 class _HostName(NamedTuple):

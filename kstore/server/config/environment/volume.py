@@ -1,0 +1,78 @@
+"""The data of a container: its directory, and its cluster id.
+
+Kafka's images have different default directories. A compose file without `log.dirs` may mount its volume at any of
+them, and a broker that looked only at one would start empty, and lose its records with the container.
+"""
+
+import os
+from collections.abc import Iterator, Sequence
+
+from kstore.errors import ConfigError
+from kstore.log.dirs.meta_properties import META_PROPERTIES, read_meta_properties
+from kstore.server.config.properties_file import Property
+
+VOLUME = "/var/lib/kafka/data"
+# The default directories of other images -> the mount points that are meant for them.
+OTHER_DEFAULTS = {
+    "/tmp/kafka-logs": ("/tmp/kafka-logs",),
+    "/tmp/kraft-combined-logs": ("/tmp/kraft-combined-logs",),
+    "/bitnami/kafka/data": ("/bitnami", "/bitnami/kafka", "/bitnami/kafka/data"),
+}
+# The image apache/kafka has this id without CLUSTER_ID, and would not take back a directory with another one.
+DEFAULT_CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
+
+
+def default_directory(root: str) -> str:
+    """The default directory with data, else a mounted one of another image, else VOLUME. Raises ConfigError."""
+    mounts = _mount_points(root)
+    if root + VOLUME not in mounts:
+        return root + VOLUME  # outside a container, /tmp/kafka-logs may belong to another broker
+    mounted = [root + path for path, points in OTHER_DEFAULTS.items() if any(root + each in mounts for each in points)]
+    with_data = _defaults_with_data(root)
+    if len(with_data) > 1:
+        raise ConfigError(f"{' and '.join(with_data)} have the data of a broker; choose one with KAFKA_LOG_DIRS")
+    return [*with_data, *mounted, root + VOLUME][0]
+
+
+def directory_warnings(directories: Sequence[str], root: str) -> Iterator[str]:
+    mounts = _mount_points(root)
+    if root + VOLUME not in mounts:
+        return
+    used = sorted(set(map(os.path.realpath, directories)))
+    for path in used:
+        if not any(f"{path}/".startswith(f"{each}/") for each in mounts):
+            yield f"{path} is in no volume, so its records are lost when the container is removed or recreated"
+    for path in _defaults_with_data(root):
+        if path not in used:
+            yield f"{path} has the data of a broker, which is not served, because log.dirs does not name it"
+
+
+def cluster_id_of(given: Property | None, directories: Sequence[str]) -> str:
+    """`given`, else the id of the directories, else the default. Raises ConfigError."""
+    if given and not (given.value.isascii() and given.value.isprintable() and "\\" not in given.value):
+        raise ConfigError(f"{given.origin}: must be printable ASCII without a backslash")
+    for path in directories:
+        try:
+            found = read_meta_properties(path)
+        except OSError:
+            continue  # the start takes this directory offline
+        if found and given and found.cluster_id != given.value:
+            raise ConfigError(
+                f"{given.origin}: is {given.value}, but {path} belongs to cluster {found.cluster_id};"
+                " set that id to keep the records, or mount another volume"
+            )
+        if found:
+            return found.cluster_id
+    return given.value if given else DEFAULT_CLUSTER_ID
+
+
+def _defaults_with_data(root: str) -> list[str]:
+    return [root + path for path in (VOLUME, *OTHER_DEFAULTS) if os.path.exists(f"{root}{path}/{META_PROPERTIES}")]
+
+
+def _mount_points(root: str) -> set[str]:
+    try:
+        with open(f"{root}/proc/self/mounts", errors="replace") as file:
+            return {root + line.split(" ")[1].replace(r"\040", " ") for line in file}
+    except OSError:
+        return set()
