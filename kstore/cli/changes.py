@@ -15,6 +15,7 @@ from kstore.cli.terminal.habits import with_topic_key_hint
 from kstore.cli.terminal.places import ByTopic, Key, by_topic, require
 from kstore.embedded.partitioner import partition_of
 from kstore.error_names import ERROR_CODES, error_codes
+from kstore.errors import TopicAlreadyExistsError
 from kstore.model import JsonObject
 from kstore.protocol.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
 from kstore.protocol.messages.create_topics import CreateTopicsRequest
@@ -31,6 +32,10 @@ FIND_VERSIONS = range(3)
 COMMIT_VERSIONS = range(2, 8)
 ALL_REPLICAS = -1
 HAS_MEMBERS = error_codes("UNKNOWN_MEMBER_ID", "ILLEGAL_GENERATION", "REBALANCE_IN_PROGRESS", "STALE_MEMBER_EPOCH")
+
+
+class TopicExistsError(CommandError):
+    pass
 
 
 def produce(
@@ -74,7 +79,8 @@ def create_topic(pool: Pool, name: str, partitions: int, replicas: int, configs:
     request = kind(topics=[topic], timeout_ms=pool.timeout_ms)
     response = pool.ask_controller(request, CREATE_VERSIONS, codes=lambda found: [found.topics[0].error_code])
     if (result := response.topics[0]).error_code:
-        raise CommandError(with_topic_key_hint(reason(result.error_code, result.error_message), configs))
+        error = TopicExistsError if result.error_code == TopicAlreadyExistsError.code else CommandError
+        raise error(with_topic_key_hint(reason(result.error_code, result.error_message), configs))
 
 
 def empty(survey: Survey, keys: Collection[Key]) -> int:

@@ -1,0 +1,128 @@
+"""Kafka's scripts in the image, for health checks and set-up steps. The first argument is the name of the script.
+
+Any other form fails, and names the command of `kstore` for it. The exit status of each failure is 1, as in Kafka.
+"""
+
+import argparse
+import re
+import signal
+import sys
+import time
+from collections.abc import Sequence
+from typing import NoReturn
+
+from kstore.cli.clients.options import DEFAULT_TIMEOUT
+from kstore.cli.clients.pool import NoResponseError, Pool
+from kstore.cli.container import topics_script
+from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
+from kstore.protocol.api_keys import api_name
+from kstore.protocol.messages.api_versions import ApiVersionsRequest
+
+COUNTERPARTS = {
+    "kafka-acls": "`kstore acls`",
+    "kafka-broker-api-versions": "`kstore cluster status`",
+    "kafka-cluster": "`kstore cluster`",
+    "kafka-configs": "`kstore topics alter`, `kstore users` or `kstore quotas`",
+    "kafka-console-consumer": "`kstore consume`",
+    "kafka-console-producer": "`kstore produce`",
+    "kafka-consumer-groups": "`kstore groups`",
+    "kafka-topics": "`kstore topics`",
+}
+# Set-up steps start together with the broker, and rely on the default.api.timeout.ms of Kafka's tools.
+WAIT_S = 60
+RETRY_S = 0.2
+
+
+class ScriptParser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        raise UsageError(f"{message}; this image has only a part of Kafka's scripts, use {COUNTERPARTS[self.prog]}")
+
+
+def print_cluster_id(pool: Pool, _options: argparse.Namespace) -> None:
+    print(f"Cluster ID: {pool.metadata([]).cluster_id}")
+
+
+def print_api_versions(pool: Pool, _options: argparse.Namespace) -> None:
+    for broker in pool.metadata([]).brokers:
+        address = pool.known[broker.node_id]
+        heading = f"{address} (id: {broker.node_id} rack: {broker.rack or 'null'}) ->"
+        try:
+            apis = pool.ask(address, ApiVersionsRequest(), range(1)).api_keys
+        except NoResponseError as error:
+            # Kafka's tool succeeds too. The advertised port often exists only outside the container.
+            print(f"{heading} ERROR: {error}")
+            continue
+        lines = []
+        for api in sorted(apis, key=lambda each: each.api_key):
+            versions = " to ".join(map(str, sorted({api.min_version, api.max_version})))
+            lines.append(f"\t{api_name(api.api_key)}({api.api_key}): {versions} [usable: {api.max_version}]")
+        print(f"{heading} (", ",\n".join(lines), ")", sep="\n")
+
+
+SCRIPTS = {
+    "kafka-broker-api-versions": print_api_versions,
+    "kafka-cluster": print_cluster_id,
+    "kafka-topics": topics_script.run,
+}
+
+
+def parse(script: str, arguments: Sequence[str]) -> argparse.Namespace:
+    """Raises UsageError."""
+    parser = ScriptParser(prog=script, allow_abbrev=False)
+    if script not in SCRIPTS:
+        parser.error("not supported")
+    address, config = ["--bootstrap-server"], ["--command-config"]
+    if script == "kafka-cluster":
+        parser.add_argument("command", choices=["cluster-id"])
+        address, config = [*address, "-b"], [*config, "--config", "-c"]
+    parser.add_argument(*address, required=True, type=with_hosts, metavar="HOST:PORT")
+    parser.add_argument(*config, dest="client_config", metavar="FILE")
+    parser.set_defaults(timeout=DEFAULT_TIMEOUT)
+    if script != "kafka-topics":
+        return parser.parse_args(arguments)
+    topics_script.add_options(parser)
+    options = parser.parse_args(arguments)
+    topics_script.check_options(parser, options)
+    return options
+
+
+def with_hosts(bootstrap: str) -> str:
+    """Java reads `:9092` as localhost."""
+    return re.sub(r"(^|,):(?=\d)", r"\1localhost:", bootstrap)
+
+
+def wait_for_broker(pool: Pool) -> None:
+    deadline = time.monotonic() + WAIT_S
+    while True:
+        try:
+            if pool.metadata([]).brokers:
+                return
+            raise NoResponseError(f"{pool.bootstrap} knows no live broker")
+        except NoResponseError:
+            if time.monotonic() >= deadline:
+                raise
+        time.sleep(RETRY_S)
+
+
+def main(name: str, arguments: Sequence[str]) -> int:
+    script = name.removesuffix(".sh")
+    try:
+        options = parse(script, arguments)
+        with Pool.from_options(options) as pool:
+            wait_for_broker(pool)
+            SCRIPTS[script](pool, options)
+        sys.stdout.flush()
+    except CommandError as error:
+        print(f"{name}: {error}", file=sys.stderr)
+        return FAILED
+    except BrokenPipeError:
+        from kstore.cli.main import discard_output  # not earlier, because it loads all commands
+
+        discard_output(sys.stdout)  # `grep -q` has found its line
+    except KeyboardInterrupt:
+        return 128 + signal.SIGINT
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1], sys.argv[2:]))
