@@ -121,6 +121,8 @@ def topic_keys() -> str:
     def status(key: ConfigKey) -> str:
         if key.effect == CLUSTER_ONLY:
             return "only in a cluster"
+        if key.name == "remote.storage.enable":
+            return f"`true` is refused: {REASONS[key.effect]}"
         return "" if key.effect == SUPPORTED else f"no effect: {REASONS[key.effect]}"
 
     return table(

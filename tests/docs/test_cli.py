@@ -1,4 +1,4 @@
-"""The examples of docs/cli.md, run one after the other against a kstore-server: what it shows is what happens."""
+"""The examples of docs/cli.md and log-tools.md print what they show, one after the other on one kstore-server."""
 
 import os
 import re
@@ -11,9 +11,14 @@ from tests.docs.test_readme import commands
 from tests.fix_kstore import StartKstore
 
 ROOT = Path(__file__).parents[2]
-CLI = (ROOT / "docs" / "cli.md").read_text()
+CLI = "".join((ROOT / "docs" / name).read_text() for name in ("cli.md", "log-tools.md"))
 # A size depends on how the producer has put the records into batches.
 TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z|(?<=\"timestamp\":)\d+|(?<=producer )\d{16}|(?<=3  )\d{3} B")
+CLUSTER = re.compile(r"(?<=cluster )[\w-]{22}|(?<=127\.0\.0\.1:)\d+")
+
+
+def masked(text: str) -> str:
+    return CLUSTER.sub("ANY", TIME.sub("TIME", text))
 
 
 def test_the_examples_do_what_they_show(start_kstore: StartKstore, tmp_path: Path) -> None:
@@ -37,7 +42,7 @@ def test_the_examples_do_what_they_show(start_kstore: StartKstore, tmp_path: Pat
             stderr=subprocess.STDOUT,
             text=True,
         )
-        assert TIME.sub("TIME", ran.stdout) == TIME.sub("TIME", shown), command
+        assert masked(ran.stdout) == masked(shown), command
 
 
 def test_every_code_of_a_finding_is_told() -> None:

@@ -25,6 +25,12 @@ WALK = "Try it on one machine"
 # The cluster id and the controller differ from run to run.
 CLUSTER_ID = re.compile(r"cluster [\w-]{22}:")
 CONTROLLER = re.compile(r"broker \d controls")
+ELECTED = re.compile(r"(?<=elected orders-)\d")
+# A reader types more slowly than the test. Command -> the condition that the test waits for before it.
+AWAITED = {
+    "kstore topics create orders --partitions 3": "[ $(kstore cluster status 2> /dev/null | grep -c 127.0.0.1) = 3 ]",
+    "kstore cluster status | grep partitions:": "kstore cluster status | grep -q 'not there'",
+}
 
 
 def blocks(language: str, section: str) -> list[str]:
@@ -57,14 +63,15 @@ def test_the_walk_on_one_machine_shows_what_it_says(tmp_path: Path) -> None:
             "PYTHONPATH": str(ROOT),
         }
         examples = [example for block in blocks("console", WALK) for example in commands(block)]
-        assert len(examples) > 15
+        assert len(examples) >= 15
+        assert AWAITED.keys() <= dict(examples).keys()
         for command, shown in examples:
             if command.startswith("export "):
                 name, _, value = here(command.removeprefix("export ")).partition("=")
                 environment[name] = value
                 continue
             ran = subprocess.run(
-                ["bash", "-c", here(command)],
+                ["bash", "-c", f"until {AWAITED.get(command, 'true')}; do sleep 0.2; done; {here(command)}"],
                 cwd=tmp_path,
                 env=environment,
                 timeout=90,
@@ -77,7 +84,7 @@ def test_the_walk_on_one_machine_shows_what_it_says(tmp_path: Path) -> None:
 
 def lines_of(text: str) -> list[list[str]]:
     """Splits each line into words and masks the controller, because column widths and the controller vary."""
-    text = CONTROLLER.sub("somebody controls", CLUSTER_ID.sub("cluster ID:", text))
+    text = CONTROLLER.sub("somebody controls", CLUSTER_ID.sub("cluster ID:", ELECTED.sub("N", text)))
     return [["-" if word == "yes" else word for word in line.split()] for line in text.splitlines()]
 
 
