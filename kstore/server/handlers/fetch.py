@@ -22,7 +22,7 @@ from kstore.server.network.inter_broker_listener import may_be_from_broker
 from kstore.server.responses.failure import fail_request
 from kstore.server.responses.fetch_result import error_result, refuse_fetch
 from kstore.server.responses.leader_hints import FETCH_FROM as HINTS_FROM
-from kstore.server.responses.leader_hints import LeaderHints, NodeEndpoint, is_hinted
+from kstore.server.responses.leader_hints import NodeEndpoint, hint_leaders
 from kstore.server.responses.respond import run_for
 
 # How late a follower's fetch may be.
@@ -91,12 +91,7 @@ class FetchHandler(FetchHandlerCore):
         """Names the current leaders in the results that were sent to a wrong one. Returns their endpoints."""
         if request.api_version < HINTS_FROM:
             return []
-        hints = LeaderHints(self.context, request)
-        for topic, _, results in topics:
-            for result in results:
-                if is_hinted(result.error_code):
-                    result.current_leader = hints.of(topic, result.partition)
-        return list(hints.endpoints.values())
+        return hint_leaders(self.context, request, ((topic, results) for topic, _, results in topics))
 
     def fail(self, request: Request, error: Exception) -> None:
         fail_request(request, error)

@@ -46,7 +46,7 @@ from kstore.server.access.actions import WRITE_TOPIC, WRITE_TRANSACTIONAL_ID
 from kstore.server.context import Context
 from kstore.server.responses.failure import fail_request
 from kstore.server.responses.leader_hints import PRODUCE_FROM as HINTS_FROM
-from kstore.server.responses.leader_hints import LeaderHints, NodeEndpoint, is_hinted
+from kstore.server.responses.leader_hints import NodeEndpoint, hint_leaders
 from kstore.server.responses.respond import run_for
 from kstore.server.transactions import produce_checks
 
@@ -306,12 +306,7 @@ class ProduceOperation(ProduceCore):
         """Names the current leaders of the partitions that this broker does not lead. Returns their endpoints."""
         if self.request.api_version < HINTS_FROM:
             return []
-        hints = LeaderHints(self.handler.context, self.request)
-        for topic, results in self.topics:
-            for result in results:
-                if is_hinted(result.error_code):
-                    result.current_leader = hints.of(topic, result.partition)
-        return list(hints.endpoints.values())
+        return hint_leaders(self.handler.context, self.request, self.topics)
 
 
 def refuse_batch(

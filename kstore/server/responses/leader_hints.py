@@ -5,6 +5,9 @@ Kafka: KafkaApis.getCurrentLeader. If this broker has a replica, its leader come
 the image.
 """
 
+from collections.abc import Iterable
+
+from kstore._native.codec.produce_fetch import FetchResult, ProduceResult
 from kstore._native.network.connection import Request
 from kstore.errors import FencedLeaderEpochError, KafkaError, NotLeaderOrFollowerError
 from kstore.server.context import Context
@@ -48,3 +51,15 @@ def is_hinted(error: KafkaError | int) -> bool:
     """True if the client can use a leader hint with this error. Producers never get FENCED_LEADER_EPOCH."""
     code = error if isinstance(error, int) else error.code
     return code in (NotLeaderOrFollowerError.code, FencedLeaderEpochError.code)
+
+
+def hint_leaders(
+    context: Context, request: Request, topics: Iterable[tuple[str | None, Iterable[FetchResult | ProduceResult]]]
+) -> list[NodeEndpoint]:
+    """Names the current leader in each result that was sent to a wrong one. Returns the endpoints of these leaders."""
+    hints = LeaderHints(context, request)
+    for topic, results in topics:
+        for result in results:
+            if is_hinted(result.error_code):
+                result.current_leader = hints.of(topic, result.partition)
+    return list(hints.endpoints.values())
