@@ -7,11 +7,12 @@ import sys
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cluster.zk.security import Security
 from kstore.cluster.zk.session import Session
-from kstore.errors import KstoreError
+from kstore.errors import ConfigError, KstoreError
 from kstore.server.config.cluster.zookeeper_security import zookeeper_security
+from kstore.server.config.server_config import ServerConfig
 
 Result = TypeVar("Result")
 
@@ -64,3 +65,19 @@ def in_session(
         return asyncio.run(run())
     except (KstoreError, OSError) as error:
         raise CommandError(str(error).replace("zookeeper.connect", source)) from None
+
+
+def read_server_config(path: str) -> ServerConfig:
+    """Raises UsageError."""
+    try:
+        return ServerConfig.from_file(path)
+    except ConfigError as error:
+        raise UsageError(str(error)) from None
+
+
+def in_session_of_broker(work: Callable[[Session], Awaitable[Result]], config: ServerConfig, timeout: float) -> Result:
+    """`in_session` with the address and the login of a broker."""
+    assert config.zookeeper_connect
+    return in_session(
+        work, config.zookeeper_connect, timeout, security=config.zookeeper_security, source="zookeeper.connect"
+    )

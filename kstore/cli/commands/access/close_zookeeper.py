@@ -6,7 +6,6 @@ import sys
 from kstore.cli.terminal.arguments import Commands, add_command
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, one_line
-from kstore.errors import ConfigError
 
 TIMEOUT_S = 30.0
 SHOWN_REFUSALS = 10
@@ -30,23 +29,13 @@ def add_close_zookeeper(group: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from kstore.cli.clients.zookeeper import in_session
+    from kstore.cli.clients.zookeeper import in_session_of_broker, read_server_config
     from kstore.cluster.zk.open_znodes import close_znodes
-    from kstore.server.config.server_config import ServerConfig
 
-    try:
-        config = ServerConfig.from_file(options.server_config)
-    except ConfigError as error:
-        raise UsageError(str(error)) from None
+    config = read_server_config(options.server_config)
     if not config.zookeeper_connect or not config.zookeeper_security.set_acl:
         raise UsageError(f"{options.server_config} needs zookeeper.connect and zookeeper.set.acl=true")
-    closing = in_session(
-        close_znodes,
-        config.zookeeper_connect,
-        TIMEOUT_S,
-        security=config.zookeeper_security,
-        source="zookeeper.connect",
-    )
+    closing = in_session_of_broker(close_znodes, config, TIMEOUT_S)
     print(f"closed {count_text(closing.were_open, 'open znode')} of {closing.total}")
     for refusal in closing.refusals[:SHOWN_REFUSALS]:
         print(f"kstore: {one_line(refusal)}", file=sys.stderr)

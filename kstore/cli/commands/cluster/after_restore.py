@@ -6,7 +6,6 @@ import time
 from kstore.cli.terminal.arguments import Commands, add_command
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.output import count_text
-from kstore.errors import ConfigError
 
 TIMEOUT_S = 30.0
 
@@ -30,22 +29,14 @@ def add_after_restore(group: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from kstore.cli.clients.zookeeper import in_session
+    from kstore.cli.clients.zookeeper import in_session_of_broker, read_server_config
     from kstore.cluster.zk.restore import mark_restored
-    from kstore.server.config.server_config import ServerConfig
 
-    try:
-        config = ServerConfig.from_file(options.server_config)
-    except ConfigError as error:
-        raise UsageError(str(error)) from None
+    config = read_server_config(options.server_config)
     if not config.zookeeper_connect:
         raise UsageError(f"{options.server_config} has no zookeeper.connect; a broker on its own needs no such step")
-    count = in_session(
-        lambda session: mark_restored(session, now_ms=time.time_ns() // 1_000_000),
-        config.zookeeper_connect,
-        TIMEOUT_S,
-        security=config.zookeeper_security,
-        source="zookeeper.connect",
+    count = in_session_of_broker(
+        lambda session: mark_restored(session, now_ms=time.time_ns() // 1_000_000), config, TIMEOUT_S
     )
     print(f"raised the leader epochs of {count_text(count, 'partition')}; start all brokers now")
     return 0
