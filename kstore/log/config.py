@@ -8,7 +8,7 @@ A `LogConfig` is a value: a change makes a new one, and `PartitionLog.update_con
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from kstore._native.batches.batch import CREATE_TIME, LOG_APPEND_TIME
+from kstore._native.batches.batch import COMPRESSION_NAMES, CREATE_TIME, LOG_APPEND_TIME
 from kstore.log.topic_keys import TOPIC_KEYS
 from kstore.model import LONG_MAX
 
@@ -21,10 +21,7 @@ PRODUCER_COMPRESSION = -1
 COMPRESSION_IDS = {
     "producer": PRODUCER_COMPRESSION,
     "uncompressed": 0,
-    "gzip": 1,
-    "snappy": 2,
-    "lz4": 3,
-    "zstd": 4,
+    **{name: codec for codec, name in enumerate(COMPRESSION_NAMES) if codec},
 }
 
 
