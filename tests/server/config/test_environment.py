@@ -9,7 +9,7 @@ from kstore.errors import ConfigError
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties, write_meta_properties
 from kstore.server.config.environment.loading import config_from_environment
 from kstore.server.config.environment.variables import key_of
-from kstore.server.config.environment.volume import DEFAULT_CLUSTER_ID, VOLUME
+from kstore.server.config.environment.volume import DEFAULT_CLUSTER_ID, START_SCRIPT, VOLUME
 from kstore.server.config.server_config import ServerConfig
 from tests.fix_kstore import StartKstore
 from tests.image.cases import ACCEPTED, REFUSED, Case
@@ -25,14 +25,15 @@ class Image:
 
     def __init__(self, root: Path) -> None:
         self.root = str(root)
-        self.mount()
+        self.write(START_SCRIPT, "")
+        self.mount(VOLUME)
 
     def write(self, path: str, text: str) -> None:
         Path(self.root + path).parent.mkdir(parents=True, exist_ok=True)
         Path(self.root + path).write_text(text)
 
     def mount(self, *paths: str) -> None:
-        self.write("/proc/self/mounts", "".join(f"disk {path} ext4 rw 0 0\n" for path in ("/", VOLUME, *paths)))
+        self.write("/proc/self/mounts", "".join(f"disk {path} ext4 rw 0 0\n" for path in ("/", *paths)))
 
     def format(self, path: str, cluster_id: str = "old") -> None:
         Path(self.root + path).mkdir(parents=True)
@@ -154,8 +155,13 @@ def test_default_directory_is_the_one_with_data_or_else_the_mounted_one(image: I
     assert "choose one with KAFKA_LOG_DIRS" in image.refusal()
 
 
+def test_broker_does_not_start_empty_above_its_data(image: Image) -> None:
+    image.format(f"{VOLUME}/logs")
+    assert f"{VOLUME}/logs has the data of a broker" in image.refusal()
+
+
 def test_directory_of_another_broker_is_not_taken_outside_a_container(image: Image) -> None:
-    image.write("/proc/self/mounts", "disk / ext4 rw 0 0\n")
+    Path(image.root + START_SCRIPT).unlink()
     image.format("/tmp/kafka-logs")
     assert image.load().log_dirs == (image.root + VOLUME,)
 
@@ -164,7 +170,15 @@ def test_directory_beside_the_volume_gets_warnings(image: Image) -> None:
     image.format(VOLUME)
     outside, unused = image.load(KAFKA_LOG_DIRS=f"{image.root}{VOLUME}2").warnings
     assert f"{VOLUME}2 is in no volume" in outside
-    assert f"{VOLUME} has the data of a broker, which is not served" in unused
+    assert f"{VOLUME} has the data of a broker, but is not used" in unused
+
+
+@pytest.mark.parametrize("mount_point", ["/var/lib/kafka", "/tmp/kafka-logs"])
+def test_volume_that_gets_no_records_is_named(image: Image, mount_point: str) -> None:
+    image.format(VOLUME)
+    image.mount(VOLUME, mount_point)
+    (warning,) = image.load().warnings
+    assert f"{mount_point} " in warning
 
 
 def test_directory_keeps_its_cluster_id(image: Image) -> None:

@@ -4,6 +4,7 @@ Kafka's images have different default directories. A compose file without `log.d
 them, and a broker that looked only at one would start empty, and lose its records with the container.
 """
 
+import glob
 import os
 from collections.abc import Iterator, Sequence
 
@@ -11,6 +12,7 @@ from kstore.errors import ConfigError
 from kstore.log.dirs.meta_properties import META_PROPERTIES, read_meta_properties
 from kstore.server.config.properties_file import Property
 
+START_SCRIPT = "/etc/kafka/docker/run"
 VOLUME = "/var/lib/kafka/data"
 # The default directories of other images -> the mount points that are meant for them.
 OTHER_DEFAULTS = {
@@ -24,27 +26,34 @@ DEFAULT_CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
 
 def default_directory(root: str) -> str:
     """The default directory with data, else a mounted one of another image, else VOLUME. Raises ConfigError."""
-    mounts = _mount_points(root)
-    if root + VOLUME not in mounts:
+    if not _is_in_image(root):
         return root + VOLUME  # outside a container, /tmp/kafka-logs may belong to another broker
-    mounted = [root + path for path, points in OTHER_DEFAULTS.items() if any(root + each in mounts for each in points)]
     with_data = _defaults_with_data(root)
     if len(with_data) > 1:
         raise ConfigError(f"{' and '.join(with_data)} have the data of a broker; choose one with KAFKA_LOG_DIRS")
-    return [*with_data, *mounted, root + VOLUME][0]
+    if with_data:
+        return with_data[0]
+    path = next(iter(_mounted_defaults(root)), root + VOLUME)
+    if inner := glob.glob(f"*/{META_PROPERTIES}", root_dir=path):
+        raise ConfigError(f"{path}/{os.path.dirname(min(inner))} has the data of a broker; name it in KAFKA_LOG_DIRS")
+    return path
 
 
 def directory_warnings(directories: Sequence[str], root: str) -> Iterator[str]:
-    mounts = _mount_points(root)
-    if root + VOLUME not in mounts:
+    if not _is_in_image(root):
         return
+    mounts, with_data = _mount_points(root), _defaults_with_data(root)
     used = sorted(set(map(os.path.realpath, directories)))
     for path in used:
         if not any(f"{path}/".startswith(f"{each}/") for each in mounts):
             yield f"{path} is in no volume, so its records are lost when the container is removed or recreated"
-    for path in _defaults_with_data(root):
+    for path in dict.fromkeys([*with_data, *_mounted_defaults(root)]):
         if path not in used:
-            yield f"{path} has the data of a broker, which is not served, because log.dirs does not name it"
+            state = "has the data of a broker" if path in with_data else "is in a volume"
+            yield f"{path} {state}, but is not used: the logs are in {', '.join(used)}"
+    volume, parent = root + VOLUME, os.path.dirname(root + VOLUME)
+    if {volume, parent} <= mounts and any(f"{path}/".startswith(f"{volume}/") for path in used):
+        yield f"the volume at {parent} does not get the records, because {volume} is a volume of its own"
 
 
 def cluster_id_of(given: Property | None, directories: Sequence[str]) -> str:
@@ -64,6 +73,16 @@ def cluster_id_of(given: Property | None, directories: Sequence[str]) -> str:
         if found:
             return found.cluster_id
     return given.value if given else DEFAULT_CLUSTER_ID
+
+
+def _is_in_image(root: str) -> bool:
+    """A mount at VOLUME would be no sign, because Kubernetes may ignore the volumes of an image."""
+    return os.path.exists(root + START_SCRIPT)
+
+
+def _mounted_defaults(root: str) -> list[str]:
+    mounts = _mount_points(root)
+    return [root + path for path, points in OTHER_DEFAULTS.items() if any(root + each in mounts for each in points)]
 
 
 def _defaults_with_data(root: str) -> list[str]:
