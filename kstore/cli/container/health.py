@@ -1,6 +1,6 @@
 """The health check of the image: exit status 0 if the container's broker responds on a listener.
 
-It needs no port of its own and no login, because a broker responds to ApiVersions and to a TLS handshake before that.
+It needs no port of its own and no login, because a broker responds to ApiVersions before the login.
 """
 
 import os
@@ -41,23 +41,16 @@ def probe(config: ServerConfig) -> None:
     endpoint = min(config.listeners, key=lambda each: PREFERRED.index(config.protocols[each.listener]))
     address = Address(LOOPBACK.get(endpoint.host, endpoint.host), endpoint.port)
     if config.protocols[endpoint.listener].endswith("SSL"):
-        _begin_handshake(address)
+        _wait_for_accept(address)
     else:
         BrokerConnection(address, TIMEOUT_S).close()
 
 
-def _begin_handshake(address: Address) -> None:
-    """Waits only for the first bytes of the broker, because the rest may need a client's certificate."""
-    import ssl
-
-    hello = ssl.MemoryBIO()
-    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), hello, server_hostname="localhost")
-    with suppress(ssl.SSLWantReadError):
-        client.do_handshake()
+def _wait_for_accept(address: Address) -> None:
+    """Sends nothing, and waits until the broker closes its side. A handshake may count as a failed authentication."""
     with socket.create_connection(address, TIMEOUT_S) as connection:
-        connection.sendall(hello.read())
-        if not connection.recv(1 << 16):
-            raise CommandError(f"{address} closed the connection")
+        connection.shutdown(socket.SHUT_WR)
+        connection.recv(1)
 
 
 def main() -> int:
