@@ -254,6 +254,17 @@ bundle: ## builds wheels with all dependencies
 wheel-test: $(VENV)/.test ## installs and starts the wheels
 	$(BIN)/pytest -q tests/setup/test_wheels.py
 
+.PHONY: image image-test
+
+# As root, without a registry (docs/container.md). With Docker, `docker build -t kstore .` is enough.
+image: build ## builds the container image with podman
+	@$(PYTHON) tests/setup/prepare.py podman
+	$(BIN)/python -m deploy.image.podman
+
+# In a network of its own, because the containers use fixed ports. ONLY=volume selects tests.
+image-test: image judges ## the image with twenty compose files, volumes and stops
+	unshare --net sh -ec 'ip link set lo up; $(BIN)/pytest -q tests/image/containers.py -k "$(ONLY)"'
+
 # Seven booted machines on this one, set up by deploy/ansible. As root; DEBIAN=12, 13 or 12,13 (docs/internals/lab.md).
 lab: ## seven machines on this one
 	@$(PYTHON) -m deploy.lab up

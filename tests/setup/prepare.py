@@ -5,7 +5,7 @@ by Maven where `mvn` is present. A missing compiler or Python.h is named with th
 Idempotent, and quick when there is nothing to do. Standard library only: it runs before the virtual
 environment exists.
 
-    python3 tests/setup/prepare.py [compiler] [packages] [jars] [clang]      (no argument: all but clang)
+    python3 tests/setup/prepare.py [compiler] [packages] [jars] [clang] [podman]      (no argument: the first three)
 """
 
 import os
@@ -31,6 +31,14 @@ PACKAGES: dict[str, Callable[[], bool]] = {
 }
 # Only for `make fuzz`.
 CLANG: dict[str, Callable[[], bool]] = {"clang": lambda: shutil.which("clang") is not None}
+# Only for `make image`.
+PODMAN: dict[str, Callable[[], bool]] = {
+    "podman": lambda: shutil.which("podman") is not None,
+    "runc": lambda: shutil.which("runc") is not None,
+    "mmdebstrap": lambda: shutil.which("mmdebstrap") is not None,
+    "iproute2": lambda: shutil.which("ip") is not None,
+    "iptables": lambda: shutil.which("iptables") is not None,
+}
 
 
 def clang_runtime() -> dict[str, Callable[[], bool]]:
@@ -124,6 +132,8 @@ def main(wanted: list[str]) -> int:
     if "clang" in wanted:
         install_packages(CLANG)
         install_packages(clang_runtime())
+    if "podman" in wanted:
+        install_packages(PODMAN)
     if not wanted or "jars" in wanted:
         fetch_jars()
     return 0
