@@ -3,7 +3,7 @@ from kstore._native.requests.purgatory cimport FetchPurgatory, Purgatory
 
 
 cdef class EffectsCore:
-    # True while a handler runs. The connection then ends the turn, and no callback is needed.
+    # True while a handler runs. The connection then ends the turn, so `on_scheduled_end` is not scheduled.
     cdef public bint is_in_request
     cdef readonly Purgatory produces
     cdef readonly FetchPurgatory fetches
