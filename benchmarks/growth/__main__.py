@@ -8,12 +8,12 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from benchmarks.growth import clients, library, logs, topics
+from benchmarks.growth import clients, library, logs, shares, topics
 from benchmarks.growth.site import BACK_ENDS, started
 from benchmarks.growth.verdict import FACTOR, Cost, faults, medians, run_rounds
 from benchmarks.side_by_side.brokers import CHECKOUT
 
-SCENARIOS = topics.SCENARIOS | logs.SCENARIOS | clients.SCENARIOS
+SCENARIOS = topics.SCENARIOS | logs.SCENARIOS | clients.SCENARIOS | shares.SCENARIOS
 LIBRARY = "library"
 HEADER = f"{'':34}{'CPU s':>8}{'CPU s':>9}{'ratio':>7}{'elapsed s':>11}{'silent ms':>11}"
 
