@@ -4,6 +4,8 @@
 - After a failed write, memory may be ahead of the log. The next request for that key writes the whole state first.
 - The topic is never compacted, because updates share one key. The records before the oldest snapshot in use are deleted
   instead, and idle keys get new snapshots so that they do not hold the log back.
+- Kafka stores leader epoch 0 for a reset, and copies it into the updates of the present leader. So 0 counts as an epoch
+  only in the update of a read, which changes nothing else.
 - A damaged record may have been a reset. So the states that it may belong to start at offset 0, unless a later record
   has their start offset.
 """
@@ -125,7 +127,8 @@ class StateShard:
             entry = self._entries[key] = Entry(entry.head._replace(state_batches=()), snapshot_epoch)
         head = entry.head
         start_offset = head.start_offset if state.start_offset == UNSET else state.start_offset
-        leader_epoch = max(head.leader_epoch, state.leader_epoch)
+        is_read = not state.state_batches and start_offset == head.start_offset
+        leader_epoch = max(head.leader_epoch, state.leader_epoch if is_read else state.leader_epoch or UNSET)
         entry.update(state._replace(state_epoch=head.state_epoch, leader_epoch=leader_epoch, start_offset=start_offset))
 
     def on_damage(self, key: ShareKey | None = None) -> None:
@@ -194,13 +197,13 @@ class StateShard:
         entry = self._entry_for_leader(key, given)
         head = entry.head
         _check_epoch("state", given.state_epoch, head.state_epoch, FencedStateEpochError)
-        if head.leader_epoch == UNSET:
+        if head.leader_epoch == UNSET and not entry.updates:
             # The epochs of a group start again after its deletion, so the state epoch alone does not show that.
             raise FencedStateEpochError(f"the state of {key} is new, and no leader has read it")
         start_offset, count = max(
             (head.start_offset, head.delivery_complete_count), (given.start_offset, given.delivery_complete_count)
         )
-        change = ShareState(head.state_epoch, head.leader_epoch, start_offset, count, given.state_batches)
+        change = ShareState(head.state_epoch, given.leader_epoch, start_offset, count, given.state_batches)
         return NO_STATE, self._update(key, entry, change)
 
     def delete(self, key: ShareKey, given: ShareState) -> Outcome:

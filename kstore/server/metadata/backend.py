@@ -203,6 +203,11 @@ class MetadataBackend(ABC):
         return None
 
     @property
+    def may_share_with_kafka(self) -> bool:
+        """True if Kafka brokers may serve the same share groups."""
+        return False
+
+    @property
     def share_version(self) -> int:
         """The level of share groups that this broker serves now. 0 turns them off."""
         return DEAD_LETTERS_LEVEL

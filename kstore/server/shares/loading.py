@@ -8,6 +8,7 @@ Two steps keep records that Kafka would skip:
 
 import logging
 
+from kstore._native.queues.deliveries import ACKNOWLEDGED, ARCHIVED
 from kstore.coordinator.share_state.state import NO_STATE, UNSET, ShareKey, ShareState
 from kstore.errors import NotCachedError
 from kstore.log.segment.page_cache_warmup import warm_page_cache
@@ -39,15 +40,33 @@ async def _cut_to_log(client: StateClient, key: ShareKey, partition: Partition, 
     # The read has the old epoch, because the next leader needs it if this one fails before the cut.
     state = await client.ask(READ, key, ShareState(leader_epoch=stored_epoch))
     partition.require_leader(leader_epoch)
-    end_offset = partition.log.epoch_end_offset(stored_epoch).end_offset
+    # A Kafka leader keeps its first epoch while it stays the leader, so it may have written in any later one.
+    last_epoch = leader_epoch - 1 if client.context.backend.may_share_with_kafka else stored_epoch
+    end_offset = partition.log.epoch_end_offset(last_epoch).end_offset
     if end_offset < 0:
         end_offset = partition.log.log_end_offset
     used_end = max([state.start_offset, *(each.last_offset + 1 for each in state.state_batches)])
-    if used_end > end_offset:
-        start_offset = min(state.start_offset, end_offset)
-        message = "%s: the log was truncated at %d, share group %r goes back from offset %d to %d"
-        log.warning(message, partition.topic_partition, end_offset, key.group_id, used_end, start_offset)
-        await client.ask(INITIALIZE, key, ShareState(state.state_epoch, start_offset=start_offset))
+    if used_end <= end_offset:
+        return
+    message = "%s: the log was truncated, share group %r goes back from offset %d to %d"
+    log.warning(message, partition.topic_partition, key.group_id, used_end, end_offset)
+    kept = _below(state._replace(leader_epoch=leader_epoch), end_offset)
+    # Only an initialization removes ranges, and only a leader that has read may write.
+    for api in (INITIALIZE, READ, WRITE):
+        await client.ask(api, key, kept)
+
+
+def _below(state: ShareState, end_offset: int) -> ShareState:
+    ranges = [
+        each._replace(last_offset=min(each.last_offset, end_offset - 1))
+        for each in state.state_batches
+        if each.first_offset < end_offset
+    ]
+    finished = sum(last + 1 - first for first, last, code, _ in ranges if code in (ACKNOWLEDGED, ARCHIVED))
+    start_offset = min(state.start_offset, end_offset)
+    return state._replace(
+        start_offset=start_offset, delivery_complete_count=min(finished, 2**31 - 1), state_batches=ranges
+    )
 
 
 async def _choose_start(client: StateClient, partition: Partition, offset_reset: str, latest_offset: int) -> int:

@@ -14,6 +14,7 @@ from tests.judge.kstore import KstoreServer
 from tests.kraft.members import errors_of, running
 from tests.server.access.requests import ask
 from tests.server.shares.members import ACCEPT, GAP, REJECT, RELEASE, RENEW, SMALL, letters, wait
+from tests.zk.members import wait_for_isr
 
 pytestmark = pytest.mark.kafka
 
@@ -216,6 +217,54 @@ def test_kafka_and_kstore_continue_a_group_on_one_directory(tmp_path, new_queue)
         assert queue.heartbeat(response.member_epoch).error_code == 0
         assert queue.offsets() == {0: (2, 2)}
         assert queue.member().take() == [(2, 2, 2), (7, 7, 3)]
+
+
+@pytest.mark.slow
+def test_reset_under_kafka_is_not_taken_for_a_lost_tail(tmp_path, new_queue):
+    with KstoreServer(tmp_path / "data", overrides=SMALL) as kstore:
+        queue = new_queue(kstore.port)
+        opened(queue)
+        kstore.stop()
+        with KafkaBroker(KAFKA_4, tmp_path / "data", overrides=SMALL) as kafka:
+            queue.move_to(kafka.port)
+            wait(lambda: queue.client.fetch(queue.name, 0).error_code == 0)
+            queue.produce(4)
+            member = queue.member()
+            assert (member.take(), queue.reset(2)) == ([(1, 4, 1)], "NONE")
+            assert member.acknowledge((1, 4, ACCEPT)) != "NONE"
+            assert (member.take(), member.leave((2, 4, ACCEPT))) == ([(2, 4, 1)], "NONE")
+            kafka.stop()
+        kstore.start()
+        queue.move_to(kstore.port)
+        queue.produce(1)
+        assert queue.member().take() == [(5, 5, 1)]
+
+
+@pytest.mark.slow
+def test_acceptances_of_a_kafka_leader_with_an_old_epoch_stay(tmp_path, new_queue):
+    """The removal of a replica raises the epoch, and keeps the leader."""
+    with Quorum(KAFKA_4, tmp_path / "controllers") as quorum:
+        kstore = KstoreServer(tmp_path / "kstore", overrides=quorum.broker_settings(1) | SMALL)
+        with running(kstore, kafka := quorum.kafka_broker(tmp_path / "kafka", 2, overrides=SMALL)):
+            queue = new_queue(kafka.port)
+
+            def reassign(*steps):
+                for replicas in steps:
+                    topics = [{"name": queue.name, "partitions": [{"partition_index": 0, "replicas": replicas}]}]
+                    ask(queue.client, "AlterPartitionReassignments", 0, topics=topics)
+                    for broker in (kstore, kafka):
+                        wait_for_isr([broker], queue.name, set(replicas))
+                wait(lambda: queue.connect().fetch(queue.name, 0).error_code == 0)
+
+            reassign([2, 1], [2])
+            member = opened(queue)
+            reassign([2, 1], [2])
+            queue.produce(4)
+            assert (member.take(), member.leave((1, 4, ACCEPT))) == ([(1, 4, 1)], "NONE")
+            queue.port = kstore.port
+            reassign([1])
+            queue.produce(1)
+            assert queue.member().take() == [(5, 5, 1)]
 
 
 @pytest.mark.slow

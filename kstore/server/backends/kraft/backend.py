@@ -275,6 +275,10 @@ class KraftBackend(ClusterBackend):
         )
 
     @property
+    def may_share_with_kafka(self) -> bool:
+        return True
+
+    @property
     def share_version(self) -> int:
         return self.member.image.features.get(SHARE_VERSION, 0)
 
