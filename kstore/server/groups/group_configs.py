@@ -93,15 +93,28 @@ def _value(name: str, configs: Mapping[str, str], config: ServerConfig) -> KeyVa
     return config.value(f"group.{name}") if default is None else _parse(name, default)
 
 
+def _bound_keys(name: str) -> list[str]:
+    return [f"group.{name.replace('.', bound, 1)}" for bound in (".min.", ".max.")]
+
+
+def _bounded(name: str, configs: Mapping[str, str], config: ServerConfig) -> int:
+    """The bounds of the broker may have changed since the group got its value (GroupConfig.java)."""
+    value: int = _value(name, configs, config)
+    if name in configs:
+        lowest, highest = map(config.value, _bound_keys(name))
+        value = max(lowest, min(value, highest))
+    return value
+
+
 def timing(group_type: str, configs: Mapping[str, str], config: ServerConfig) -> Timing:
-    return Timing(*(_value(f"{group_type}.{field.replace('_', '.')}", configs, config) for field in Timing._fields))
+    return Timing(*(_bounded(f"{group_type}.{field.replace('_', '.')}", configs, config) for field in Timing._fields))
 
 
 def share_settings(configs: Mapping[str, str], config: ServerConfig) -> ShareSettings:
     return ShareSettings(
-        lock_ms=_value("share.record.lock.duration.ms", configs, config),
-        max_deliveries=_value("share.delivery.count.limit", configs, config),
-        max_distance=_value("share.partition.max.record.locks", configs, config),
+        lock_ms=_bounded("share.record.lock.duration.ms", configs, config),
+        max_deliveries=_bounded("share.delivery.count.limit", configs, config),
+        max_distance=_bounded("share.partition.max.record.locks", configs, config),
         offset_reset=_value(OFFSET_RESET, configs, config),
         is_read_committed=_value("share.isolation.level", configs, config) == "read_committed",
         may_renew=_value("share.renew.acknowledge.enable", configs, config),
@@ -119,7 +132,7 @@ def check_group(configs: Mapping[str, str], stored: Mapping[str, str], config: S
             raise InvalidConfigError(f"{name[:100]!r} is not one of the keys of a group: {', '.join(GROUP_KEYS)}")
         value = _parse(name, text)
         if GROUP_KEYS[name].default is None:
-            bounds = [f"group.{name.replace('.', bound, 1)}" for bound in (".min.", ".max.")]
+            bounds = _bound_keys(name)
             lowest, highest = map(config.value, bounds)
             if not lowest <= value <= highest:
                 raise InvalidConfigError(f"{name}: {value} is not in [{lowest}, {highest}] ({', '.join(bounds)})")
