@@ -40,16 +40,20 @@ cdef enum:
 
 @cython.final
 cdef class Batches:
-    """The batches of a slice of the log. Their headers are read as far as they are needed."""
+    """The batches of a slice of the log. Their headers are read as far as they are needed.
+
+    No checksum covers a base offset, and a wrong one would skip records. So the offsets must rise, and stay in the log.
+    """
 
     cdef FileSlice records
     cdef bint wait
     cdef object unread
     cdef list headers
     cdef int64_t last_offset
+    cdef int64_t log_end_offset
 
-    def __init__(self, FileSlice records not None, bint wait):
-        self.records, self.wait = records, wait
+    def __init__(self, FileSlice records not None, int64_t log_end_offset, bint wait):
+        self.records, self.log_end_offset, self.wait = records, log_end_offset, wait
         self.unread, self.headers, self.last_offset = records.batch_headers(wait=wait), [], -1
         if not self.reaches(0):
             raise CorruptRecordError(f"{records.path} has no whole batch at position {records.position}")
@@ -60,6 +64,8 @@ cdef class Batches:
             header = next(self.unread, None)
             if header is None:
                 return False
+            if not self.last_offset < header.base_offset <= header.last_offset < self.log_end_offset:
+                raise CorruptRecordError(f"{self.records.path} has damaged offsets from position {self.records.position}")
             self.headers.append(header)
             self.last_offset = header.last_offset
         return True
@@ -183,17 +189,17 @@ cdef class ShareWindow:
 
     # --- acquiring ---
 
-    def acquire(self, FileSlice records not None, list aborted, Demand demand not None, int64_t now_ms, bint wait):
+    def acquire(self, Batches batches not None, list aborted, Demand demand not None, int64_t now_ms):
         """Acquires records of a slice that was read at `next_offset`. Returns their ranges and their batches.
 
         Offsets before the slice and the batches of `aborted` transactions are archived, so there may be no ranges.
-        Without `wait` it raises NotCachedError, and acquires nothing.
+        After NotCachedError or CorruptRecordError nothing is acquired.
         """
         cdef Change change
         cdef list acquired = [], new_units = []
-        cdef Batches batches = Batches(records, wait)
         cdef int64_t base_offset = (<BatchHeader>batches.headers[0]).base_offset
         if self.next_offset() < base_offset:
+            batches.reaches(batches.last_offset + 1)  # The next batch shows whether the gap is real.
             self.skip_to(base_offset)
             return acquired, b""
         cdef int64_t room = self.deliveries.room_from(self.deliveries.end_offset)

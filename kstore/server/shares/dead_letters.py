@@ -4,6 +4,7 @@ A letter names its record in headers, and with `errors.deadletterqueue.copy.reco
 written at least once, to the partition with the record's number, modulo the count (ShareGroupDLQStateManager.java).
 """
 
+from contextlib import suppress
 from typing import NamedTuple
 
 from kstore._native.batches.batch import iter_batches
@@ -15,7 +16,19 @@ from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.cluster.topic_changes import TopicSize
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.error_names import error_name
-from kstore.errors import BrokerUnreachableError, InvalidConfigError, LeaderNotAvailableError, error_of
+from kstore.errors import (
+    BrokerUnreachableError,
+    CorruptRecordError,
+    InvalidConfigError,
+    InvalidRecordError,
+    InvalidTopicError,
+    LeaderNotAvailableError,
+    MessageTooLargeError,
+    PolicyViolationError,
+    RecordListTooLargeError,
+    TopicAuthorizationError,
+    error_of,
+)
 from kstore.model import TopicPartition
 from kstore.protocol.messages.produce import ProduceRequest
 from kstore.replica.partition import Partition
@@ -30,6 +43,16 @@ from kstore.server.shares.state_client import StateClient
 TOPIC_CONFIGS = {"errors.deadletterqueue.group.enable": "true", "message.timestamp.type": "CreateTime"}
 # Kafka's texts, which programs may compare.
 MESSAGES = {REJECT: "Offset rejected by client.", RELEASE: "Offset delivery count exceeded the threshold."}
+# These errors need an operator. Any other may pass.
+REFUSALS = (
+    InvalidConfigError,
+    InvalidRecordError,
+    InvalidTopicError,
+    MessageTooLargeError,
+    PolicyViolationError,
+    RecordListTooLargeError,
+    TopicAuthorizationError,
+)
 PRODUCE_VERSION = 9
 LETTERS_AT_ONCE = 500
 READ_BYTES = 256 * 1024
@@ -54,10 +77,8 @@ async def write_letters(
         wanted |= dict.fromkeys(offsets[: LETTERS_AT_ONCE - len(wanted)], change)
     originals: dict[int, Record] = {}
     if settings.copies_dead_letters:
-        found = source.log.read(max(min(wanted), source.log.log_start_offset), READ_BYTES).records
-        if isinstance(found, FileSlice):
-            originals, end_offset = await context.loop.run_in_executor(context.cold_reads, _read, found, wanted)
-            wanted = {offset: change for offset, change in wanted.items() if offset < end_offset}
+        originals, end_offset = await _originals(client, source, wanted)
+        wanted = {offset: change for offset, change in wanted.items() if offset < end_offset}
     builder, room, written = BatchBuilder(), destination.max_bytes - BATCH_OVERHEAD_BYTES, list[int]()
     for offset, change in wanted.items():
         headers = _headers(group_id, source.topic_partition, offset, change)
@@ -86,17 +107,30 @@ def _headers(group_id: str, source: TopicPartition, offset: int, change: Change)
     return [(f"__dlq.errors.{name}", str(value).encode()) for name, value in facts.items()]
 
 
+async def _originals(
+    client: StateClient, source: Partition, wanted: dict[int, Change]
+) -> tuple[dict[int, Record], int]:
+    """As `_read`. A record that cannot be read gets a letter without a copy."""
+    try:
+        found = source.log.read(max(min(wanted), source.log.log_start_offset), READ_BYTES).records
+    except CorruptRecordError:
+        return {}, min(wanted) + 1
+    if not isinstance(found, FileSlice):
+        return {}, max(wanted) + 1
+    return await client.context.loop.run_in_executor(client.context.cold_reads, _read, found, wanted)
+
+
 def _read(records: FileSlice, wanted: dict[int, Change]) -> tuple[dict[int, Record], int]:
-    """The wanted records, and the offset up to which the slice was searched. A damaged batch has no records."""
+    """The wanted records, and the offset up to which the slice was searched. A damaged batch ends the search."""
     found, size, end_offset = {}, 0, min(wanted) + 1
-    for batch in iter_batches(records.read(), allow_partial_tail=True):
-        end_offset = max(end_offset, batch.next_offset)
-        if batch.is_control or not batch.is_crc_valid():
-            continue
-        for record in batch.records():
-            if record.offset in wanted:
-                found[record.offset] = record
-                size += len(record.key or b"") + len(record.value or b"")
+    with suppress(CorruptRecordError):
+        for batch in iter_batches(records.read(), allow_partial_tail=True):
+            batch.ensure_valid()
+            end_offset = max(end_offset, batch.next_offset)
+            for record in () if batch.is_control else batch.records():
+                if record.offset in wanted:
+                    found[record.offset] = record
+                    size += len(record.key or b"") + len(record.value or b"")
                 if size >= READ_BYTES or len(found) == len(wanted):
                     return found, record.offset + 1
     return found, end_offset

@@ -14,16 +14,16 @@ from typing import Protocol
 
 from kstore._native.log.log import HIGH_WATERMARK, TXN_COMMITTED, FetchData
 from kstore._native.queues.deliveries import ACKNOWLEDGED, ARCHIVED, ARCHIVING, REJECT, RELEASE, Change
-from kstore._native.queues.share_window import Demand, ShareWindow
+from kstore._native.queues.share_window import Batches, Demand, ShareWindow
 from kstore.coordinator.share_state.state import NO_STATE, Range, ShareKey, ShareState
 from kstore.errors import (
     CoordinatorNotAvailableError,
+    CorruptRecordError,
     FencedLeaderEpochError,
     FencedStateEpochError,
     KafkaError,
     NotCachedError,
     NotLeaderOrFollowerError,
-    RetriableError,
     UnknownServerError,
     UnknownTopicOrPartitionError,
 )
@@ -31,7 +31,7 @@ from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.partition import Partition
 from kstore.server.groups.group_configs import ShareSettings
 from kstore.server.shares.counters import ShareCounters
-from kstore.server.shares.dead_letters import write_letters
+from kstore.server.shares.dead_letters import REFUSALS, write_letters
 from kstore.server.shares.loading import load_state
 from kstore.server.shares.state_client import LONGEST_BACKOFF_S, SUMMARIZE, WRITE, Call, Result, StateClient
 
@@ -75,6 +75,7 @@ class SharePartition:
         self._writing: ShareState | None = None
         self._is_stalled = False  # the write has failed once; no records are acquired, so that changes do not pile up
         self._has_letters_task = False
+        self._verifications = 0  # one is under way, and the others share the next
         self._waiting_for_load: list[Waiter] | None = []  # None after the first seconds
         self._waiting_for_write: list[Waiter] = []
         self._waiting_for_next_write: list[Waiter] = []
@@ -95,19 +96,23 @@ class SharePartition:
 
     @property
     def is_busy(self) -> bool:
-        return self.is_current and (self._writing is not None or self._has_letters_task or not self.is_loaded)
+        """True while it has work that goes on without members. The first seconds of a load may store `latest`."""
+        is_loading = self._waiting_for_load is not None
+        return self.is_current and (self._writing is not None or self._has_letters_task or is_loading)
 
     async def _load(self, latest_offset: int) -> None:
         # Fetches wait only briefly, because their other partitions may have records.
         wait_s = self._context.config.share_coordinator_write_timeout_ms / 1000
         timer = self._context.loop.call_later(wait_s, self._end_wait_for_load)
         try:
+            await self._client.take_turn()
             while self.is_current and not self.is_loaded:
                 offset_reset = self._readers.settings.offset_reset
                 try:
                     self._begin(await load_state(self._client, self.key, self.partition, offset_reset, latest_offset))
                 except CoordinatorNotAvailableError as error:
                     rarely.log(self.key.group_id, logging.WARNING, "%s cannot be loaded yet: %s", self, error)
+                    self._readers.on_change(self)
         except KafkaError as error:
             self._fail(error)
         finally:
@@ -140,13 +145,19 @@ class SharePartition:
 
     def verify(self) -> None:
         """Ends if the stored state was reset. A write would show that, but there is none while no records arrive."""
+        self._verifications += 1
+        if self._verifications > 1:
+            return
         known = self._stored
 
         def compare(found: Result) -> None:
+            is_wanted_again, self._verifications = self._verifications > 1, 0
             if isinstance(found, ShareState) and (
                 found.state_epoch != known.state_epoch or found.start_offset < known.start_offset
             ):
                 self.end(NotLeaderOrFollowerError(f"{self} was reset"))
+            elif is_wanted_again and self.is_current:
+                self.verify()
 
         self._client.send(Call(self._client, SUMMARIZE, self.key, NO_STATE, compare))
 
@@ -213,7 +224,11 @@ class SharePartition:
                 self.window.skip_to(self._bound())
                 break
             try:
-                acquired, batches = self.window.acquire(data.records, data.aborted_transactions, demand, now_ms, wait)
+                found = Batches(data.records, self.partition.log.log_end_offset, wait)
+                acquired, batches = self.window.acquire(found, data.aborted_transactions, demand, now_ms)
+            except CorruptRecordError as error:
+                rarely.log((self.key, "damaged"), logging.ERROR, "%s cannot go on: %s", self, error)
+                raise
             except NotCachedError as error:
                 error.warmup = data.records.read
                 raise
@@ -358,13 +373,13 @@ class SharePartition:
                     for offset in await write_letters(self._client, group_id, readers.settings, self.partition, failed):
                         self.window.archive(offset, offset, ARCHIVING)
                         readers.counters.dead_letters += 1
-                except (RetriableError, OSError) as error:
-                    rarely.log(group_id, logging.WARNING, "%s has not written dead letters yet: %s", self, error)
-                    await asyncio.sleep(LONGEST_BACKOFF_S)
-                except KafkaError as error:
+                except REFUSALS as error:
                     for change in failed:
                         self._drop(change, f"their dead letters are refused: {error}")
                         self.window.archive(change.first_offset, change.last_offset, ARCHIVING)
+                except (KafkaError, OSError) as error:
+                    rarely.log(group_id, logging.WARNING, "%s has not written dead letters yet: %s", self, error)
+                    await asyncio.sleep(LONGEST_BACKOFF_S)
                 self._write()
         finally:
             self._has_letters_task = False

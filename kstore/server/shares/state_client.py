@@ -110,10 +110,16 @@ class StateClient:
         self.coordinator = coordinator
         self.others = others
         self._queues: dict[Route, list[Call]] = {}
+        self._turn = asyncio.Lock()
 
     @property
     def is_stopping(self) -> bool:
         return self.coordinator.is_stopping
+
+    async def take_turn(self) -> None:
+        """Lets one caller go on in each turn of the loop, because a session may load thousands of partitions."""
+        async with self._turn:
+            await asyncio.sleep(0)
 
     def ask(self, api: StateApi, key: ShareKey, given: ShareState) -> "asyncio.Future[ShareState]":
         """Raises KafkaError when it is awaited."""

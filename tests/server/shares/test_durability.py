@@ -5,7 +5,8 @@ import shutil
 
 import pytest
 
-from kstore.server.shares import state_client
+from kstore.errors import UnknownServerError
+from kstore.server.shares import dead_letters, state_client
 from kstore.testing import EphemeralCluster
 from tests.server.access.requests import ask
 from tests.server.shares.members import ACCEPT, REJECT, RELEASE, SMALL, letters, wait
@@ -55,6 +56,83 @@ def test_new_records_at_the_offsets_of_a_lost_tail_are_delivered(server, new_que
     restart(server, queue)
     queue.produce(10)
     assert queue.member().take() == [(3, 12, 1)]
+
+
+def test_acceptances_before_a_lost_tail_stay(server, new_queue):
+    queue = new_queue(server.port)
+    queue.produce(3, 3)
+    member = queue.member()
+    assert (member.take(), member.leave((1, 5, ACCEPT))) == ([(0, 5, 1)], "NONE")
+    server.kill()
+    file = server.partition_directory(queue.name) / SEGMENT
+    os.truncate(file, file.stat().st_size // 2)
+    restart(server, queue)
+    queue.produce(4)
+    assert (queue.member().take(), queue.offsets()) == ([(0, 0, 2), (3, 6, 1)], {0: (0, 5)})
+
+
+def flip_in_batch(server, queue, index, count, position, mask):
+    """The log has `count` batches of one size."""
+    with (server.partition_directory(queue.name) / SEGMENT).open("r+b") as file:
+        data = file.read()
+        position = file.seek(len(data) // count * index + position)
+        file.write(bytes([data[position] ^ mask]))
+
+
+@pytest.mark.parametrize(("position", "mask"), [(2, 1), (7, 4), (23, 16)], ids=["far base", "near base", "delta"])
+def test_damaged_offsets_of_a_batch_skip_no_record(server, new_queue, position, mask):
+    queue = new_queue(server.port)
+    member = accept_all(queue, 2)
+    queue.produce(*[2] * 5)
+    flip_in_batch(server, queue, 1, 6, position, mask)
+    assert (member.fetch(max_records=1), queue.offsets()) == ("CORRUPT_MESSAGE", {0: (2, 10)})
+    assert "damaged offsets" in server.log_file.read_text()
+
+
+@pytest.mark.parametrize("position", [8, 16, 65], ids=["length", "magic", "record"])
+def test_damaged_record_gets_a_letter_without_a_copy(server, new_queue, position):
+    settings = {"errors_deadletterqueue_topic_name": "dlq.jobs", "errors_deadletterqueue_copy_record_enable": "true"}
+    queue = new_queue(server.port, **settings)
+    queue.client.create_topic("dlq.jobs", errors_deadletterqueue_group_enable="true")
+    queue.produce(1, 1)
+    member = queue.member()
+    member.take()
+    flip_in_batch(server, queue, 1, 2, position, 128)
+    assert member.acknowledge((0, 1, REJECT)) == "NONE"
+    wait(lambda: queue.offsets() == {0: (2, 0)})
+    assert [value for _, value, _ in letters(queue.client, "dlq.jobs")] == [b"job", None]
+
+
+def test_letter_is_tried_again_after_an_unknown_error(broker, new_queue, monkeypatch):
+    async def fail_once(*arguments):
+        monkeypatch.undo()
+        raise UnknownServerError("of another broker")
+
+    monkeypatch.setattr(dead_letters, "_produce", fail_once)
+    queue = new_queue(broker.port, errors_deadletterqueue_topic_name="dlq.again")
+    queue.client.create_topic("dlq.again", errors_deadletterqueue_group_enable="true")
+    queue.produce(1)
+    member = queue.member()
+    assert (member.take(), member.acknowledge((0, 0, REJECT))) == ([(0, 0, 1)], "NONE")
+    wait(lambda: letters(queue.client, "dlq.again"))
+
+
+def test_load_without_a_coordinator_ends_when_its_members_have_left(start_broker, new_queue, monkeypatch):
+    monkeypatch.setattr(state_client, "RETRY_FOR_MS", 50)
+    broker = start_broker(overrides=SMALL | {"share.coordinator.write.timeout.ms": "500"})
+    member, context = new_queue(broker.port).member(), broker.app.context
+    context.replicas.get(STATES, 0).awaits_epoch = True
+    assert member.fetch() == []
+    member.client.close()
+    wait(lambda: not context.shares.sessions.groups)
+
+
+def test_new_bounds_of_the_broker_limit_a_stored_value(server, new_queue):
+    queue = new_queue(server.port, share_record_lock_duration_ms=60_000)
+    server.stop()
+    server.overrides |= {"group.share.max.record.lock.duration.ms": "40000"}
+    restart(server, queue)
+    assert accept_all(queue, 1).response.acquisition_lock_timeout_ms == 40_000
 
 
 def test_reset_that_no_leader_has_read_holds_in_a_later_epoch(server, new_queue):
