@@ -9,6 +9,7 @@
 
 import asyncio
 import logging
+from asyncio.tasks import sleep
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
@@ -379,7 +380,7 @@ class SharePartition:
                         self.window.archive(change.first_offset, change.last_offset, ARCHIVING)
                 except (KafkaError, OSError) as error:
                     rarely.log(group_id, logging.WARNING, "%s has not written dead letters yet: %s", self, error)
-                    await asyncio.sleep(LONGEST_BACKOFF_S)
+                    await sleep(LONGEST_BACKOFF_S)
                 self._write()
         finally:
             self._has_letters_task = False

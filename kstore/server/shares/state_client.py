@@ -5,6 +5,7 @@ the one under way, and then go together, because Kafka handles the requests of a
 """
 
 import asyncio
+from asyncio.tasks import sleep
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 from itertools import islice
@@ -119,7 +120,7 @@ class StateClient:
     async def take_turn(self) -> None:
         """Lets one caller go on in each turn of the loop, because a session may load thousands of partitions."""
         async with self._turn:
-            await asyncio.sleep(0)
+            await sleep(0)
 
     def ask(self, api: StateApi, key: ShareKey, given: ShareState) -> "asyncio.Future[ShareState]":
         """Raises KafkaError when it is awaited."""
@@ -136,7 +137,7 @@ class StateClient:
                 if isinstance(result, BaseException):
                     raise result
                 found[key] = result
-            await asyncio.sleep(0)
+            await sleep(0)
         return found
 
     def serve_here(self, api: StateApi, key: ShareKey, given: ShareState, pending: Completable) -> None:
