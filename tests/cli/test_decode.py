@@ -147,7 +147,7 @@ def record(key: bytes | None, value: bytes | None) -> Record:
     ("decoder", "key", "value", "expected"),
     [
         (decode_group, None, None, "the key has 0 bytes"),
-        (decode_group, b"\x00\x0b\x00\x01g", b"", "is not supported"),
+        (decode_group, b"\x00\x11\x00\x01g", b"", "is not supported"),
         (decode_group, b"\x01\x00", b"", "group record type 256"),
         (decode_group, b"\x00\x02\x00\x09g", b"", "GroupMetadataKey"),
         (decode_group, b"\x00\x02\x00\x01g", b"\x00", "the value has 1 bytes"),

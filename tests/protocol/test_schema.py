@@ -100,7 +100,7 @@ def test_the_versions_that_the_broker_will_advertise_are_declared() -> None:
         76: 1, 77: 1, 78: 2, 79: 2, 83: 0, 84: 0, 85: 1, 86: 0, 87: 1, 88: 1, 89: 1, 90: 1, 91: 0, 92: 0, 93: 0,
     }  # fmt: skip
     oldest = {key: messages.schema(key)[0].min_version for key in messages.declared_api_keys()}
-    assert {key: version for key, version in oldest.items() if version} == {0: 3, 1: 4}
+    assert {key: version for key, version in oldest.items() if version} == {0: 3, 1: 4, 76: 1, 77: 1, 78: 1, 79: 1}
 
 
 def test_an_api_without_a_table_is_a_key_error() -> None:

@@ -1,5 +1,7 @@
 """The broker's own keys, changed by request while it runs: each that has an effect has it at once."""
 
+from contextlib import closing
+
 import pytest
 
 from kstore.clock import ManualClock
@@ -10,6 +12,7 @@ from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.server.config.config_keys import broker_key, broker_key_names
 from kstore.server.config.dynamic_config import ONLY_AT_START
 from tests.fix_broker import batch
+from tests.server.shares.members import REJECT, Queue, letters, wait
 
 NONE, INVALID_REQUEST = 0, 42
 
@@ -60,7 +63,10 @@ REPLICATION = {
 }
 # These keys have their own tests, here or in test_alter_configs.py.
 OTHERS = {
+    "errors.deadletterqueue.auto.create.topics.enable",
+    "errors.deadletterqueue.topic.name.prefix",
     "group.consumer.assignment.interval.ms",
+    "group.share.assignment.interval.ms",
     "max.connections",
     "max.connections.per.ip",
     "max.connections.per.ip.overrides",
@@ -183,8 +189,20 @@ def test_a_value_that_does_not_fit_the_file_any_more_is_left_out(start_broker, c
     assert "max.connections.per.ip" in caplog.text
 
 
-def test_assignment_interval_is_the_default_of_groups(client):
-    assert change(client, "", group_consumer_assignment_interval_ms="7") == 0
+def test_dead_letters_follow_the_brokers_keys(start_broker):
+    broker = start_broker()
+    with closing(Queue(broker.port, errors_deadletterqueue_topic_name="failed.jobs")) as queue:
+        assert change(queue.client, "", errors_deadletterqueue_topic_name_prefix="failed.") == NONE
+        assert change(queue.client, "", errors_deadletterqueue_auto_create_topics_enable="true") == NONE
+        queue.produce(1)
+        member = queue.member()
+        assert (member.take(), member.acknowledge((0, 0, REJECT))) == ([(0, 0, 1)], "NONE")
+        wait(lambda: letters(queue.client, "failed.jobs"))
+
+
+@pytest.mark.parametrize("kind", ["consumer", "share"])
+def test_assignment_interval_is_the_default_of_groups(client, kind):
+    assert change(client, "", **{f"group.{kind}.assignment.interval.ms": "7"}) == 0
     group = DescribeConfigsRequest.DescribeConfigsResource(resource_type=32, resource_name="g", configuration_keys=None)
     (result,) = client.ask(DescribeConfigsRequest(resources=[group]), 4).results
-    assert {each.name: each.value for each in result.configs}["consumer.assignment.interval.ms"] == "7"
+    assert {each.name: each.value for each in result.configs}[f"{kind}.assignment.interval.ms"] == "7"

@@ -470,4 +470,4 @@ def test_topic_configuration_survives_a_restart(start_broker):
 
 def test_every_key_with_an_effect_is_shown_here():
     honoured = {name for name, key in TOPIC_KEYS.items() if key.effect == "honoured"}
-    assert honoured == SHOWN
+    assert honoured == SHOWN | {"errors.deadletterqueue.group.enable"}  # shown in tests/server/shares

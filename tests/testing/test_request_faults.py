@@ -227,8 +227,8 @@ def filled_request(api_key, version, topic_id):
 def test_every_version_of_every_api_can_get_an_error(kstore_broker, raw, api_key):
     kstore_broker.create_topic("t")
     topic_id = kstore_broker._nodes.image.topics["t"].id
-    module, lowest, highest = APIS[api_key]
-    name = module.rpartition(".")[2]
+    _, lowest, highest = APIS[api_key]
+    name = api_key.name.lower()
     if name == "describe_log_dirs":
         lowest = 3  # the first version with an error code for the request
     for version in range(lowest, highest + 1):

@@ -450,7 +450,7 @@ def test_every_truncation_of_a_request_header_is_refused() -> None:
             produce_fetch.decode_request_header(header, 0, size)
 
 
-@pytest.mark.parametrize("api_key", [-1, 88, 999, 32767, -32768])
+@pytest.mark.parametrize("api_key", [-1, 200, 999, 32767, -32768])
 def test_a_key_that_no_api_has_is_refused(api_key: int) -> None:
     header = struct.pack(">hhih", api_key, 0, 1, -1)
     with pytest.raises(InvalidRequestError, match=f"no API has the key {api_key}"):
