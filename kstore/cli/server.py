@@ -4,7 +4,7 @@ import os
 import sys
 from collections.abc import Sequence
 
-EPHEMERAL_ONLY = ("as_version", "brokers", "control_port")
+EPHEMERAL_ONLY = ("as_version", "brokers", "control_port", "outlive_parent")
 NOT_EPHEMERAL = {
     "properties": "server.properties",
     "data_dir": "--data-dir",
@@ -24,6 +24,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "--ephemeral",
         action="store_true",
         help="keep the data in memory, print the addresses as JSON, and end with the parent process",
+    )
+    group.add_argument(
+        "--outlive-parent", action="store_true", default=None, help="run until SIGTERM, as a step of a CI job needs"
     )
     group.add_argument("--as-version", metavar="RELEASE", help="offer the API versions of this Kafka, such as 2.8")
     group.add_argument("--brokers", type=int, metavar="N", help="a cluster of so many brokers; needs --port 0")

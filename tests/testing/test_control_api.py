@@ -3,6 +3,8 @@
 import contextlib
 import http.client
 import json
+import os
+import signal
 import subprocess
 import sys
 import tempfile
@@ -15,6 +17,7 @@ from kstore.protocol.messages.metadata import MetadataRequest
 from tests.testing.helpers import RawClient, member, new_producer, send, values
 
 COMMAND = [str(Path(sys.executable).with_name("kstore-server")), "--ephemeral", "--port", "0"]
+CHUNKED = {"Transfer-Encoding": "chunked"}
 
 
 @pytest.fixture(scope="module")
@@ -70,6 +73,11 @@ def test_faults_time_snapshots_and_the_address(server):
         ("POST /reset", None, {"Content-Length": "99999999"}, 400, "at most 65536"),
         ("POST /reset", None, {"Origin": "http://localhost"}, 403, "Origin"),
         ("POST /reset", None, {"Host": "other.invalid"}, 403, "Host"),
+        ("POST /reset", "2;a=b\r\n[]\r\n0\r\nA: b\r\n\r\n", CHUNKED, 400, "not a JSON object"),
+        ("POST /reset", "1\r\n{\r\n10000\r\n", CHUNKED, 400, "at most 65536"),
+        ("POST /reset", "-1\r\n", CHUNKED, 400, "does not begin with its size"),
+        ("POST /reset", "1\r\n{}\r\n", CHUNKED, 400, "does not end after its size"),
+        ("POST /reset", None, {"Transfer-Encoding": "gzip"}, 400, "not chunked"),
         ("POST /faults/delay", "{}", {}, 400, "'seconds'"),
         ("POST /faults/delay", '{"seconds": 1, "partition": "0"}', {}, 400, 'partition: "0" is not of the type int'),
         ("POST /faults/no_answer", '{"topics": 1}', {}, 400, "'topics' is not one of"),
@@ -85,18 +93,46 @@ def test_bad_request_is_explained(server, route, body, headers, status, message)
 
 
 def test_server_ends_with_its_killed_parent_and_leaves_no_files():
-    with subprocess.Popen(["sh", "-c", '"$@"; true', "sh", *COMMAND], stdout=subprocess.PIPE) as parent:
+    with subprocess.Popen(["sh", "-c", '"$@" 2>&1; true', "sh", *COMMAND], stdout=subprocess.PIPE) as parent:
         pattern = f"kstore-memory-*-{json.loads(parent.stdout.readline())['pid']}-*"
         (directory,) = [each for base in ("/dev/shm", tempfile.gettempdir()) for each in Path(base).glob(pattern)]
         parent.kill()
-        assert parent.stdout.read() == b""
+        assert b"the parent process has ended; --outlive-parent" in parent.stdout.read()
     assert not directory.exists()
+
+
+@pytest.mark.parametrize("size", [[], ["--brokers", "2"]])
+def test_server_outlives_its_parent_and_resets_to_its_first_topics(size):
+    command = [*COMMAND, *size, "--outlive-parent", "--create-topic", "orders:3"]
+    with subprocess.Popen(["sh", "-c", '"$@"; true', "sh", *command], stdout=subprocess.PIPE) as parent:
+        server = SimpleNamespace(**json.loads(parent.stdout.readline()))
+        try:
+            parent.kill()
+            parent.wait()
+            os.kill(server.pid, signal.SIGHUP)
+            assert [send(new_producer(server), topic, b"v") for topic in ("orders", "other")] == [None, None]
+            call(server, "/reset")
+            assert call(server, "/time/pass_retention", topic="orders", seconds=10**7) == 0
+            with RawClient(server.brokers["1"]) as client:
+                found = client.call(MetadataRequest(topics=None), 9)
+            assert {each.name: len(each.partitions) for each in found.topics} == {"orders": 3}
+        finally:
+            os.kill(server.pid, signal.SIGTERM)
+        assert parent.stdout.read() == b""
+
+
+def test_body_may_come_in_chunks(server):
+    status, content = request(server, "POST /faults/delay", iter([b'{"seco', b'nds": 1, "topic": "none"}']))
+    assert status == 200
+    call(server, "/faults/remove", id=content["result"])
+    assert request(server, "POST /faults/clear", iter([])) == (200, {"result": None})
 
 
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
         ("--data-dir d --control-port 0", "--control-port needs --ephemeral"),
+        ("--data-dir d --outlive-parent", "--outlive-parent needs --ephemeral"),
         ("--ephemeral --data-dir d", "--data-dir cannot be used with --ephemeral"),
         ("--ephemeral --brokers 3", "use port 0"),
     ],

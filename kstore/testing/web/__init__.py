@@ -1,0 +1,1 @@
+"""HTTP on loopback for the programs under test. In dependency order: request_body, json_server."""
