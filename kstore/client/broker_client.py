@@ -1,12 +1,15 @@
 """Sends requests to another broker. It connects on demand, and again after a connection was lost.
 
 All failures raise BrokerUnreachableError. The broker may have processed the request or not.
+A SASL session that is near its end is renewed before the next request, on the same connection (KIP-368).
 """
 
 import asyncio
 import logging
+import math
 import socket
 import ssl
+from asyncio.tasks import sleep
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
@@ -32,6 +35,8 @@ FindSecurity: TypeAlias = "Callable[[str], ClientSecurity | None]"
 
 # Includes the TLS handshake and the login.
 CONNECT_TIMEOUT_S = 10
+# The clock of the event loop is coarse, so a timer may end a little early.
+CLOCK_MARGIN_S = 0.02
 # Value of SO_LINGER (on, for 0 seconds): close resets the connection, and the system sends nothing more.
 DISCARD_UNSENT = Struct("ii").pack(1, 0)
 
@@ -45,7 +50,7 @@ class Series:
     `on_timeout` is called if a request has no response for `timeout_s`. All requests share one timer.
     """
 
-    __slots__ = ("_loop", "_on_timeout", "_timeout_s", "next_request", "sent_s", "timer", "version")
+    __slots__ = ("_loop", "_on_timeout", "_timeout_s", "next_request", "sent_s", "timer", "unsent", "version")
 
     def __init__(
         self,
@@ -56,6 +61,8 @@ class Series:
     ) -> None:
         self.next_request = next_request
         self.version = version
+        # The next request, while it waits for the renewal of the session.
+        self.unsent: AnyRequest | None = None
         self._timeout_s = timeout_s
         self._on_timeout = on_timeout
         self._loop = asyncio.get_running_loop()
@@ -81,6 +88,11 @@ class _Link(asyncio.BufferedProtocol):
         self._loop = asyncio.get_running_loop()
         self._series: Series | None = None
         self.is_open = True
+        self._login: tuple[str, Login] | None = None
+        self._renewing = asyncio.Lock()
+        # The times of the loop from which the session has to be renewed, and from which the broker allows that.
+        self._renewal_due_s = math.inf
+        self._renewal_allowed_s = -math.inf
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # Cast without a type check, because uvloop's transports do not inherit from asyncio's.
@@ -111,6 +123,9 @@ class _Link(asyncio.BufferedProtocol):
             return False
         assert self._transport is not None
         series.sent_s = self._loop.time()
+        if series.sent_s >= self._renewal_due_s:
+            series.unsent = request
+            return False
         self._transport.write(self._connection.request(request, series.version))
         return True
 
@@ -150,10 +165,32 @@ class _Link(asyncio.BufferedProtocol):
         requests, response = LoginRequests(mechanism, login), None
         try:
             while (request := requests.next_request(response)) is not None:
+                sent_s = self._loop.time()
                 response = await self.ask(request, VERSION)
         except BaseException:
             self.close("the login failed")
             raise
+        self._login, self._renewal_due_s = (mechanism, login), sent_s + requests.renew_after_s
+
+    async def renew_session(self) -> None:
+        """Logs in again if that is due. Raises BrokerUnreachableError."""
+        if self._renewal_due_s == math.inf:
+            return
+        from kstore.client.login import MIN_RENEWAL_INTERVAL_MS
+
+        # The lock keeps other requests out of the login, and in their order.
+        async with self._renewing:
+            if self._loop.time() < self._renewal_due_s:
+                return
+            assert self._login is not None
+            await sleep(self._renewal_allowed_s - self._loop.time())
+            try:
+                await self.log_in(*self._login)
+            except SaslAuthenticationError as error:
+                reason = f"failed re-authentication with {self._address}: {error}"
+                refusals.log(self._address, logging.ERROR, "%s", reason)
+                raise BrokerUnreachableError(reason) from None
+            self._renewal_allowed_s = self._loop.time() + MIN_RENEWAL_INTERVAL_MS / 1000 + CLOCK_MARGIN_S
 
     def set_receive_buffer(self, size: int) -> None:
         self._set_option(socket.SO_RCVBUF, size)
@@ -209,11 +246,11 @@ class BrokerClient:
         link = self._link
         if link is None or not link.is_open:
             link = await self._connected()
-        waiting = link.ask(request, version)
         timed_out = f"{self.host}:{self.port} did not respond within {timeout_ms} ms"
         timer = asyncio.get_running_loop().call_later(timeout_ms / 1000, link.close, timed_out)
         try:
-            response: ResponseType = await waiting
+            await link.renew_session()
+            response: ResponseType = await link.ask(request, version)
             return response
         except asyncio.CancelledError:
             link.close("the request was cancelled")
@@ -234,8 +271,12 @@ class BrokerClient:
             link = await self._connected()
         timed_out = f"{self.host}:{self.port} did not respond within {timeout_ms} ms"
         series = Series(next_request, version, timeout_ms / 1000, partial(link.close, timed_out))
+        request: AnyRequest | None = first
         try:
-            await link.ask(first, version, series)
+            while request is not None:
+                await link.renew_session()
+                await link.ask(request, version, series)
+                request, series.unsent = series.unsent, None
         except asyncio.CancelledError:
             link.close("the request was cancelled")
             raise

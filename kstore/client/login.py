@@ -1,5 +1,7 @@
 """The requests of a SASL login, without the socket (KIP-152; SaslClientAuthenticator.java)."""
 
+import math
+
 from kstore.error_names import error_name
 from kstore.errors import NONE, SaslAuthenticationError
 from kstore.protocol.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
@@ -10,6 +12,10 @@ from kstore.security.sasl import SaslClient
 
 # Version of SaslHandshake and SaslAuthenticate. Kafka has it since 2.2.
 VERSION = 1
+# A session is renewed after this part of its lifetime, so that a request on its way still arrives in time (KIP-368).
+RENEWAL_FRACTION = 0.8
+# A broker refuses a re-authentication that follows another one sooner.
+MIN_RENEWAL_INTERVAL_MS = 1000
 
 LoginResponse = SaslHandshakeResponse | SaslAuthenticateResponse
 
@@ -17,6 +23,8 @@ LoginResponse = SaslHandshakeResponse | SaslAuthenticateResponse
 class LoginRequests:
     def __init__(self, mechanism: str, login: Login) -> None:
         self._client = SaslClient(mechanism, login)
+        # The time from the last request of the login until the session has to be renewed.
+        self.renew_after_s = math.inf
 
     def next_request(self, response: LoginResponse | None) -> RequestMessage[LoginResponse] | None:
         """Returns the login request that follows `response`.
@@ -33,5 +41,7 @@ class LoginRequests:
             return SaslAuthenticateRequest(auth_bytes=self._client.first_token())
         if response.error_code != NONE:
             raise SaslAuthenticationError(response.error_message or error_name(response.error_code))
+        if response.session_lifetime_ms > 0:
+            self.renew_after_s = RENEWAL_FRACTION * response.session_lifetime_ms / 1000
         token = self._client.respond(bytes(response.auth_bytes))
         return None if token is None else SaslAuthenticateRequest(auth_bytes=token)

@@ -1,6 +1,8 @@
 """A blocking connection to one broker, with TLS and a login."""
 
+import math
 import socket
+import time
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.cli.terminal.errors import CommandError, UsageError
@@ -49,6 +51,7 @@ class BrokerConnection:
 
     def __init__(self, address: Address, timeout: float, security: "ClientSecurity | None" = None) -> None:
         self._name = str(address)
+        self._renewal_due_s = math.inf
         self._connection = ClientConnection("kstore-cli")
         self._socket = socket.create_connection(address, timeout)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -74,12 +77,18 @@ class BrokerConnection:
                 self._socket = security.tls.wrap_socket(self._socket, server_hostname=host)
             if security.login is not None:
                 login, response = LoginRequests(security.mechanism, security.login), None
+                began_s = time.monotonic()
                 while (request := login.next_request(response)) is not None:
                     response = self.send(request, VERSION)
+                self._renewal_due_s = began_s + login.renew_after_s
         except ssl.SSLError as error:
             raise CommandError(f"{self._name}: TLS failed: {describe_error(error)}") from None
         except SaslAuthenticationError as error:
             raise CommandError(f"{self._name}: login failed: {error}") from None
+
+    @property
+    def is_session_ending(self) -> bool:
+        return time.monotonic() >= self._renewal_due_s
 
     def send(self, request: RequestMessage[ResponseType], version: int) -> ResponseType:
         self._socket.sendall(self._connection.request(request, version))

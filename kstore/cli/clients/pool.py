@@ -79,7 +79,9 @@ class Pool:
 
     def _take_idle(self, address: Address) -> BrokerConnection | None:
         with suppress(IndexError):
-            return self._idle[address].pop()
+            while (link := self._idle[address].pop()).is_session_ending:
+                link.close()
+            return link
         return None
 
     def _send(
