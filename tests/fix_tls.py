@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 import pytest
 
 from kstore.client.login import VERSION, LoginRequests
+from kstore.clock import Clock
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.security.jaas import Login
 from tests.fix_broker import Broker, Client, StartBroker
@@ -26,11 +27,11 @@ def other_pki(tmp_path_factory: pytest.TempPathFactory) -> Pki:
 
 @pytest.fixture
 def start_secured(start_broker: StartBroker, pki: Pki) -> StartSecured:
-    def start(overrides: Mapping[str, object] | None = None) -> Broker:
+    def start(overrides: Mapping[str, object] | None = None, clock: Clock | None = None) -> Broker:
         """None as a value removes a key."""
         own = {"node.id": "1", "connection.failed.authentication.delay.ms": "0", **(overrides or {})}
         config = secured_config(pki, dict.fromkeys(PROTOCOLS, 0)) | own
-        return start_broker(overrides={key: value for key, value in config.items() if value is not None})
+        return start_broker(overrides={key: value for key, value in config.items() if value is not None}, clock=clock)
 
     return start
 

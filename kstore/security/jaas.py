@@ -21,6 +21,8 @@ from kstore.text_file import EncodingError, decode_text
 LOGIN_FILE = "java.security.auth.login.config"
 PLAIN_MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule"
 SCRAM_MODULE = "org.apache.kafka.common.security.scram.ScramLoginModule"
+OAUTH_MODULE = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
+MODULES = (PLAIN_MODULE, SCRAM_MODULE, OAUTH_MODULE)
 FLAGS = ("required", "requisite", "sufficient", "optional")
 
 TOKEN = re.compile(
@@ -149,10 +151,8 @@ def read_section(properties: Mapping[str, str], *names: str) -> list[LoginModule
 def check_modules(modules: Sequence[LoginModule], source: str) -> None:
     """Raises ConfigError for a login that needs Java code or a delegation token."""
     for module in modules:
-        if module.name not in (PLAIN_MODULE, SCRAM_MODULE):
-            raise ConfigError(
-                f"{source}: kstore cannot load the Java class {module.name}; it has {PLAIN_MODULE} and {SCRAM_MODULE}"
-            )
+        if module.name not in MODULES:
+            raise ConfigError(f"{source}: kstore cannot load the Java class {module.name}; it has {', '.join(MODULES)}")
         if module.options.get("tokenauth", "").lower() == "true":
             raise ConfigError(f"{source}: kstore has no delegation tokens")
 

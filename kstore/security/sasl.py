@@ -12,17 +12,19 @@ import hashlib
 import hmac
 import re
 import secrets
+from abc import ABC, abstractmethod
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Mapping
 from functools import lru_cache
-from typing import Protocol
 
 from kstore.errors import ConfigError, SaslAuthenticationError
 from kstore.security.jaas import Login
 from kstore.security.scram_credential import HASHES, MIN_ITERATIONS, ScramCredential, salt_password
 
 PLAIN = "PLAIN"
-MECHANISMS = (PLAIN, *HASHES)
+OAUTHBEARER = "OAUTHBEARER"
+CLIENT_MECHANISMS = (PLAIN, *HASHES)
+SERVER_MECHANISMS = (*CLIENT_MECHANISMS, OAUTHBEARER)
 NONCE_BYTES = 18
 # Limit on the SCRAM iterations that a client accepts, so that a server cannot keep it busy for minutes.
 MAX_CLIENT_ITERATIONS = 1_000_000
@@ -47,24 +49,31 @@ FindCredential = Callable[[str, str], ScramCredential | None]
 _salt_password_once = lru_cache(maxsize=4)(salt_password)
 
 
-def check_mechanism(key: str, mechanism: str | None) -> str:
+def check_mechanism(key: str, mechanism: str | None, known: tuple[str, ...] = CLIENT_MECHANISMS) -> str:
     """Returns the mechanism if kstore has it. Raises ConfigError."""
-    if mechanism is None or mechanism not in MECHANISMS:
+    if mechanism is None or mechanism not in known:
         fact = "is not set, which means GSSAPI (Kerberos)" if mechanism is None else f"has {mechanism or 'no name'}"
-        raise ConfigError(f"{key} {fact}; kstore has only {', '.join(MECHANISMS)}")
+        purpose = " for its own logins" if mechanism == OAUTHBEARER else ""
+        raise ConfigError(f"{key} {fact}; kstore has only {', '.join(known)}{purpose}")
     return mechanism
 
 
-class SaslServer(Protocol):
+class SaslServer(ABC):
     # The user name; None until the client has proven it.
-    user_name: str | None
+    user_name: str | None = None
+    # The wall-clock time at which that proof ends, if it does.
+    expiry_ms: int | None = None
+    # The reason for the log, if the last response was a refusal that the client still has to acknowledge.
+    refusal: str | None = None
+    # That refusal might not happen with newer signing keys.
+    lacks_key = False
 
+    @abstractmethod
     def respond(self, token: bytes) -> bytes: ...
 
 
-class PlainServer:
+class PlainServer(SaslServer):
     def __init__(self, passwords: Mapping[str, str]) -> None:
-        self.user_name: str | None = None
         self._passwords = passwords
 
     def respond(self, token: bytes) -> bytes:
@@ -82,9 +91,8 @@ class PlainServer:
         return b""
 
 
-class ScramServer:
+class ScramServer(SaslServer):
     def __init__(self, mechanism: str, find_credential: FindCredential) -> None:
-        self.user_name: str | None = None
         self._mechanism = mechanism
         self._find_credential = find_credential
         self._claimed_name = ""

@@ -128,6 +128,7 @@ class App:
             undo.callback(self.listeners.close)
             if context.secured_listeners is not None:
                 self.listeners.secure(context.secured_listeners, context.users.credential)
+                await context.secured_listeners.start()
             self.listeners.bind()
             context.advertised = self._advertised()
             with loading or contextlib.nullcontext():

@@ -3,12 +3,19 @@
 from collections.abc import Callable
 from datetime import UTC, datetime
 
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
+from jwt.algorithms import OKPAlgorithm
+from jwt.utils import base64url_encode
 
 from kstore.errors import ConfigError, SaslAuthenticationError
 from kstore.security.authority import create_authority, issue
 from kstore.security.certificate import parse_certificate
 from kstore.security.jaas import Login, parse_module, parse_sections
+from kstore.security.oauth.mechanism import BearerServer
+from kstore.security.oauth.settings import KeySource, SignedRules
+from kstore.security.oauth.signing_keys import parse_key_set
+from kstore.security.oauth.tokens import validate_signed
 from kstore.security.principal_mapping import PrincipalMapping
 from kstore.security.sasl import PlainServer, SaslClient, ScramServer
 from kstore.security.scram_credential import ScramCredential
@@ -54,6 +61,26 @@ def scram_client() -> Parts:
     return [b"@abc,s=c2FsdA==,i=1,x=y"], parse, (SaslAuthenticationError,)
 
 
+def bearer() -> Parts:
+    """Signs each mutated header and payload, so that they reach the checks behind the signature."""
+    key = Ed25519PrivateKey.from_private_bytes(bytes(32))
+    keys = parse_key_set(b'{"keys":[%b]}' % OKPAlgorithm.to_jwk(key.public_key()).encode())
+    rules = SignedRules(KeySource("", 0, 0, 0, {}), "sub", "scope", 0, "i", frozenset("a"))
+
+    def parse(data: bytes) -> None:
+        signed = b".".join(map(base64url_encode, data.split(b"|")))
+        server = BearerServer(lambda token: validate_signed(token, rules, keys, 5000))
+        server.respond(b"n,,\1auth=Bearer %b.%b\1\1" % (signed, base64url_encode(key.sign(signed))))
+        assert (server.user_name is None) != (server.refusal is None)
+
+    claims = b'{"sub":"s","iss":"i","aud":["a"],"iat":1,"nbf":1.5,"exp":9e9,"scope":["x"]}'
+    return (
+        [b'{"alg":"EdDSA"}|' + claims, b'{"alg":"EdDSA","kid":"k","crit":["b64"],"b64":true}|{}'],
+        parse,
+        (SaslAuthenticationError,),
+    )
+
+
 def certificate() -> Parts:
     own = issue(create_authority("a", now=NOW, days=1), "b", ["host", "::1"], now=NOW, days=1)
     return [own.certificate.public_bytes(Encoding.DER)], parse_certificate, (ValueError,)
@@ -72,6 +99,7 @@ TARGETS: dict[str, Callable[[], Parts]] = {
     "sasl-plain": plain,
     "sasl-scram-server": scram_server,
     "sasl-scram-client": scram_client,
+    "sasl-oauthbearer": bearer,
     "jaas-module": lambda: of_text([MODULE], parse_module),
     "jaas-file": lambda: of_text(
         [b"A { %b };\n// c\nb.B {%b};" % (MODULE, MODULE)], lambda text: parse_sections(text, "")

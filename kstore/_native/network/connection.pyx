@@ -277,6 +277,13 @@ cdef class Connection(BufferOwner):
             self.drain()
             self.close()
 
+    def close_after_responses(self, reason=None):
+        """Handles no further request, and closes the connection when the earlier ones have their responses."""
+        if not self.closed:
+            self.end_reason = reason
+            self.end_input()
+            self.flush_soon()
+
     def close(self, reason=None):
         """Closes the socket. Waiting requests get no response. May be called twice."""
         if self.closed:

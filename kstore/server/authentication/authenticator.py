@@ -3,7 +3,7 @@
     phase       owner of the socket            success           failure
     handshake   a task here                    add_connection    discard
     login       Connection with a LoginGate    on_login, admit   on_refusal, on_closed
-    requests    Connection with the dispatcher
+    requests    Connection with the dispatcher, behind a Session if the login has an end
 
 Always true: a connection has its principal before it gets the dispatcher. Until then it has a deadline, and takes no
 memory from the requests of other clients. A refusal is delayed, which slows down guessing (KIP-306).
@@ -24,10 +24,11 @@ from kstore.security.sasl import FindCredential
 from kstore.security.tls import describe_error
 from kstore.server.authentication.handshakes import Handshakes
 from kstore.server.authentication.listener_tls import ANONYMOUS, ListenerTls
-from kstore.server.authentication.login_gate import LoginGate
+from kstore.server.authentication.login_gate import LoginContext, LoginGate
 from kstore.server.authentication.places import Place, Places
 from kstore.server.authentication.secured_listener import SecuredListener
 from kstore.server.authentication.secured_listeners import SecuredListeners
+from kstore.server.authentication.session import Session
 from kstore.server.config.server_config import ServerConfig
 
 # Time limit for TLS handshake and login together. Java's and librdkafka's clients give up after the same time.
@@ -47,7 +48,7 @@ class Network(Protocol):
         self, client: socket.socket, peer: Peer, listener: str, tls: TlsStream | None = None
     ) -> Connection: ...
 
-    def admit(self, connection: Connection) -> None: ...
+    def admit(self, connection: Connection, dispatch: Callable[[Request], object]) -> None: ...
 
     def discard(self, client: socket.socket, peer: Peer, listener: str) -> None: ...
 
@@ -86,16 +87,19 @@ class Authenticator:
         self.listeners = listeners
         self.successes: Counter[Attempt] = Counter()
         self.failures: Counter[Attempt] = Counter()
+        self.renewals: Counter[Attempt] = Counter()
+        self.failed_renewals: Counter[Attempt] = Counter()
+        self.expiries: Counter[Attempt] = Counter()
         self._network = network
         self._loop = loop
-        self._dispatch = dispatch
-        self._find_credential = find_credential
+        self._context = LoginContext(listeners, find_credential, dispatch)
         self._budget = MemoryBudget(LOGIN_MEMORY_BYTES)
         self._handshakes = Handshakes(loop)
         # Brokers have their own places for handshakes, so that clients of other listeners cannot keep them out.
         self._client_places, self._broker_places = Places(), Places()
         self._tasks: set[asyncio.Task[bool]] = set()
         self._logins: dict[Connection, _Login] = {}
+        self._sessions: dict[Connection, Session] = {}
 
     def accept(self, client: socket.socket, peer: Peer, listener_name: str) -> None:
         listener = self.listeners.by_name[listener_name]
@@ -118,6 +122,7 @@ class Authenticator:
         for task in self._tasks:
             task.cancel()
         self._handshakes.close()
+        self.listeners.close()
 
     async def wait_closed(self) -> None:
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -161,7 +166,7 @@ class Authenticator:
         connection = self._network.add_connection(arrival.client, arrival.peer, listener.name, stream)
         connection.principal = principal
         if listener.mechanisms:
-            gate = LoginGate(listener, self._find_credential, self._dispatch, self)
+            gate = LoginGate(self._context, listener, self)
             connection.hand_over(dispatch=gate, budget=self._budget, max_frame=listener.source.max_login_bytes)
             give_up = arrival.place.evict = partial(self.on_refusal, connection, "the login took too long")
             self._logins[connection] = _Login(gate, self._loop.call_at(arrival.deadline, give_up), arrival.place)
@@ -172,25 +177,37 @@ class Authenticator:
 
     # --- SASL ---
 
-    def on_login(self, connection: Connection, user_name: str) -> None:
+    def on_login(self, connection: Connection, user_name: str, lifetime_ms: int) -> None:
         attempt = self._end_login(connection)
         self.successes[attempt] += 1
         connection.principal = f"User:{user_name}"
-        self._network.admit(connection)
+        dispatch = self._context.dispatch
+        if lifetime_ms:
+            dispatch = self._sessions[connection] = Session(self._context, attempt.mechanism, lifetime_ms, self)
+        self._network.admit(connection, dispatch)
 
     def on_refusal(self, connection: Connection, reason: str, response: bytes | None = None) -> None:
         connection.mute()
-        self._loop.call_later(self._delay_s, connection.close_with, response)
+        self.delay_refusal(partial(connection.close_with, response))
         self._on_failure(self._end_login(connection), connection.peer, reason)
 
     def on_closed(self, connection: Connection, *, has_failed: bool) -> None:
         if connection in self._logins:
+            refusal = self._logins[connection].gate.refusal
             attempt = self._end_login(connection)
-            if has_failed:
+            if refusal is not None:
+                self._on_failure(attempt, connection.peer, refusal)
+            elif has_failed:
                 self.failures[attempt] += 1
+        elif connection in self._sessions:
+            self._sessions.pop(connection).on_closed(connection)
+
+    def delay_refusal(self, respond: Callable[[], None]) -> None:
+        self._loop.call_later(self._delay_s, respond)
 
     def _end_login(self, connection: Connection) -> Attempt:
         login = self._logins.pop(connection)
+        login.gate.close()
         login.timer.cancel()
         login.place.release()
         return Attempt(connection.listener_name, login.gate.mechanism)
@@ -202,3 +219,17 @@ class Authenticator:
     @property
     def _delay_s(self) -> float:
         return self._network.config.connection_failed_authentication_delay_ms / 1000
+
+    # --- sessions ---
+
+    def on_renewal(self, connection: Connection, mechanism: str) -> None:
+        self.renewals[Attempt(connection.listener_name, mechanism)] += 1
+
+    def on_failed_renewal(self, connection: Connection, mechanism: str, reason: str) -> None:
+        attempt = Attempt(connection.listener_name, mechanism)
+        self.failed_renewals[attempt] += 1
+        message = "failed re-authentication with %s:%d, listener=%s mechanism=%s: %s"
+        self._network.warn(message, *connection.peer, *attempt, reason)
+
+    def on_expiry(self, connection: Connection, mechanism: str) -> None:
+        self.expiries[Attempt(connection.listener_name, mechanism)] += 1

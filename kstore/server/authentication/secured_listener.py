@@ -11,10 +11,20 @@ from typing import Self
 
 from kstore.errors import ConfigError
 from kstore.security.client_security import ClientSecurity
-from kstore.security.jaas import LoginModule, check_modules, login_of, parse_module, plain_passwords
-from kstore.security.sasl import PLAIN, FindCredential, PlainServer, SaslServer, ScramServer, check_mechanism
+from kstore.security.jaas import OAUTH_MODULE, LoginModule, check_modules, login_of, parse_module, plain_passwords
+from kstore.security.oauth.settings import TokenRules, UnsignedRules
+from kstore.security.sasl import (
+    OAUTHBEARER,
+    PLAIN,
+    FindCredential,
+    PlainServer,
+    SaslServer,
+    ScramServer,
+    check_mechanism,
+)
 from kstore.security.stores import KEYSTORE, TRUSTSTORE, with_java_trust_store
 from kstore.server.authentication.listener_tls import ListenerTls
+from kstore.server.config.config_keys import MAX_REAUTH
 from kstore.server.config.listener_security import (
     ENABLED,
     INTER_BROKER_MECHANISM,
@@ -22,10 +32,13 @@ from kstore.server.config.listener_security import (
     enabled_mechanisms,
     listener_settings,
 )
+from kstore.server.config.oauth.token_rules import UNSIGNED_OPTION, read_token_rules
 from kstore.server.config.server_config import ServerConfig
 
 SECTION = "KafkaServer"
 MAX_RECEIVE = "sasl.server.max.receive.size"
+# 100 years. Java's clients keep the lifetime of a session as nanoseconds in 64 bits.
+MAX_LIFETIME_MS = 100 * 365 * 24 * 60 * 60 * 1000
 
 # Returns the first of two sections that the JAAS file has.
 ReadSection = Callable[[str, str], list[LoginModule] | None]
@@ -70,14 +83,26 @@ class SecuredListener:
         self._passwords = plain_passwords(self._modules.get(PLAIN, []))
         if PLAIN in self.mechanisms and not self._passwords:
             self.warnings.append('PLAIN refuses all clients, because no PlainLoginModule has user_NAME="password"')
+        self.token_rules = self._read_token_rules() if OAUTHBEARER in self.mechanisms else None
         # For connections to the same listener of other brokers.
         self.client = self._client_security() if source.is_for_brokers else None
 
-    def sasl_server(self, mechanism: str, find_credential: FindCredential) -> SaslServer:
+    def password_server(self, mechanism: str, find_credential: FindCredential) -> SaslServer:
         return PlainServer(self._passwords) if mechanism == PLAIN else ScramServer(mechanism, find_credential)
+
+    def session_lifetime_ms(self, mechanism: str, expiry_ms: int | None, now_ms: int) -> int:
+        """The lifetime of a new session whose token ends at `expiry_ms`. 0 is unlimited."""
+        settings = self.source.settings
+        configured_ms = int(settings.get(f"{mechanism.lower()}.{MAX_REAUTH}") or settings.get(MAX_REAUTH) or 0)
+        limits_ms = [configured_ms] if configured_ms > 0 else []
+        if expiry_ms is not None:
+            limits_ms.append(max(1, expiry_ms - now_ms))
+        return min(*limits_ms, MAX_LIFETIME_MS) if limits_ms else 0
 
     def check_replaces(self, earlier: "SecuredListener", now_ms: int) -> None:
         """Raises ConfigError if the change would cut off clients, or brokers that still have the earlier stores."""
+        if self.token_rules != earlier.token_rules:
+            raise ConfigError(f"the settings of {OAUTHBEARER} change only with a restart; put them into the file")
         if self.tls is None or earlier.tls is None:
             return
         self.tls.check_replaces(earlier.tls)
@@ -98,6 +123,17 @@ class SecuredListener:
             raise ConfigError(f"{mechanism} needs {key}, or a JAAS file in KAFKA_OPTS with a section {SECTION}")
         check_modules(modules, origin)
         return modules
+
+    def _read_token_rules(self) -> TokenRules:
+        options = next((each.options for each in self._modules[OAUTHBEARER] if each.name == OAUTH_MODULE), None)
+        if options is None:
+            raise ConfigError(f"the JAAS configuration for {OAUTHBEARER} must name {OAUTH_MODULE}")
+        # The check of the configuration has given the warnings.
+        rules = read_token_rules(self.name, self.source.settings, options, lambda _warning: None)
+        used_prefix = UNSIGNED_OPTION if isinstance(rules, UnsignedRules) else "ssl."
+        if unused := [name for name in options if not name.startswith(used_prefix)]:
+            self.warnings.append(f"these JAAS options of {OAUTHBEARER} have no effect: {', '.join(unused)}")
+        return rules
 
     def _client_security(self) -> ClientSecurity:
         context = None

@@ -17,7 +17,7 @@ REASONS = {
     "later": "kstore does not do this yet",
     "loop": "one event loop does the work of these threads and queues",
     "magic": "kstore keeps records of format version 2 only and never converts them",
-    "mechanisms": "it belongs to GSSAPI or OAUTHBEARER, which kstore does not have",
+    "mechanisms": "kstore has no GSSAPI, and gets no OAuth token of its own",
     "metrics": "kstore loads no reporters and keeps its own figures",
     "newgroups": "kstore has no streams groups, and its coordinators have no such choice",
     "openssl": "kstore uses OpenSSL instead of Java's providers",
@@ -53,6 +53,7 @@ compression.zstd.level int 3 cluster -131072..22
 config.providers list '' ro,4
 connection.failed.authentication.delay.ms int 100 ro 0..
 connections.max.idle.ms long 600000 ro
+connections.max.reauth.ms long 0 ro
 controller.listener.names string - ro
 controller.quorum.bootstrap.servers list '' ro
 controller.quorum.voters list '' ro
@@ -187,6 +188,18 @@ replication.quota.window.size.seconds int 1 ro 1..
 reserved.broker.max.id int 1000 ro,3 0..
 sasl.enabled.mechanisms list GSSAPI broker
 sasl.jaas.config password - broker
+sasl.oauthbearer.allow.unverified.audience boolean false ro,4
+sasl.oauthbearer.allow.unverified.issuer boolean false ro,4
+sasl.oauthbearer.clock.skew.seconds int 30 ro
+sasl.oauthbearer.expected.audience list - ro
+sasl.oauthbearer.expected.issuer string - ro
+sasl.oauthbearer.jwks.endpoint.refresh.ms long 3600000 ro
+sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms long 10000 ro
+sasl.oauthbearer.jwks.endpoint.retry.backoff.ms long 100 ro
+sasl.oauthbearer.jwks.endpoint.url string - ro
+sasl.oauthbearer.jwt.validator.class class org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator ro,4
+sasl.oauthbearer.scope.claim.name string scope ro
+sasl.oauthbearer.sub.claim.name string sub ro
 sasl.server.max.receive.size int 524288 ro
 security.inter.broker.protocol string PLAINTEXT ro PLAINTEXT|SSL|SASL_PLAINTEXT|SASL_SSL
 share.coordinator.load.buffer.size int 5242880 ro,4 1..
@@ -244,7 +257,6 @@ zookeeper.ssl.truststore.password password - ro,3
 zookeeper.ssl.truststore.type string - ro,3
 """,
     "refused": """
-connections.max.reauth.ms long 0 ro
 delegation.token.master.key password - ro,3
 delegation.token.secret.key password - ro
 principal.builder.class class org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder broker
@@ -417,8 +429,6 @@ sasl.login.refresh.window.factor double 0.8 broker
 sasl.login.refresh.window.jitter double 0.05 broker
 sasl.login.retry.backoff.max.ms long 10000 ro
 sasl.login.retry.backoff.ms long 100 ro
-sasl.oauthbearer.allow.unverified.audience boolean false ro,4
-sasl.oauthbearer.allow.unverified.issuer boolean false ro,4
 sasl.oauthbearer.assertion.algorithm string RS256 ro,4 i:ES256|RS256
 sasl.oauthbearer.assertion.claim.aud string - ro,4
 sasl.oauthbearer.assertion.claim.exp.seconds int 300 ro,4 0..86400
@@ -432,18 +442,8 @@ sasl.oauthbearer.assertion.private.key.passphrase password - ro,4
 sasl.oauthbearer.assertion.template.file string - ro,4
 sasl.oauthbearer.client.credentials.client.id string - ro,4
 sasl.oauthbearer.client.credentials.client.secret password - ro,4
-sasl.oauthbearer.clock.skew.seconds int 30 ro
-sasl.oauthbearer.expected.audience list - ro
-sasl.oauthbearer.expected.issuer string - ro
-sasl.oauthbearer.jwks.endpoint.refresh.ms long 3600000 ro
-sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms long 10000 ro
-sasl.oauthbearer.jwks.endpoint.retry.backoff.ms long 100 ro
-sasl.oauthbearer.jwks.endpoint.url string - ro
 sasl.oauthbearer.jwt.retriever.class class org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever ro,4
-sasl.oauthbearer.jwt.validator.class class org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator ro,4
 sasl.oauthbearer.scope string - ro,4
-sasl.oauthbearer.scope.claim.name string scope ro
-sasl.oauthbearer.sub.claim.name string sub ro
 sasl.oauthbearer.token.endpoint.url string - ro
 """,
     "openssl": """

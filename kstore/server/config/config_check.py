@@ -26,14 +26,13 @@ from kstore.server.config.properties_file import Property
 # These keys stop the start of a secured broker, because it might accept clients that Kafka refuses.
 NO_CLASSES = "kstore cannot load Java classes"
 REFUSALS = {
-    "connections.max.reauth.ms": "kstore has no re-authentication",
     "delegation.token.master.key": "kstore has no delegation tokens",
     "delegation.token.secret.key": "kstore has no delegation tokens",
     "principal.builder.class": NO_CLASSES,
     "sasl.client.callback.handler.class": NO_CLASSES,
     "sasl.login.callback.handler.class": NO_CLASSES,
     "sasl.login.class": NO_CLASSES,
-    "sasl.server.callback.handler.class": NO_CLASSES,
+    "sasl.server.callback.handler.class": f"{NO_CLASSES}, but has Kafka's own for PLAIN and OAUTHBEARER",
     "security.providers": NO_CLASSES,
     "ssl.engine.factory.class": NO_CLASSES,
 }

@@ -13,6 +13,7 @@ from kstore.config_def import ConfigKey
 from kstore.server.config.broker_keys import REASONS, SECTIONS
 
 MIB = 1024 * 1024
+MAX_REAUTH, OAUTH_PREFIX = "connections.max.reauth.ms", "sasl.oauthbearer."
 SWALLOWED_LINE = "the value includes the next line, because its line ends with a backslash"
 
 # Limits of kstore for keys without a bound, or with a very high one, in Kafka. They protect the machine.
@@ -110,7 +111,7 @@ def base_name(name: str) -> str:
     if prefixed is None:
         return name
     rest = prefixed.name.partition(".")[2]
-    return rest if rest.startswith(("sasl.", "connections.max.reauth.ms")) else prefixed.name
+    return rest if rest.startswith(("sasl.", MAX_REAUTH)) else prefixed.name
 
 
 def find_broker_key(name: str) -> ConfigKey | None:
@@ -121,7 +122,15 @@ def find_broker_key(name: str) -> ConfigKey | None:
 def is_security_key(name: str) -> bool:
     """True for the keys that decide how clients authenticate."""
     key = find_broker_key(name)
-    return key is not None and (key.name.startswith(("ssl.", "sasl.")) or key.effect == "refused")
+    return key is not None and (key.name.startswith(("ssl.", "sasl.", MAX_REAUTH)) or key.effect == "refused")
+
+
+def needs_secured_listener(name: str) -> bool:
+    """True for the keys that stop a broker with only PLAINTEXT listeners. Details of sessions and tokens do not."""
+    key = find_broker_key(name)
+    if key is None:
+        return base_name(name) in FOREIGN_SECURITY_KEYS
+    return key.effect == "honoured" and is_security_key(name) and not key.name.startswith((MAX_REAUTH, OAUTH_PREFIX))
 
 
 def is_shown(name: str) -> bool:

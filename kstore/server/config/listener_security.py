@@ -2,16 +2,18 @@
 
 `listener.name.<listener>.<key>` overrides `<key>`, with two exceptions (ChannelBuilders.java, JaasContext.java):
 `sasl.jaas.config` needs the listener and the mechanism in its name, and on SASL_SSL `ssl.client.auth` needs the
-listener.
+listener. The keys for sessions and tokens may have the mechanism after the listener too.
 """
 
 from collections.abc import Callable, Iterator, Mapping
 
 from kstore.errors import ConfigError
 from kstore.security.principal_mapping import RULES, PrincipalMapping
-from kstore.security.sasl import check_mechanism
+from kstore.security.sasl import OAUTHBEARER, SERVER_MECHANISMS, check_mechanism
 from kstore.server.config.config_check import REFUSALS
-from kstore.server.config.config_keys import base_name, broker_key, is_security_key
+from kstore.server.config.config_keys import MAX_REAUTH, OAUTH_PREFIX, base_name, broker_key, is_security_key
+from kstore.server.config.oauth.classes import LOGIN_HANDLERS, SERVER_HANDLERS
+from kstore.server.config.oauth.token_rules import HANDLER, read_token_rules
 
 JAAS, ENABLED, CLIENT_AUTH = "sasl.jaas.config", "sasl.enabled.mechanisms", "ssl.client.auth"
 CONTROLLER_MECHANISM = "sasl.mechanism.controller.protocol"
@@ -49,7 +51,7 @@ def with_controller_mechanism(given: Mapping[str, str], listener: str) -> dict[s
 def enabled_mechanisms(settings: Mapping[str, str]) -> list[str]:
     """The validated names in `sasl.enabled.mechanisms`. Raises ConfigError."""
     names = [name.strip() for name in settings[ENABLED].split(",")] if ENABLED in settings else [None]
-    return [check_mechanism(ENABLED, name) for name in dict.fromkeys(names)]
+    return [check_mechanism(ENABLED, name, SERVER_MECHANISMS) for name in dict.fromkeys(names)]
 
 
 def _keys_of(given: Mapping[str, str], listener: str, protocol: str) -> dict[str, str]:
@@ -61,10 +63,19 @@ def _keys_of(given: Mapping[str, str], listener: str, protocol: str) -> dict[str
     if protocol.endswith("SSL"):
         keys |= {name: key for name, key in visible.items() if name.startswith("ssl.")}
     if protocol.startswith("SASL"):
-        keys |= {name: key for name, key in visible.items() if name.startswith("sasl.") and name != JAAS}
-        mechanisms = given[keys[ENABLED]].lower().split(",") if ENABLED in keys else []
-        keys |= {name: own[name] for each in mechanisms if (name := f"{each.strip()}.{JAAS}") in own}
+        keys |= _sasl_keys(visible, given[visible[ENABLED]] if ENABLED in visible else "", own)
     return keys
+
+
+def _sasl_keys(visible: Mapping[str, str], enabled: str, own: Mapping[str, str]) -> dict[str, str]:
+    mechanisms = [each.strip() for each in enabled.lower().split(",")]
+    keys = {name: key for name, key in visible.items() if name.startswith(("sasl.", MAX_REAUTH)) and name != JAAS}
+    keys |= {name: own[name] for each in mechanisms for end in (JAAS, MAX_REAUTH) if (name := f"{each}.{end}") in own}
+    if OAUTHBEARER.lower() not in mechanisms:
+        return {name: key for name, key in keys.items() if not name.startswith(OAUTH_PREFIX)}
+    prefix = f"{OAUTHBEARER.lower()}."
+    keys |= {name.removeprefix(prefix): key for name, key in own.items() if name.startswith(prefix + OAUTH_PREFIX)}
+    return keys | ({HANDLER: own[HANDLER]} if HANDLER in own else {})
 
 
 def check_security(given: Mapping[str, str], protocols: Mapping[str, str], fault: Fault) -> list[str]:
@@ -75,33 +86,39 @@ def check_security(given: Mapping[str, str], protocols: Mapping[str, str], fault
     is_open = set(protocols.values()) <= {"PLAINTEXT"} and not given.get("authorizer.class.name")
     warnings = list(_unused_keys(given, protocols))
     for key, text in given.items():
-        if (reason := REFUSALS.get(base_name(key))) and not _is_harmless(key, text.strip()):
+        if base_name(key) == "sasl.login.callback.handler.class" and text.strip() in LOGIN_HANDLERS:
+            warnings.append(f"{key} has no effect: kstore gets no OAuth token of its own")
+        elif (reason := REFUSALS.get(base_name(key))) and not _is_harmless(key, text.strip()):
             if is_open:
                 warnings.append(f"{key} has no effect: {reason}")
             else:
                 fault(key, f"{reason}; leave it out")
     for listener, protocol in protocols.items():
         settings = listener_settings(given, listener, protocol)
+        remarks: list[str] = []
         try:
             PrincipalMapping(settings.get(RULES, ""))
-            if protocol.startswith("SASL"):
-                enabled_mechanisms(settings)
+            if protocol.startswith("SASL") and OAUTHBEARER in enabled_mechanisms(settings):
+                if listener in given.get("controller.listener.names", "").upper().replace(",", " ").split():
+                    check_mechanism(CONTROLLER_MECHANISM, OAUTHBEARER)
+                read_token_rules(listener, settings, {}, remarks.append)
         except ConfigError as error:
             fault("listeners", f"{listener}: {error}")
+        warnings += (f"listener {listener}: {remark}" for remark in remarks)
     return warnings
 
 
 def _is_harmless(key: str, text: str) -> bool:
-    if key.endswith("connections.max.reauth.ms"):
-        return int(text) <= 0
-    return not text or text in BUILT_IN_CLASSES
+    return not text or text in BUILT_IN_CLASSES or (key.endswith(HANDLER) and text in SERVER_HANDLERS)
 
 
 def _unused_keys(given: Mapping[str, str], protocols: Mapping[str, str]) -> Iterator[str]:
     used = {key for listener, protocol in protocols.items() for key in _keys_of(given, listener, protocol).values()}
     for key in given:
         definition = broker_key(base_name(key))
-        if key in used or not is_security_key(key) or definition is None or definition.effect != "honoured":
+        if key in used or not is_security_key(key) or definition is None:
+            continue
+        if definition.effect != "honoured" and not key.endswith(HANDLER):
             continue
         hint = ""
         if key != key.lower():

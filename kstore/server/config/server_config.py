@@ -23,13 +23,11 @@ from kstore.server.config.broker_keys import REASONS
 from kstore.server.config.cluster.controllers import PROTOCOL_MAP, Controllers, read_controllers
 from kstore.server.config.config_check import faults_in, notes_on
 from kstore.server.config.config_keys import (
-    FOREIGN_SECURITY_KEYS,
     SWALLOWED_LINE,
-    base_name,
     broker_key,
-    find_broker_key,
     has_swallowed_secret,
     is_security_key,
+    needs_secured_listener,
     split_listener_prefix,
 )
 from kstore.server.config.endpoints import Endpoint, parse_endpoints, parse_ip_overrides, parse_protocol_map
@@ -367,8 +365,7 @@ class ServerConfig:
         """Refuses TLS and SASL keys if all listeners are PLAINTEXT, because the broker would only seem to be
         secured."""
         for name in self.static:
-            key = find_broker_key(name)
-            if base_name(name) in FOREIGN_SECURITY_KEYS or (key and key.effect == "honoured" and is_security_key(name)):
+            if needs_secured_listener(name):
                 self._fault(
                     name, "kstore would be open, because all listeners are PLAINTEXT; secure one or leave it out"
                 )

@@ -20,6 +20,30 @@ def authentication_metrics(authenticator: Authenticator, now_ms: int) -> Iterato
             family.add_metric(attempt, counts[attempt])
         yield family
     yield _expiry(authenticator.listeners, now_ms)
+    yield from _sessions(authenticator)
+    yield _key_age(authenticator.listeners)
+
+
+def _sessions(authenticator: Authenticator) -> Iterator[Metric]:
+    for name, text, counts in (
+        ("successful_reauthentication", "Renewed SASL sessions", authenticator.renewals),
+        ("failed_reauthentication", "Refused renewals of SASL sessions", authenticator.failed_renewals),
+        ("expired_connections_killed", "Connections closed for an expired SASL session", authenticator.expiries),
+    ):
+        family = CounterMetricFamily(f"kafka_server_socketservermetrics_{name}", text, labels=Attempt._fields)
+        for attempt in _possible_attempts(authenticator.listeners):
+            if attempt.mechanism not in (TLS, NO_MECHANISM):
+                family.add_metric(attempt, counts[attempt])
+        yield family
+
+
+def _key_age(listeners: SecuredListeners) -> Metric:
+    family = GaugeMetricFamily(
+        "kstore_oauth_keys_age_seconds", "Seconds since the OAuth provider's keys were last loaded", labels=["listener"]
+    )
+    for name, keys in listeners.provider_keys.items():
+        family.add_metric([name], keys.age_ms / 1000)
+    return family
 
 
 def _possible_attempts(listeners: SecuredListeners) -> Iterator[Attempt]:

@@ -284,11 +284,9 @@ class Listeners:
         self.connections[connection] = None
         return connection
 
-    def admit(self, connection: Connection) -> None:
-        """Passes the requests of a connection to the dispatcher, after its login."""
-        connection.hand_over(
-            dispatch=self._dispatch, budget=self._budget, max_frame=self.config.socket_request_max_bytes
-        )
+    def admit(self, connection: Connection, dispatch: Callable[[Request], object]) -> None:
+        """Passes the requests of a connection to `dispatch`, with the limits that apply after a login."""
+        connection.hand_over(dispatch=dispatch, budget=self._budget, max_frame=self.config.socket_request_max_bytes)
 
     def discard(self, client: socket.socket, peer: tuple[str, int], listener: str) -> None:
         """Closes a socket whose handshake has failed."""

@@ -1,0 +1,27 @@
+"""Checks the end of a SASL session before each request. `server/authentication/session.py` has the rare steps.
+
+Only a connection whose login has an end gets one, so other connections pay nothing.
+"""
+
+from kstore._native.network.connection cimport Request
+
+cdef enum:
+    SASL_HANDSHAKE = 17
+
+
+cdef class SessionCore:
+    """Stands between one connection and the dispatcher."""
+
+    cdef object dispatch
+    cdef object monotonic_ms
+    # Requests reach the dispatcher before this monotonic time.
+    cdef public long long end_ms
+
+    def __init__(self, dispatch, monotonic_ms):
+        self.dispatch = dispatch
+        self.monotonic_ms = monotonic_ms
+
+    def __call__(self, Request request not None):
+        if request.api_key != SASL_HANDSHAKE and <long long>self.monotonic_ms() < self.end_ms:
+            return self.dispatch(request)
+        return self.intercept(request)

@@ -1,0 +1,1 @@
+"""The keys of OAUTHBEARER. In dependency order: classes, token_rules."""

@@ -1,0 +1,135 @@
+"""Reads a listener's rules for tokens from Kafka's keys (KIP-768), without I/O.
+
+Two configurations are refused because Kafka accepts forged tokens with them: without a handler class it takes unsigned
+tokens, and without the address of the keys it takes any signature (DefaultJwtValidator.java).
+"""
+
+from collections.abc import Callable, Mapping
+from importlib.util import find_spec
+from typing import Any
+from urllib.parse import urlsplit
+
+from kstore.errors import ConfigError
+from kstore.security.oauth.settings import KeySource, SignedRules, TokenRules, UnsignedRules
+from kstore.server.config.config_keys import OAUTH_PREFIX, broker_key
+from kstore.server.config.oauth.classes import SERVER_HANDLERS, SIGNED_HANDLER, UNSIGNED_HANDLER, VALIDATORS
+
+HANDLER = "oauthbearer.sasl.server.callback.handler.class"
+JWKS_URL = f"{OAUTH_PREFIX}jwks.endpoint.url"
+UNSIGNED_OPTION = "unsecuredValidator"
+
+Settings = Mapping[str, str]
+Warn = Callable[[str], None]
+
+
+def read_token_rules(listener: str, settings: Settings, jaas_options: Settings, warn: Warn) -> TokenRules:
+    """`settings` are those of `listener_settings`. Raises ConfigError."""
+    if settings.get(HANDLER) not in SERVER_HANDLERS:
+        raise ConfigError(
+            f"OAUTHBEARER needs listener.name.{listener.lower()}.{HANDLER}={SIGNED_HANDLER}. Without it Kafka accepts"
+            f" unsigned tokens, which every client can forge; for that, in a test, name {UNSIGNED_HANDLER}"
+        )
+    if find_spec("jwt") is None:
+        raise ConfigError("OAUTHBEARER needs PyJWT, which is in kstore's extra oauth: pip install PyJWT")
+    if settings[HANDLER] == UNSIGNED_HANDLER:
+        warn(f"tokens are unsigned, so every client can log in as any user; {OAUTH_PREFIX}* has no effect")
+        return _unsigned_rules(jaas_options)
+    if (validator := _value(settings, "jwt.validator.class")) not in VALIDATORS:
+        raise ConfigError(f"{OAUTH_PREFIX}jwt.validator.class: kstore cannot load the Java class {validator}")
+    return SignedRules(
+        keys=_key_source(settings, jaas_options, warn),
+        subject_claim=_claim_name(settings, "sub.claim.name"),
+        scope_claim=_claim_name(settings, "scope.claim.name"),
+        skew_ms=1000 * _duration(settings, "clock.skew.seconds"),
+        issuer=_issuer(settings, warn),
+        audiences=_audiences(settings, warn),
+    )
+
+
+def _unsigned_rules(jaas_options: Settings) -> UnsignedRules:
+    def option(name: str, default: str) -> str:
+        return jaas_options.get(UNSIGNED_OPTION + name, "").strip() or default
+
+    skew_ms = option("AllowableClockSkewMs", "0")
+    if not skew_ms.isdecimal():
+        raise ConfigError(f"{UNSIGNED_OPTION}AllowableClockSkewMs is not a number from 0 on")
+    return UnsignedRules(
+        subject_claim=option("PrincipalClaimName", "sub"),
+        scope_claim=option("ScopeClaimName", "scope"),
+        skew_ms=int(skew_ms),
+        required_scopes=frozenset(option("RequiredScope", "").split()),
+    )
+
+
+def _key_source(settings: Settings, jaas_options: Settings, warn: Warn) -> KeySource:
+    url = settings.get(JWKS_URL)
+    if not url:
+        raise ConfigError(f"OAUTHBEARER needs {JWKS_URL}. Without it Kafka accepts tokens with any signature")
+    try:
+        _check_url(url, warn)
+    except ValueError as error:
+        raise ConfigError(f"{JWKS_URL}: {error}") from None
+    return KeySource(
+        url=url,
+        refresh_ms=_duration(settings, "jwks.endpoint.refresh.ms"),
+        backoff_ms=_duration(settings, "jwks.endpoint.retry.backoff.ms"),
+        max_backoff_ms=_duration(settings, "jwks.endpoint.retry.backoff.max.ms"),
+        tls_settings={name: value for name, value in jaas_options.items() if name.startswith("ssl.")},
+    )
+
+
+def _check_url(url: str, warn: Warn) -> None:
+    parts = urlsplit(url)
+    if parts.username is not None:
+        raise ValueError("the address must not have a user or a password")
+    is_file = parts.scheme == "file" and parts.netloc in ("", "localhost") and parts.path
+    if not (is_file or (parts.scheme in ("http", "https") and parts.hostname and parts.port != 0)):
+        raise ValueError(f"{url!r} is none of https://HOST/PATH, http://HOST/PATH and file:/PATH")
+    if parts.scheme == "http" and parts.hostname not in ("localhost", "127.0.0.1", "::1"):
+        warn(f"{JWKS_URL} has no TLS, so the keys can be replaced on their way")
+
+
+def _issuer(settings: Settings, warn: Warn) -> str | None:
+    issuer: str | None = _value(settings, "expected.issuer") or None
+    if issuer is None and not _may_be_unverified(settings, "issuer"):
+        warn(f"{OAUTH_PREFIX}expected.issuer is not set, so all issuers that share the keys are accepted")
+    return issuer
+
+
+def _audiences(settings: Settings, warn: Warn) -> frozenset[str] | None:
+    audiences = frozenset(_value(settings, "expected.audience") or ()) - {""}
+    if not audiences:
+        if _may_be_unverified(settings, "audience"):
+            return None
+        warn(f"{OAUTH_PREFIX}expected.audience is not set, so tokens with an audience are refused")
+    return audiences
+
+
+def _may_be_unverified(settings: Settings, claim: str) -> bool:
+    """Kafka 4.4 does not start if this is false. kstore does unless the key is set, because older files lack it."""
+    name = f"allow.unverified.{claim}"
+    is_allowed: bool = _value(settings, name)
+    if not is_allowed and OAUTH_PREFIX + name in settings:
+        raise ConfigError(f"{OAUTH_PREFIX}{name}=false needs {OAUTH_PREFIX}expected.{claim}")
+    return is_allowed
+
+
+def _claim_name(settings: Settings, name: str) -> str:
+    claim: str = _value(settings, name)
+    if not claim:
+        raise ConfigError(f"{OAUTH_PREFIX}{name} is empty")
+    return claim
+
+
+def _duration(settings: Settings, name: str) -> int:
+    duration: int = _value(settings, name)
+    if duration < 0:
+        raise ConfigError(f"{OAUTH_PREFIX}{name}: {duration} is negative")
+    return duration
+
+
+def _value(settings: Settings, name: str) -> Any:
+    key = broker_key(OAUTH_PREFIX + name)
+    assert key is not None
+    text = settings.get(key.name, key.default)
+    return None if text is None else key.parse(text)
