@@ -15,14 +15,16 @@ if TYPE_CHECKING:
     from kstore.testing.faults.fault import Fault
     from kstore.testing.records import TopicRecord
     from kstore.testing.snapshot import Snapshot
+    from kstore.testing.web.token_issuer import TokenIssuer
 
-__all__ = ["EphemeralBroker", "EphemeralCluster", "Fault", "Snapshot", "TopicRecord"]
+__all__ = ["EphemeralBroker", "EphemeralCluster", "Fault", "Snapshot", "TokenIssuer", "TopicRecord"]
 
 _MODULES = {
     "EphemeralBroker": "ephemeral",
     "EphemeralCluster": "ephemeral",
     "Fault": "faults.fault",
     "Snapshot": "snapshot",
+    "TokenIssuer": "web.token_issuer",
     "TopicRecord": "records",
 }
 

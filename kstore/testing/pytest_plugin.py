@@ -12,6 +12,7 @@ from kstore import testing
 
 if TYPE_CHECKING:
     from kstore.testing.ephemeral import Ephemeral, EphemeralBroker, EphemeralCluster
+    from kstore.testing.web.token_issuer import TokenIssuer
 
 
 class PlainImports:
@@ -101,6 +102,13 @@ def kstore_cluster(request: "pytest.FixtureRequest", kstore_options: dict[str, A
     """Three new brokers that replicate every topic."""
     with _in_use(cluster := testing.EphemeralCluster(**kstore_options | _marked_options(request))):
         yield cluster
+
+
+@pytest.fixture
+def kstore_issuer() -> "Iterator[TokenIssuer]":
+    """An OAuth provider on loopback: new_kstore_broker(config=kstore_issuer.broker_config())."""
+    with testing.TokenIssuer() as issuer:
+        yield issuer
 
 
 @contextlib.contextmanager

@@ -1,0 +1,127 @@
+"""An OAuth provider for tests: it signs tokens, publishes its keys, and has the client-credentials grant (RFC 6749)."""
+
+import secrets
+import threading
+from base64 import b64decode
+from http import HTTPStatus
+from typing import NamedTuple, Self
+from urllib.parse import parse_qsl, unquote_plus
+
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from kstore._native.system_clock import SystemClock
+from kstore.security.jaas import OAUTH_MODULE
+from kstore.server.config.oauth.classes import SIGNED_HANDLER
+from kstore.server.config.oauth.token_rules import HANDLER, JWKS_URL
+from kstore.testing.node import LOOPBACK
+from kstore.testing.web.json_server import HttpRequest, JsonResponse, JsonServer
+
+try:
+    import jwt
+    from jwt.algorithms import ECAlgorithm
+except ImportError:
+    raise ImportError("TokenIssuer needs PyJWT, which is in kstore's extra oauth: pip install PyJWT") from None
+
+ALGORITHM = "ES256"
+AUDIENCE = "kafka"
+CLOSE_CHECK_INTERVAL_S = 0.02
+
+
+class _Key(NamedTuple):
+    key_id: str
+    private_key: ec.EllipticCurvePrivateKey
+
+
+class TokenIssuer:
+    """Serves on loopback until it is closed. A test may change `lifetime_s`, `claims` and `is_down` at any time."""
+
+    def __init__(self) -> None:
+        self.lifetime_s: float = 3600
+        # These replace claims of all later tokens. None removes a claim.
+        self.claims: dict[str, object] = {}
+        self.is_down = False
+        self.client_secret = "secret"
+        self._keys: list[_Key] = []
+        self.rotate_key()
+        self._server = JsonServer("the token issuer", 0, self._respond)
+        self.url = self._server.url
+        self.token_url, self.jwks_url = f"{self.url}/token", f"{self.url}/jwks"
+        threading.Thread(
+            target=self._server.serve_forever, args=[CLOSE_CHECK_INTERVAL_S], name="token issuer", daemon=True
+        ).start()
+
+    def broker_config(self) -> dict[str, str]:
+        """The keys for a broker whose listener takes only the tokens of this issuer."""
+        return {
+            "listeners": f"SASL_PLAINTEXT://{LOOPBACK}:0",
+            "sasl.enabled.mechanisms": "OAUTHBEARER",
+            "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config": f"{OAUTH_MODULE} required;",
+            f"listener.name.sasl_plaintext.{HANDLER}": SIGNED_HANDLER,
+            JWKS_URL: self.jwks_url,
+            "sasl.oauthbearer.expected.issuer": self.url,
+            "sasl.oauthbearer.expected.audience": AUDIENCE,
+        }
+
+    def client_config(self, subject: str) -> dict[str, str]:
+        """The keys with which librdkafka gets its tokens here, and logs in as `User:subject`."""
+        return {
+            "security.protocol": "SASL_PLAINTEXT",
+            "sasl.mechanism": "OAUTHBEARER",
+            "sasl.oauthbearer.method": "oidc",
+            "sasl.oauthbearer.token.endpoint.url": self.token_url,
+            "sasl.oauthbearer.client.id": subject,
+            "sasl.oauthbearer.client.secret": self.client_secret,
+        }
+
+    def token(self, subject: str, *, lifetime_s: float | None = None, **claims: object) -> str:
+        """A signed token. With a negative lifetime it has expired."""
+        now_s = SystemClock().now_ms() / 1000  # the broker's clock, which a test cannot freeze
+        expiry_s = round(now_s + (self.lifetime_s if lifetime_s is None else lifetime_s))
+        usual = {"iss": self.url, "aud": AUDIENCE, "sub": subject, "iat": int(now_s), "exp": expiry_s}
+        payload = {name: value for name, value in (usual | self.claims | claims).items() if value is not None}
+        key = self._keys[-1]
+        return jwt.encode(payload, key.private_key, ALGORITHM, {"kid": key.key_id})
+
+    def rotate_key(self, *, keep_old: bool = True) -> None:
+        """Signs later tokens with a new key."""
+        key = _Key(secrets.token_hex(8), ec.generate_private_key(ec.SECP256R1()))
+        self._keys = [*self._keys, key] if keep_old else [key]
+
+    def close(self) -> None:
+        self._server.shutdown()
+        self._server.server_close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        self.close()
+
+    def _respond(self, request: HttpRequest) -> JsonResponse:
+        if self.is_down:
+            return HTTPStatus.SERVICE_UNAVAILABLE, {"error": "temporarily_unavailable"}
+        if request.route == "GET /jwks":
+            return HTTPStatus.OK, {"keys": [_describe(key) for key in self._keys]}
+        if request.route == "POST /token":
+            return self._grant(request)
+        return HTTPStatus.NOT_FOUND, {"error": f"there is no {request.route}"}
+
+    def _grant(self, request: HttpRequest) -> JsonResponse:
+        form = dict(parse_qsl(request.body.decode()))
+        client_id, secret = form.get("client_id", ""), form.get("client_secret", "")
+        scheme, _, credentials = request.headers.get("Authorization", "").partition(" ")
+        if scheme.lower() == "basic":
+            client_id, _, secret = b64decode(credentials).decode().partition(":")
+            client_id = unquote_plus(client_id)
+        if form.get("grant_type") != "client_credentials":
+            return HTTPStatus.BAD_REQUEST, {"error": "unsupported_grant_type"}
+        # Only some clients encode the secret as the RFC asks.
+        if not client_id or self.client_secret not in (secret, unquote_plus(secret)):
+            return HTTPStatus.UNAUTHORIZED, {"error": "invalid_client"}
+        token = self.token(client_id, scope=self.claims.get("scope", form.get("scope")))
+        return HTTPStatus.OK, {"access_token": token, "token_type": "Bearer", "expires_in": int(self.lifetime_s)}
+
+
+def _describe(key: _Key) -> dict[str, object]:
+    public = ECAlgorithm.to_jwk(key.private_key.public_key(), as_dict=True)
+    return {**public, "kid": key.key_id, "use": "sig", "alg": ALGORITHM}
