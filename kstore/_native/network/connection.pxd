@@ -90,6 +90,10 @@ cdef class Connection(BufferOwner):
     cdef readonly bint is_unreachable
     # The reason for `close`, if an error has ended the stream.
     cdef object end_reason
+    # `close_after_responses` has set `has_ended`, so the client may still be sending.
+    cdef bint should_linger
+    # The timer that ends `linger`, or None before it.
+    cdef object linger_timer
     # The turn has taken LONGEST_TURN_NS. The next one is scheduled.
     cdef bint turn_is_over
 
@@ -126,6 +130,8 @@ cdef class Connection(BufferOwner):
     cdef int end_input(self) except -1
     cdef int end_output(self) except -1
     cdef int end_waits(self) except -1
+    cdef int linger(self) except -1
+    cdef int discard_input(self) except -1
     cdef bint is_leaving(self) noexcept
     cdef bint is_finished(self) except -1
     cdef Py_ssize_t next_capacity(self)

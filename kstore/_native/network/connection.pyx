@@ -70,6 +70,9 @@ cdef enum:
     JOINED = 64 * 1024
     # Bytes of a file that are checked to be in the page cache, and then sent. The check takes some microseconds.
     WARM_WINDOW = 1024 * 1024
+    # Time for a client to receive the last responses after `close_after_responses`.
+    LINGER_S = 5
+    DISCARDED_A_TURN = 64 * 1024
     # Not an API key.
     NOT_ANSWERED = -1
 
@@ -281,6 +284,7 @@ cdef class Connection(BufferOwner):
         """Handles no further request, and closes the connection when the earlier ones have their responses."""
         if not self.closed:
             self.end_reason = reason
+            self.should_linger = True
             self.end_input()
             self.flush_soon()
 
@@ -297,6 +301,8 @@ cdef class Connection(BufferOwner):
         if self.pause_timer is not None:
             self.pause_timer.cancel()
             self.pause_timer = None
+        if self.linger_timer is not None:
+            self.linger_timer.cancel()
         if self.tls is not None:
             self.tls.close()
         # OpenSSL's memory and an unfinished login must not wait for the garbage collector.
@@ -379,6 +385,9 @@ cdef class Connection(BufferOwner):
         cdef int received
         if self.closed:
             return
+        if self.linger_timer is not None:
+            self.discard_input()
+            return
         if self.has_ended or self.has_frame() or self.is_full():
             self.settle()
             return
@@ -425,6 +434,28 @@ cdef class Connection(BufferOwner):
         if not self.has_ended or self.muted:
             return False
         return self.is_unreachable or not (self.pending or self.out or self.writing)
+
+    cdef int linger(self) except -1:
+        """Ends the stream to the client, and waits until the client ends its own.
+
+        Closing a socket with unread bytes resets it, and the system then drops the responses that are on their way.
+        """
+        if self.tls is not None:
+            self.tls.close()
+            self.tls = None
+        shutdown(self.fd, SHUT_WR)
+        self.linger_timer = self.loop.call_later(LINGER_S, self.close)
+        if not self.reading:
+            self.reading = True
+            self.loop.add_reader(self.fd, self.on_readable)
+        return 0
+
+    cdef int discard_input(self) except -1:
+        cdef char discarded[DISCARDED_A_TURN]
+        cdef Py_ssize_t received = recv(self.fd, discarded, sizeof(discarded), MSG_DONTWAIT)
+        if received == 0 or (received < 0 and errno != EAGAIN and errno != EINTR):
+            self.close()
+        return 0
 
     cdef int receive(self) except -2:
         """Receives once. Returns 1 if there were bytes, 0 if there were none, -1 at the end of the stream."""
@@ -569,7 +600,10 @@ cdef class Connection(BufferOwner):
         if self.closed:
             return 0
         if self.is_finished():
-            self.close()
+            if self.is_unreachable or not self.should_linger:
+                self.close()
+            elif self.linger_timer is None:
+                self.linger()
             return 0
         if self.has_frame() and not self.is_full():
             self.resume_soon()

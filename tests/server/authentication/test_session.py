@@ -21,7 +21,7 @@ from kstore.security.client_security import ClientSecurity
 from kstore.security.jaas import Login
 from kstore.server.apis import APIS
 from kstore.server.metrics.broker_metrics import collect
-from tests.fix_broker import Broker, Client, batch, fetch_request, produce_request
+from tests.fix_broker import Broker, Client, batch, fetch_request, frame, produce_request
 from tests.fix_tls import StartSecured, connect, is_served, log_in
 from tests.judge.secured_listeners import MECHANISMS, PASSWORD, USER, Pki, add_scram_user, alter_broker, jaas
 
@@ -122,6 +122,25 @@ def test_earlier_requests_are_answered_after_the_end(broker: Broker, clock: Manu
     assert [client.receive().responses[0].partition_responses[0].base_offset for _ in range(3)] == [0, 1, 2]
     assert client.is_closed_by_the_broker()
     assert admin.values("t") == [b"early"] * 3
+
+
+def test_unread_requests_do_not_destroy_a_response_on_its_way(
+    broker: Broker, clock: ManualClock, client: Client
+) -> None:
+    admin = broker.connect()
+    admin.produce("t", batch(bytes(500_000)))
+    client.send(fetch_request({("t", 0): 0}), 12)
+    broker.wait_for(
+        lambda app: any(each.requests == 3 and each.principal == "User:alice" for each in app.listeners.connections)
+    )
+    clock.advance(LIFETIME_MS)
+    client.socket.sendall(frame(produce_request({("empty", 0): batch(b"late")}), 9) * 400)
+    broker.wait_for(lambda app: bool(app.listeners.authenticator.expiries))
+    assert len(client.receive().responses[0].partitions[0].records) > 500_000
+    assert client.is_closed_by_the_broker()
+    client.close()
+    broker.wait_for(lambda app: all(each.principal != "User:alice" for each in app.listeners.connections))
+    assert admin.values("empty") == []
 
 
 def test_renewal_responds_after_a_waiting_fetch(broker: Broker, client: Client) -> None:
