@@ -28,6 +28,7 @@ def broker_settings(port: int) -> dict[str, str]:
     return SECURED | {
         "listeners": listeners,
         "advertised.listeners": listeners,
+        "log.retention.ms": "-1",  # the records have old timestamps
         "inter.broker.listener.name": "BROKERS",
         "sasl.mechanism.inter.broker.protocol": "PLAIN",
         "listener.name.brokers.plain.sasl.jaas.config": jaas("PLAIN"),
