@@ -8,9 +8,9 @@ Always true: the units cover all unfinished records, and `unwritten` has each ch
 """
 
 cimport cython
-from libc.stdint cimport INT64_MAX, int32_t, int64_t
+from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint8_t, uint32_t
 
-from kstore._native.libkstore cimport KS_CONTROL, KS_TRANSACTIONAL
+from kstore._native.libkstore cimport KS_CONTROL, KS_TRANSACTIONAL, ks_crc32c
 from kstore._native.queues.deliveries cimport (
     ACQUIRED,
     ARCHIVED,
@@ -36,6 +36,9 @@ from kstore.errors import CorruptRecordError, InvalidRecordStateError, InvalidRe
 cdef enum:
     # A stored state is restored up to this number of unfinished offsets. Later records count as new.
     MAX_RESTORED = 1_000_000
+    # Positions in a batch: its checksum, and the first byte that the checksum covers.
+    CRC_AT = 17
+    CHECKED_FROM = 21
 
 
 @cython.final
@@ -65,7 +68,7 @@ cdef class Batches:
             if header is None:
                 return False
             if not self.last_offset < header.base_offset <= header.last_offset < self.log_end_offset:
-                raise CorruptRecordError(f"{self.records.path} has damaged offsets from position {self.records.position}")
+                raise CorruptRecordError(f"{self.records.path} has damaged offsets from byte {self.records.position}")
             self.headers.append(header)
             self.last_offset = header.last_offset
         return True
@@ -90,6 +93,48 @@ cdef class Batches:
         if data is None:
             raise NotCachedError(f"{piece.path} is not in the page cache")
         return data
+
+    cdef bint end_before_damage(self, bytes data) except -1:
+        """True if a batch in the result of `read_up_to` is damaged. Raises CorruptRecordError if it is the first.
+
+        librdkafka would stop reading there, and acknowledge the intact batches behind it as gaps.
+        """
+        cdef BatchHeader header
+        cdef const uint8_t *batch = data
+        cdef const uint8_t *end = batch + len(data)
+        cdef Py_ssize_t index
+        for index, header in enumerate(self.headers):
+            if header.size_in_bytes > end - batch:
+                break
+            if not is_crc_valid(batch, header.size_in_bytes):
+                if index == 0:
+                    message = f"has a damaged batch at offsets {header.base_offset} to {header.last_offset}"
+                    raise CorruptRecordError(f"{self.records.path} {message}")
+                self.headers, self.unread = self.headers[:index], iter(())
+                self.last_offset = (<BatchHeader>self.headers[index - 1]).last_offset
+                return True
+            batch += header.size_in_bytes
+        return False
+
+    cdef bint has_records_in(self, list ranges) except -1:
+        """False if the ranges, which are in order, have only markers of transactions and gaps."""
+        cdef BatchHeader header
+        cdef Py_ssize_t index = 0
+        for header in self.headers:
+            while index < len(ranges) and (<Change>ranges[index]).last_offset < header.base_offset:
+                index += 1
+            if index < len(ranges) and (<Change>ranges[index]).first_offset <= header.last_offset:
+                if header.count and not header.attributes & KS_CONTROL:
+                    return True
+        return False
+
+
+cdef bint is_crc_valid(const uint8_t *batch, int64_t size) noexcept:
+    cdef uint32_t stored = 0
+    cdef int position
+    for position in range(CRC_AT, CHECKED_FROM):
+        stored = stored << 8 | batch[position]
+    return stored == ks_crc32c(0, batch + CHECKED_FROM, size - CHECKED_FROM)
 
 
 @cython.final
@@ -210,14 +255,21 @@ cdef class ShareWindow:
         if not acquired:
             return acquired, b""
         cdef bytes data = batches.read_up_to((<Change>acquired[len(acquired) - 1]).last_offset)
+        if batches.end_before_damage(data):
+            return self.acquire(batches, aborted, demand, now_ms)
         for change in new_units:
             self.add_unit(change)
         self.deliveries.apply_all(acquired)
         if aborted:
             acquired = self.without_aborted(acquired, batches, aborted)
+        if not batches.has_records_in(acquired):
+            # librdkafka does not acknowledge such a response, so its locks would stop the partition.
+            for change in acquired:
+                self.archive(change.first_offset, change.last_offset, ACQUIRED)
+            return [], b""
         for change in acquired:
             demand.max_records -= change.last_offset + 1 - change.first_offset
-        return acquired, data if acquired else b""
+        return acquired, data
 
     cdef int64_t choose_again(self, list acquired, Batches batches, Demand demand, int64_t wanted, int64_t now_ms):
         """Adds available records, unit by unit. Returns how many are still wanted."""
