@@ -3,7 +3,7 @@
 import json
 import uuid
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from typing import Any
 from unittest.mock import ANY
 
@@ -15,6 +15,7 @@ from tests.judge.heartbeats import JOIN, GroupClient
 from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker
 from tests.judge.tools import KafkaTools
+from tests.server.shares.members import Queue
 
 SLOW_KAFKA = [pytest.mark.kafka, pytest.mark.slow]
 
@@ -270,3 +271,10 @@ def test_share_group_is_consumed_described_reset_and_deleted(kstore, bootstrap, 
         assert "START OFFSET" in kstore("groups", "describe", name, "-b", bootstrap).out
         assert run("groups", "delete", name) == [{"group": name, "result": "deleted"}]
     assert "leave out --grep" in kstore("consume", filled, "--share-group", group, "--grep", "x").err
+
+
+def test_member_of_a_share_group_stops_at_a_count_beyond_one_fetch(kstore, broker):
+    with closing(Queue(broker.port)) as queue:
+        queue.produce(*[1] * 150)
+        result = kstore("consume", queue.name, "--share-group", queue.name, "-n", 102, "-b", f"127.0.0.1:{broker.port}")
+        assert (result.out.count("job"), queue.offsets()) == (102, {0: (102, 48)})

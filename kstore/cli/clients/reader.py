@@ -19,6 +19,7 @@ BATCH = 500
 READER_CONFIG: ClientConfig = {
     "group.id": "kstore-cli",
     "enable.auto.commit": False,
+    "check.crcs": True,  # Otherwise librdkafka may pass over a damaged batch and later ones in silence.
     # Only offsets of printed records are committed.
     "enable.auto.offset.store": False,
     "auto.offset.reset": "earliest",

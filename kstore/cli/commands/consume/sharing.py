@@ -21,7 +21,8 @@ if TYPE_CHECKING:
     from confluent_kafka.admin import AdminClient
 
 POLL_S = 0.5
-RECORDS_AT_ONCE = 500
+# A slow reader of the output must take so many before their locks end.
+RECORDS_AT_ONCE = 100
 # The group decides on these. A filter would finish records that it does not print.
 REFUSED = {"start": "--from"} | {
     name: f"--{name}" for name in ("group", "partition", "until", "uncommitted", "grep", "key", "field")
@@ -40,18 +41,27 @@ def consume_shared(options: argparse.Namespace, print_record: "Callable[[Message
     config = {
         "group.id": group,
         "share.acknowledgement.mode": "explicit",
-        "max.poll.records": min(left, RECORDS_AT_ONCE),
+        "max.poll.records": records_at_once(options.count),
     }
     with connection.errors(group), closing(connection.share_consumer(config)) as consumer:
         consumer.subscribe(options.topics)
         while left > 0:
-            count = print_next(connection, consumer, print_record)
+            try:
+                count = print_next(connection, consumer, print_record)
+            except BrokenPipeError:
+                warn("the pipe is closed: records in it are accepted, and held ones count as failed. Use -n, not head")
+                raise
             left -= count
             if connection.is_refused:
                 connection.wait_for_broker(admin)
             elif not count and options.exit_at_end and is_finished(options):
                 break
     return 0
+
+
+def records_at_once(count: int | None) -> int:
+    """A divisor of -n, because a consumer cannot change the size of its fetches."""
+    return max(each for each in range(1, RECORDS_AT_ONCE + 1) if not (count or 0) % each)
 
 
 def begin_at_earliest(connection: Connection, admin: "AdminClient", group: str) -> None:
