@@ -63,6 +63,7 @@ LETTER_OVERHEAD_BYTES = 64
 class Destination(NamedTuple):
     partition: TopicPartition
     max_bytes: int
+    needs_keys: bool
 
 
 async def write_letters(
@@ -83,13 +84,14 @@ async def write_letters(
     for offset, change in wanted.items():
         headers = _headers(group_id, source.topic_partition, offset, change)
         key, value = (originals[offset].key, originals[offset].value) if offset in originals else (None, None)
-        room -= LETTER_OVERHEAD_BYTES + len(key or b"") + len(value or b"")
+        own_key = f"{source.topic_partition}-{offset}".encode() if destination.needs_keys else None
+        room -= LETTER_OVERHEAD_BYTES + len(key or own_key or b"") + len(value or b"")
         room -= sum(len(name) + len(text) for name, text in headers)
         if room < 0:
             if written:
                 break
             key = value = None  # The copy is too large for the topic, but the letter still names the record.
-        builder.append(context.clock.now_ms(), key, value, headers)
+        builder.append(context.clock.now_ms(), own_key if key is None else key, value, headers)
         written.append(offset)
     await _produce(client, destination.partition, builder.build())
     return written
@@ -153,7 +155,11 @@ async def _destination(client: StateClient, name: str, source_index: int) -> Des
     if not config.errors_deadletterqueue_group_enable:
         raise InvalidConfigError(f"topic {name!r} needs errors.deadletterqueue.group.enable=true")
     index = source_index % len(image.topics[name].partitions)
-    return Destination(TopicPartition(name, index), min(config.max_message_bytes, config.segment_bytes))
+    return Destination(
+        TopicPartition(name, index),
+        min(config.max_message_bytes, config.segment_bytes),
+        "compact" in config.cleanup_policy,
+    )
 
 
 async def _produce(client: StateClient, key: TopicPartition, batch: bytearray) -> None:

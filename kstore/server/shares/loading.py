@@ -3,7 +3,8 @@
 Two steps keep records that Kafka would skip:
 - A start offset that the leader chooses is stored before any response, so `latest` is chosen only once.
 - A log may lose its tail in a power cut or an unclean election. New records then get offsets that the group has
-  finished, so the state is cut back to the end of the leader epoch that wrote it.
+  finished, so the state is cut back to the end of the leader epoch that wrote it. After a restore, or a reset to a
+  future offset, it is cut to the end of the log.
 """
 
 import logging
@@ -25,9 +26,24 @@ async def load_state(
     """The state, with a start offset. Raises KafkaError."""
     leader_epoch = partition.leader_epoch
     stored_epoch = (await client.ask(SUMMARIZE, key, NO_STATE)).leader_epoch
-    if UNSET < stored_epoch < leader_epoch:
-        await _cut_to_log(client, key, partition, stored_epoch)
+    # On its own, a broker finds a later epoch only after a restore of its metadata log.
+    is_restored = stored_epoch > leader_epoch and not client.context.backend.has_other_brokers
+    if is_restored or UNSET < stored_epoch < leader_epoch:
+        # This read has the stored epoch, because the next leader needs it if this one fails before the cut.
+        state = await client.ask(READ, key, ShareState(leader_epoch=stored_epoch))
+        partition.require_leader(leader_epoch)
+        # A Kafka leader keeps its first epoch while it stays the leader, so it may have written in any later one.
+        last_epoch = leader_epoch - 1 if client.context.backend.may_share_with_kafka else stored_epoch
+        end_offset = partition.log.epoch_end_offset(last_epoch).end_offset
+        if is_restored:
+            await _cut(client, key, partition, state, partition.log.log_end_offset)
+        elif 0 <= end_offset < _used_end(state):
+            await _cut(client, key, partition, state, end_offset)
     state = await client.ask(READ, key, ShareState(leader_epoch=leader_epoch))
+    leader, end_offset = partition.require_leader(leader_epoch), partition.log.log_end_offset
+    if end_offset < _used_end(state):
+        is_reset = stored_epoch == UNSET  # Otherwise all records since the start of this leader are new to the group.
+        state = await _cut(client, key, partition, state, end_offset if is_reset else leader.epoch_start_offset)
     if state.start_offset < 0:
         start_offset = await _choose_start(client, partition, offset_reset, latest_offset)
         state = ShareState(state.state_epoch, leader_epoch, start_offset, 0)
@@ -35,25 +51,21 @@ async def load_state(
     return state
 
 
-async def _cut_to_log(client: StateClient, key: ShareKey, partition: Partition, stored_epoch: int) -> None:
-    leader_epoch = partition.leader_epoch
-    # The read has the old epoch, because the next leader needs it if this one fails before the cut.
-    state = await client.ask(READ, key, ShareState(leader_epoch=stored_epoch))
-    partition.require_leader(leader_epoch)
-    # A Kafka leader keeps its first epoch while it stays the leader, so it may have written in any later one.
-    last_epoch = leader_epoch - 1 if client.context.backend.may_share_with_kafka else stored_epoch
-    end_offset = partition.log.epoch_end_offset(last_epoch).end_offset
-    if end_offset < 0:
-        end_offset = partition.log.log_end_offset
-    used_end = max([state.start_offset, *(each.last_offset + 1 for each in state.state_batches)])
-    if used_end <= end_offset:
-        return
-    message = "%s: the log was truncated, share group %r goes back from offset %d to %d"
-    log.warning(message, partition.topic_partition, key.group_id, used_end, end_offset)
-    kept = _below(state._replace(leader_epoch=leader_epoch), end_offset)
+def _used_end(state: ShareState) -> int:
+    return max([state.start_offset, *(each.last_offset + 1 for each in state.state_batches)])
+
+
+async def _cut(
+    client: StateClient, key: ShareKey, partition: Partition, state: ShareState, end_offset: int
+) -> ShareState:
+    """Stores the part below the offset, with the present leader epoch."""
+    kept = _below(state._replace(leader_epoch=partition.leader_epoch), end_offset)
+    message = "%s: the state of share group %r is ahead of the log, and is cut, end_offset=%d new_end_offset=%d"
+    log.warning(message, partition.topic_partition, key.group_id, _used_end(state), _used_end(kept))
     # Only an initialization removes ranges, and only a leader that has read may write.
     for api in (INITIALIZE, READ, WRITE):
         await client.ask(api, key, kept)
+    return kept
 
 
 def _below(state: ShareState, end_offset: int) -> ShareState:

@@ -114,6 +114,9 @@ class SharePartition:
                 except CoordinatorNotAvailableError as error:
                     rarely.log(self.key.group_id, logging.WARNING, "%s cannot be loaded yet: %s", self, error)
                     self._readers.on_change(self)
+        except FencedLeaderEpochError as error:
+            rarely.log(self.key.group_id, logging.WARNING, "%s has had a later leader: %s", self, error)
+            self._fail(error)
         except KafkaError as error:
             self._fail(error)
         finally:

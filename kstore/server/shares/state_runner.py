@@ -8,6 +8,7 @@ from kstore.coordinator.share_state.shard import StateConfig, StateShard
 from kstore.coordinator.share_state.state import ShareKey
 from kstore.errors import KafkaError
 from kstore.model import TopicPartition
+from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.partition import Partition
 from kstore.server.coordinators.coordinator_append import ALL_REPLICAS
 from kstore.server.coordinators.shard_runner import LogSettings, ShardRunner
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
 
 log = logging.getLogger(__name__)
+rarely = RateLimitedLogger(log)
 
 
 class StateRunner(ShardRunner[StateShard]):
@@ -51,6 +53,8 @@ class StateRunner(ShardRunner[StateShard]):
             data = await self._context.loop.run_in_executor(None, found.read)
             before = offset
             for batch in iter_batches(data, allow_partial_tail=True):
+                if batch.base_offset > offset:
+                    self._log_gap(offset, batch.base_offset)
                 count += self._replay_batch(batch)
                 # The last offset of a damaged batch may be wrong.
                 offset = batch.next_offset if batch.is_crc_valid() else batch.base_offset + 1
@@ -72,6 +76,10 @@ class StateRunner(ShardRunner[StateShard]):
             except KafkaError as error:
                 self._log_damage(batch, error)
         return len(records)
+
+    def _log_gap(self, offset: int, end_offset: int) -> None:
+        message = "%s: offsets %d to %d are missing, so finished records may be delivered again; do not compact it"
+        rarely.log(self.topic_partition, logging.ERROR, message, self.topic_partition, offset, end_offset - 1)
 
     def _log_damage(self, batch: RecordBatch, error: KafkaError) -> None:
         message = "%s: a share state is damaged, so finished records may be delivered again, offset=%d: %s"

@@ -4,6 +4,7 @@ import os
 import shutil
 
 import pytest
+from confluent_kafka import Producer
 
 from kstore.errors import UnknownServerError
 from kstore.server.shares import dead_letters, state_client
@@ -87,6 +88,85 @@ def test_damaged_offsets_of_a_batch_skip_no_record(server, new_queue, position, 
     flip_in_batch(server, queue, 1, 6, position, mask)
     assert (member.fetch(max_records=1), queue.offsets()) == ("CORRUPT_MESSAGE", {0: (2, 10)})
     assert "damaged offsets" in server.log_file.read_text()
+
+
+def test_damaged_batch_is_not_handed_out_and_a_reset_passes_it(server, new_queue):
+    queue = new_queue(server.port)
+    queue.produce(2, 2, 2)
+    flip_in_batch(server, queue, 1, 3, 61, 64)
+    member = queue.member()
+    assert (member.take(), member.sent_offsets) == ([(0, 1, 1)], [0, 1])
+    assert (member.fetch((0, 1, ACCEPT)), queue.offsets()) == ("CORRUPT_MESSAGE", {0: (2, 4)})
+    assert "damaged batch at offsets 2 to 3" in server.log_file.read_text()
+    assert (queue.reset(4), queue.member("b").take()) == ("NONE", [(4, 5, 1)])
+
+
+@pytest.mark.parametrize("end", ["commit_transaction", "abort_transaction"])
+def test_marker_alone_is_not_acquired(broker, new_queue, end):
+    queue = new_queue(broker.port)
+    producer = Producer({"bootstrap.servers": f"127.0.0.1:{broker.port}", "transactional.id": queue.name})
+    producer.init_transactions(60)
+    producer.begin_transaction()
+    producer.produce(queue.name, b"job")
+    producer.flush(60)
+    member = queue.member()
+    assert (member.take(), member.acknowledge((0, 0, ACCEPT))) == ([(0, 0, 1)], "NONE")
+    getattr(producer, end)(60)
+    wait(lambda: member.fetch() == [] and queue.offsets() == {0: (2, 0)})
+
+
+def test_start_beyond_the_log_moves_to_its_end(broker, new_queue):
+    queue = new_queue(broker.port)
+    queue.produce(3)
+    member = queue.member()
+    assert (queue.reset(100), member.fetch()) == ("NONE", [])
+    queue.produce(2)
+    assert member.take() == [(3, 4, 1)]
+
+
+def test_group_goes_on_after_a_restore_of_the_metadata_log(server, new_queue, tmp_path):
+    queue, metadata = new_queue(server.port), server.partition_directory("__cluster_metadata")
+    accept_all(queue, 3)
+    server.kill()
+    backup = shutil.copytree(metadata, tmp_path / "backup")
+    restart(server, queue)
+    assert queue.member().fetch() == []
+    server.stop()
+    shutil.rmtree(metadata)
+    shutil.move(backup, metadata)
+    restart(server, queue)
+    queue.produce(2)
+    assert queue.member().take() == [(3, 4, 1)]
+
+
+def test_new_records_are_delivered_after_a_restore_of_one_log_directory(start_kstore, new_queue, tmp_path):
+    server = start_kstore(
+        overrides=SMALL | {"log.dirs": f"{tmp_path}/a,{tmp_path}/b", "metadata.log.dir": f"{tmp_path}/m"}
+    )
+    queue = new_queue(server.port)
+    [[disk], [other]] = ([each.parent for each in tmp_path.glob(f"*/{name}-0")] for name in (queue.name, STATES))
+    assert disk != other
+    accept_all(queue, 3)
+    server.stop()
+    backup = shutil.copytree(disk, tmp_path / "backup")
+    restart(server, queue)
+    accept_all(queue, 10)
+    server.stop()
+    shutil.rmtree(disk)
+    shutil.move(backup, disk)
+    restart(server, queue)
+    queue.produce(5)
+    assert queue.member().take() == [(3, 7, 1)]
+
+
+def test_letter_in_a_compacted_topic_gets_a_key(broker, new_queue):
+    queue = new_queue(broker.port, errors_deadletterqueue_topic_name="dlq.keyed")
+    queue.client.create_topic("dlq.keyed", errors_deadletterqueue_group_enable="true", cleanup_policy="compact")
+    queue.produce(1)
+    member = queue.member()
+    assert (member.take(), member.acknowledge((0, 0, REJECT))) == ([(0, 0, 1)], "NONE")
+    wait(lambda: queue.offsets() == {0: (1, 0)})
+    assert [key for key, _, _ in letters(queue.client, "dlq.keyed")] == [f"{queue.name}-0-0".encode()]
 
 
 @pytest.mark.parametrize("position", [8, 16, 65], ids=["length", "magic", "record"])
