@@ -142,8 +142,23 @@ def test_password_in_place_of_its_file_is_not_shown(image: Image) -> None:
     assert "hunter2" not in refusal
 
 
-def test_client_certificates_need_a_trust_store(image: Image) -> None:
-    assert "needs KAFKA_SSL_TRUSTSTORE_FILENAME" in image.refusal(KAFKA_SSL_CLIENT_AUTH="required", **TLS)
+@pytest.mark.parametrize(
+    "listeners",
+    [
+        TLS,
+        {"KAFKA_LISTENERS": "SSL://localhost:9093"},
+        {
+            "KAFKA_ADVERTISED_LISTENERS": "EXTERNAL://localhost:9093",
+            "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "EXTERNAL:SSL",
+        },
+    ],
+)
+def test_client_certificates_need_a_trust_store(image: Image, listeners: dict[str, str]) -> None:
+    given = listeners | {"KAFKA_SSL_CLIENT_AUTH": "required"}
+    for useless in ({}, {"KAFKA_LISTENER_NAME_OTHER_SSL_TRUSTSTORE_LOCATION": "/ca.pem"}):
+        assert "needs KAFKA_SSL_TRUSTSTORE_FILENAME" in image.refusal(**given, **useless)
+    config = image.load(KAFKA_SSL_TRUSTSTORE_FILENAME="ca.pem", **given)
+    assert config.value("ssl.truststore.location") == f"{image.root}/etc/kafka/secrets/ca.pem"
 
 
 def test_default_directory_is_the_one_with_data_or_else_the_mounted_one(image: Image) -> None:

@@ -4,7 +4,7 @@ import os
 import re
 from collections.abc import Mapping, Sequence
 
-from kstore.server.config.environment.secrets import read_secrets
+from kstore.server.config.environment.secrets import check_trust_stores, read_secrets
 from kstore.server.config.environment.variables import BITNAMI_PREFIX, read_variables
 from kstore.server.config.environment.volume import cluster_id_of, default_directory, directory_warnings
 from kstore.server.config.properties_file import Property, parse_overrides, read_properties
@@ -30,6 +30,7 @@ def config_from_environment(
     if not given.get("log.dirs") and not given.get("log.dir"):
         properties.append(Property("log.dirs", default_directory(root), ORIGIN))
     config = ServerConfig(properties, defaults=None if is_in_cluster else ONE_BROKER_DEFAULTS)
+    check_trust_stores(config.given, config.protocols)
 
     directories = (*config.log_dirs, config.metadata_dir)
     ignored = set(variables.ignored) - {entry.origin for entry in secrets}

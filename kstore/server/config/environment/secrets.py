@@ -1,10 +1,13 @@
 """The variables of apache/kafka that name key stores and files with passwords (its script `configure`)."""
 
 import os
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Mapping
 
 from kstore.errors import ConfigError
+from kstore.server.config.cluster.controllers import PROTOCOL_MAP
 from kstore.server.config.config_keys import base_name
+from kstore.server.config.listener_security import CLIENT_AUTH, listener_settings
 from kstore.server.config.properties_file import Property, unescaped
 
 SECRETS = "/etc/kafka/secrets"
@@ -21,25 +24,34 @@ TRUST_STORE = {
 
 def read_secrets(environment: Mapping[str, str], given: Mapping[str, str], root: str) -> list[Property]:
     """The keys that these variables set. `given` are all other keys. Raises ConfigError."""
-    if "SSL://" not in given.get("advertised.listeners", ""):
+    if not _has_tls_listener(given):
         return []
-    checks_clients = any(base_name(key) == "ssl.client.auth" and text != "none" for key, text in given.items())
+    checks_clients = any(base_name(key) == CLIENT_AUTH and text != "none" for key, text in given.items())
     wanted = KEY_STORE | TRUST_STORE if checks_clients else KEY_STORE
-    found = [
+    return [
         _read(variable, key, f"{root}{SECRETS}/{environment[variable]}")
         for variable, key in wanted.items()
         if environment.get(variable)
     ]
-    if checks_clients and not _has_trust_store([*given, *(entry.key for entry in found)]):
-        raise ConfigError(
-            "ssl.client.auth needs KAFKA_SSL_TRUSTSTORE_FILENAME, because the broker would otherwise accept the"
-            " certificates of all public authorities"
-        )
-    return found
 
 
-def _has_trust_store(keys: Sequence[str]) -> bool:
-    return any(base_name(key) in ("ssl.truststore.location", "ssl.truststore.certificates") for key in keys)
+def check_trust_stores(given: Mapping[str, str], protocols: Mapping[str, str]) -> None:
+    """Raises ConfigError if a listener asks for client certificates and has no trust store."""
+    for listener, protocol in protocols.items():
+        settings = listener_settings(given, listener, protocol)
+        has_trust_store = settings.get("ssl.truststore.location") or settings.get("ssl.truststore.certificates")
+        if settings.get(CLIENT_AUTH, "").lower() not in ("", "none") and not has_trust_store:
+            raise ConfigError(
+                f"listener {listener}: {CLIENT_AUTH} needs KAFKA_SSL_TRUSTSTORE_FILENAME, because the broker would"
+                " otherwise accept the certificates of all public authorities"
+            )
+
+
+def _has_tls_listener(given: Mapping[str, str]) -> bool:
+    """Skips malformed entries, because ServerConfig reports them with their origin."""
+    protocols = dict(re.findall(r"([^,\s:]+)\s*:\s*(\w+)", given.get(PROTOCOL_MAP, "").upper()))
+    endpoints = f"{given.get('listeners', '')},{given.get('advertised.listeners', '')}".upper()
+    return any(protocols.get(name, name).endswith("SSL") for name in re.findall(r"([^,\s]+)://", endpoints))
 
 
 def _read(variable: str, key: str, path: str) -> Property:
