@@ -1,5 +1,6 @@
 """`--from-environment`. `make image-test` starts the same compose files in the image."""
 
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -237,3 +238,9 @@ def test_broker_serves_with_its_variables(start_kstore: StartKstore, tmp_path: P
     assert values_in(server.bootstrap, "orders") == [b"tea"]
     assert read_meta_properties(data).cluster_id == "a=b"
     assert server.log_text().count("KAFKA_PORT") == 1
+
+
+def test_start_script_passes_a_variable_with_a_hyphen() -> None:
+    script = (Path(__file__).parents[3] / "deploy/image/files/run").read_text()
+    script = script.replace("/opt/kstore/bin/kstore-server --from-environment", "printenv")
+    assert subprocess.check_output(["bash", "-c", script, "run", "SHA-256=a b", "SHA-256"]) == b"a b\n"
