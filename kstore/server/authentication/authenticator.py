@@ -24,15 +24,13 @@ from kstore.security.sasl import FindCredential
 from kstore.security.tls import describe_error
 from kstore.server.authentication.handshakes import Handshakes
 from kstore.server.authentication.listener_tls import ANONYMOUS, ListenerTls
-from kstore.server.authentication.login_gate import LoginContext, LoginGate
+from kstore.server.authentication.login_gate import TIMEOUT_MS, LoginContext, LoginGate
 from kstore.server.authentication.places import Place, Places
 from kstore.server.authentication.secured_listener import SecuredListener
 from kstore.server.authentication.secured_listeners import SecuredListeners
 from kstore.server.authentication.session import Session
 from kstore.server.config.server_config import ServerConfig
 
-# Time limit for TLS handshake and login together. Java's and librdkafka's clients give up after the same time.
-TIMEOUT_MS = 30_000
 LOGIN_MEMORY_BYTES = 16 * 1024 * 1024
 TLS = "TLS"
 

@@ -22,6 +22,8 @@ from kstore.security.sasl import FindCredential, SaslServer
 from kstore.server.authentication.secured_listener import SecuredListener
 from kstore.server.authentication.secured_listeners import SecuredListeners
 
+# Time limit for TLS handshake and login together. Java's and librdkafka's clients give up after the same time.
+TIMEOUT_MS = 30_000
 HANDSHAKE_VERSIONS, AUTHENTICATE_VERSIONS = range(2), range(3)
 # ApiVersions requests allowed before the login. A client repeats it if the broker does not know its version.
 MAX_API_VERSIONS_REQUESTS = 4

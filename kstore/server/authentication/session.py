@@ -4,6 +4,7 @@ Always true:
 - After the end, and during a re-authentication, no request reaches the dispatcher.
 - Earlier requests get their responses first, also if the connection is closed then.
 - The principal and the mechanism never change.
+- A renewal takes no step after TIMEOUT_MS, because it has the passwords of its beginning.
 - There is no timer: an idle client may renew its session long after the end.
 """
 
@@ -11,12 +12,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import Protocol
 
-from kstore._native.network.connection import Connection, Request
+from kstore._native.network.connection import PENDING, Connection, Request
 from kstore._native.network.sasl_session import SessionCore
 from kstore.client.login import MIN_RENEWAL_INTERVAL_MS
 from kstore.errors import SaslAuthenticationError
 from kstore.protocol.api_keys import Api, api_name
-from kstore.server.authentication.login_gate import LoginContext, LoginGate
+from kstore.server.authentication.login_gate import TIMEOUT_MS, LoginContext, LoginGate
 
 # Values of `end_ms`.
 ENDED, UNLIMITED = -(2**63), 2**63 - 1
@@ -41,18 +42,23 @@ class Session(SessionCore):
         self._mechanism = mechanism
         self._events = events
         self._next_renewal_ms = self._clock.monotonic_ms()
-        # The re-authentication that is under way, and its latest request.
+        # The re-authentication that is under way, its latest request, and its deadline.
         self._gate: LoginGate | None = None
         self._request: Request | None = None
+        self._deadline_ms = UNLIMITED
 
     def intercept(self, request: Request) -> object:
         connection, monotonic_ms = request.connection, self._clock.monotonic_ms()
         is_handshake = request.api_key == Api.SASL_HANDSHAKE and request.api_version > 0
         if self._gate is None and is_handshake and monotonic_ms >= self._next_renewal_ms:
             self.end_ms, self._next_renewal_ms = ENDED, monotonic_ms + MIN_RENEWAL_INTERVAL_MS
+            self._deadline_ms = monotonic_ms + TIMEOUT_MS
             self._gate = LoginGate(self._context, self._context.listeners.by_name[connection.listener_name], self)
         if self._gate is not None:
             self._request = request
+            if monotonic_ms >= self._deadline_ms:
+                self.on_refusal(connection, self._gate.refusal or f"not complete within {TIMEOUT_MS} ms")
+                return PENDING
             return self._gate(request)
         if monotonic_ms < self.end_ms:
             return self._context.dispatch(request)  # which refuses the handshake with ILLEGAL_SASL_STATE

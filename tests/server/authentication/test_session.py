@@ -20,6 +20,7 @@ from kstore.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from kstore.security.client_security import ClientSecurity
 from kstore.security.jaas import Login
 from kstore.server.apis import APIS
+from kstore.server.authentication.login_gate import TIMEOUT_MS
 from kstore.server.metrics.broker_metrics import collect
 from tests.fix_broker import Broker, Client, batch, fetch_request, frame, produce_request
 from tests.fix_tls import StartSecured, connect, is_served, log_in
@@ -216,3 +217,11 @@ def test_command_line_does_not_use_an_ending_session(
             assert pool.metadata().brokers
             clock.advance(LIFETIME_MS)
     assert count(broker, "connections_killed") == 0
+
+
+def test_late_step_of_a_renewal_is_refused(broker: Broker, client: Client, clock: ManualClock) -> None:
+    client.ask(HANDSHAKE, 1)
+    clock.advance(TIMEOUT_MS)
+    client.send(plain(), 1)
+    assert client.is_closed_by_the_broker()
+    assert count(broker, "failed_reauthentication") == 1
