@@ -84,9 +84,10 @@ class LoginGate:
         if self._server is not None:
             if api_key == Api.SASL_AUTHENTICATE and version in AUTHENTICATE_VERSIONS:
                 return self._authenticate(request)
-        elif api_key == Api.SASL_HANDSHAKE and version in HANDSHAKE_VERSIONS:
+            raise InvalidRequestError(f"unexpected {api_name(api_key)} version {version} after SaslHandshake")
+        if api_key == Api.SASL_HANDSHAKE and version in HANDSHAKE_VERSIONS:
             return self._choose_mechanism(request)
-        elif api_key == Api.API_VERSIONS and request.connection.requests <= MAX_API_VERSIONS_REQUESTS:
+        if api_key == Api.API_VERSIONS and request.connection.requests <= MAX_API_VERSIONS_REQUESTS:
             return self._context.dispatch(request)
         raise InvalidRequestError(
             f"unexpected {api_name(api_key)} version {version} before the login; check the client's security.protocol"

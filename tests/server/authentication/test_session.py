@@ -225,3 +225,10 @@ def test_late_step_of_a_renewal_is_refused(broker: Broker, client: Client, clock
     client.send(plain(), 1)
     assert client.is_closed_by_the_broker()
     assert count(broker, "failed_reauthentication") == 1
+
+
+def test_request_during_a_renewal_is_logged(client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    client.ask(HANDSHAKE, 1)
+    assert not is_served(client)
+    assert "after SaslHandshake" in caplog.text
+    assert "security.protocol" not in caplog.text
