@@ -12,8 +12,8 @@ from kstore.security.principal_mapping import RULES, PrincipalMapping
 from kstore.security.sasl import OAUTHBEARER, SERVER_MECHANISMS, check_mechanism
 from kstore.server.config.config_check import REFUSALS
 from kstore.server.config.config_keys import MAX_REAUTH, OAUTH_PREFIX, base_name, broker_key, is_security_key
-from kstore.server.config.oauth.classes import LOGIN_HANDLERS, SERVER_HANDLERS
-from kstore.server.config.oauth.token_rules import HANDLER, read_token_rules
+from kstore.server.config.oauth.classes import LOGIN_HANDLERS, SERVER_HANDLERS, UNSIGNED_HANDLER
+from kstore.server.config.oauth.token_rules import HANDLER, JWKS_URL, read_token_rules
 
 JAAS, ENABLED, CLIENT_AUTH = "sasl.jaas.config", "sasl.enabled.mechanisms", "ssl.client.auth"
 CONTROLLER_MECHANISM = "sasl.mechanism.controller.protocol"
@@ -101,11 +101,18 @@ def check_security(given: Mapping[str, str], protocols: Mapping[str, str], fault
             if protocol.startswith("SASL") and OAUTHBEARER in enabled_mechanisms(settings):
                 if listener in given.get("controller.listener.names", "").upper().replace(",", " ").split():
                     check_mechanism(CONTROLLER_MECHANISM, OAUTHBEARER)
+                _check_keys_are_used(settings, _keys_of(given, listener, protocol))
                 read_token_rules(listener, settings, {}, remarks.append)
         except ConfigError as error:
             fault("listeners", f"{listener}: {error}")
         warnings += (f"listener {listener}: {remark}" for remark in remarks)
     return warnings
+
+
+def _check_keys_are_used(settings: Mapping[str, str], origins: Mapping[str, str]) -> None:
+    """An address without the listener's prefix passes, because it may be meant for another listener."""
+    if settings.get(HANDLER) == UNSIGNED_HANDLER and settings.get(JWKS_URL) and origins[JWKS_URL] != JWKS_URL:
+        raise ConfigError(f"{origins[JWKS_URL]} is set, but {origins[HANDLER]} accepts unsigned tokens")
 
 
 def _is_harmless(key: str, text: str) -> bool:

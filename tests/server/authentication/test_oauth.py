@@ -52,6 +52,8 @@ def start(start_broker: StartBroker, issuer: TokenIssuer) -> Start:
     [
         ({HANDLER: None}, "Kafka accepts unsigned tokens"),
         ({HANDLER: None, HANDLER.removeprefix(OWN): SIGNED_HANDLER}, f"needs {HANDLER}="),
+        ({f"{OAUTH}expected.issuer": ""}, "issuer is empty"),
+        ({HANDLER: UNSIGNED_HANDLER, OWN + URL: "file:/keys"}, "is set, but .* accepts unsigned tokens"),
         ({URL: None}, "Kafka accepts tokens with any signature"),
         ({HANDLER: "com.example.Handler"}, "cannot load Java classes"),
         ({f"{OAUTH}jwt.validator.class": "com.example.Validator"}, "cannot load the Java class"),
@@ -111,7 +113,6 @@ def test_start_retries(start: Start, issuer: TokenIssuer, monkeypatch: pytest.Mo
     [
         (f"{HANDLER}={UNSIGNED_HANDLER}", "every client can log in as any user"),
         (f"{OAUTH}expected.audience=", "tokens with an audience are refused"),
-        (f"{OAUTH}expected.issuer=", "all issuers"),
         (f"{URL}=http://provider.invalid/keys", "has no TLS"),
         (f"{OWN}sasl.login.callback.handler.class={LOGIN_HANDLERS[0]}", "no OAuth token of its own"),
         ("sasl.enabled.mechanisms=PLAIN", f"{HANDLER} has no effect"),
@@ -126,6 +127,10 @@ def test_doubtful_setting_gets_warning(issuer: TokenIssuer, line: str, warning: 
 @pytest.mark.parametrize("key", [f"{OAUTH}clock.skew.seconds", "connections.max.reauth.ms"])
 def test_open_broker_only_warns_about_details(key: str) -> None:
     assert f"{key} has no effect" in str(ServerConfig.from_arguments("data", 0, [f"{key}=30"]).warnings)
+
+
+def test_missing_issuer_gets_warning(start: Start) -> None:
+    assert "all issuers" in str(start({f"{OAUTH}expected.issuer": None}).app.config.warnings)
 
 
 def test_audience_may_be_unverified(start: Start, issuer: TokenIssuer) -> None:

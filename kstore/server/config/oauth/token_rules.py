@@ -90,7 +90,9 @@ def _check_url(url: str, warn: Warn) -> None:
 
 
 def _issuer(settings: Settings, warn: Warn) -> str | None:
-    issuer: str | None = _value(settings, "expected.issuer") or None
+    issuer: str | None = _value(settings, "expected.issuer")
+    if issuer == "":
+        raise ConfigError(f"{OAUTH_PREFIX}expected.issuer is empty; set it, or leave it out to accept all issuers")
     if issuer is None and not _may_be_unverified(settings, "issuer"):
         warn(f"{OAUTH_PREFIX}expected.issuer is not set, so all issuers that share the keys are accepted")
     return issuer
