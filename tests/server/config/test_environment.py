@@ -189,7 +189,7 @@ def test_directory_beside_the_volume_gets_warnings(image: Image) -> None:
     assert f"{VOLUME} has the data of a broker, but is not used" in unused
 
 
-@pytest.mark.parametrize("mount_point", ["/var/lib/kafka", "/tmp/kafka-logs"])
+@pytest.mark.parametrize("mount_point", ["/var/lib/kafka", "/tmp", "/tmp/kafka-logs"])
 def test_volume_that_gets_no_records_is_named(image: Image, mount_point: str) -> None:
     image.format(VOLUME)
     image.mount(VOLUME, mount_point)
@@ -244,3 +244,10 @@ def test_start_script_passes_a_variable_with_a_hyphen() -> None:
     script = (Path(__file__).parents[3] / "deploy/image/files/run").read_text()
     script = script.replace("/opt/kstore/bin/kstore-server --from-environment", "printenv")
     assert subprocess.check_output(["bash", "-c", script, "run", "SHA-256=a b", "SHA-256"]) == b"a b\n"
+
+
+@pytest.mark.parametrize("path", ["/tmp", "/tmp/kafka-logs"])
+def test_tmpfs_does_not_win_over_the_volume(image: Image, path: str) -> None:
+    image.write("/proc/self/mounts", f"disk {VOLUME} ext4 rw 0 0\ntmpfs {path} tmpfs rw 0 0\n")
+    config = image.load()
+    assert (config.log_dirs, config.warnings) == ((image.root + VOLUME,), [])

@@ -6,7 +6,12 @@ from collections.abc import Mapping, Sequence
 
 from kstore.server.config.environment.secrets import check_trust_stores, read_secrets
 from kstore.server.config.environment.variables import BITNAMI_PREFIX, read_variables
-from kstore.server.config.environment.volume import cluster_id_of, default_directory, directory_warnings
+from kstore.server.config.environment.volume import (
+    cluster_id_of,
+    default_directory,
+    default_warnings,
+    directory_warnings,
+)
 from kstore.server.config.properties_file import Property, parse_overrides, read_properties
 from kstore.server.config.server_config import ONE_BROKER_DEFAULTS, ServerConfig, with_providers
 
@@ -27,7 +32,8 @@ def config_from_environment(
     given = _values(properties)
     is_in_cluster = bool(given.get("zookeeper.connect")) or given.get("process.roles") == "broker"
     properties += _default_listeners(given, is_in_cluster=is_in_cluster)
-    if not given.get("log.dirs") and not given.get("log.dir"):
+    has_directory = given.get("log.dirs") or given.get("log.dir")
+    if not has_directory:
         properties.append(Property("log.dirs", default_directory(root), ORIGIN))
     config = ServerConfig(properties, defaults=None if is_in_cluster else ONE_BROKER_DEFAULTS)
     check_trust_stores(config.given, config.protocols)
@@ -43,6 +49,8 @@ def config_from_environment(
     elif not config.is_in_cluster:
         config.cluster_id = cluster_id_of(None, directories)
     config.warnings += directory_warnings(directories, root)
+    if not has_directory:
+        config.warnings += default_warnings(config.log_dirs[0], root)
     if ignored:
         config.warnings.append(f"these variables have no effect: {', '.join(sorted(ignored))}")
     return config

@@ -20,6 +20,7 @@ OTHER_DEFAULTS = {
     "/tmp/kraft-combined-logs": ("/tmp/kraft-combined-logs",),
     "/bitnami/kafka/data": ("/bitnami", "/bitnami/kafka", "/bitnami/kafka/data"),
 }
+IN_MEMORY = ("tmpfs", "ramfs")
 # The image apache/kafka has this id without CLUSTER_ID, and would not take back a directory with another one.
 DEFAULT_CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
 
@@ -37,6 +38,13 @@ def default_directory(root: str) -> str:
     if inner := glob.glob(f"*/{META_PROPERTIES}", root_dir=path):
         raise ConfigError(f"{path}/{os.path.dirname(min(inner))} has the data of a broker; name it in KAFKA_LOG_DIRS")
     return path
+
+
+def default_warnings(directory: str, root: str) -> Iterator[str]:
+    """A new volume at /tmp is not chosen, because it is often scratch space beside the real volume."""
+    tmp = f"{root}/tmp"
+    if _is_in_image(root) and tmp in _mount_points(root, without=IN_MEMORY) and not directory.startswith(f"{tmp}/"):
+        yield f"the volume at {tmp} does not get the records: the logs are in {directory}; choose with KAFKA_LOG_DIRS"
 
 
 def directory_warnings(directories: Sequence[str], root: str) -> Iterator[str]:
@@ -81,7 +89,7 @@ def _is_in_image(root: str) -> bool:
 
 
 def _mounted_defaults(root: str) -> list[str]:
-    mounts = _mount_points(root)
+    mounts = _mount_points(root, without=IN_MEMORY)
     return [root + path for path, points in OTHER_DEFAULTS.items() if any(root + each in mounts for each in points)]
 
 
@@ -89,9 +97,10 @@ def _defaults_with_data(root: str) -> list[str]:
     return [root + path for path in (VOLUME, *OTHER_DEFAULTS) if os.path.exists(f"{root}{path}/{META_PROPERTIES}")]
 
 
-def _mount_points(root: str) -> set[str]:
+def _mount_points(root: str, without: Sequence[str] = ()) -> set[str]:
     try:
         with open(f"{root}/proc/self/mounts", errors="replace") as file:
-            return {root + line.split(" ")[1].replace(r"\040", " ") for line in file}
+            rows = (line.split(" ") for line in file)
+            return {root + path.replace(r"\040", " ") for _, path, kind, *_ in rows if kind not in without}
     except OSError:
         return set()
