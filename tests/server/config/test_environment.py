@@ -251,3 +251,11 @@ def test_tmpfs_does_not_win_over_the_volume(image: Image, path: str) -> None:
     image.write("/proc/self/mounts", f"disk {VOLUME} ext4 rw 0 0\ntmpfs {path} tmpfs rw 0 0\n")
     config = image.load()
     assert (config.log_dirs, config.warnings) == ((image.root + VOLUME,), [])
+
+
+@pytest.mark.parametrize("directory", ["/opt/bitnami/kafka/config", "/etc/kafka/docker", "/opt/kafka/config"])
+def test_unread_file_is_refused_in_the_image(image: Image, directory: str) -> None:
+    image.write(f"{directory}/server.properties", "num.partitions=2\n")
+    assert f"{directory}/server.properties is not read" in image.refusal()
+    Path(image.root + START_SCRIPT).unlink()
+    assert image.load().num_partitions == 1

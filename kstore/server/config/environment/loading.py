@@ -4,6 +4,7 @@ import os
 import re
 from collections.abc import Mapping, Sequence
 
+from kstore.errors import ConfigError
 from kstore.server.config.environment.secrets import check_trust_stores, read_secrets
 from kstore.server.config.environment.variables import BITNAMI_PREFIX, read_variables
 from kstore.server.config.environment.volume import (
@@ -11,11 +12,14 @@ from kstore.server.config.environment.volume import (
     default_directory,
     default_warnings,
     directory_warnings,
+    is_in_image,
 )
 from kstore.server.config.properties_file import Property, parse_overrides, read_properties
 from kstore.server.config.server_config import ONE_BROKER_DEFAULTS, ServerConfig, with_providers
 
 MOUNTED_FILES = ("/mnt/shared/config/server.properties", "/bitnami/kafka/config/server.properties")
+# Other images keep their own file here, and differ in how they combine it with variables.
+UNREAD_DIRECTORIES = ("/opt/bitnami/kafka/config", "/etc/kafka/docker", "/opt/kafka/config")
 ORIGIN = "--from-environment"
 
 
@@ -23,7 +27,7 @@ def config_from_environment(
     environment: Mapping[str, str], path: str | None = None, overrides: Sequence[str] = (), *, root: str = ""
 ) -> ServerConfig:
     """`path` replaces the mounted file. `root` stands before all paths of the image. Raises ConfigError."""
-    path = path or next((root + each for each in MOUNTED_FILES if os.path.exists(root + each)), None)
+    path = path or _mounted_file(root)
     variables, arguments = read_variables(environment), parse_overrides(tuple(overrides))
     properties = [*(read_properties(path) if path else ()), *variables.properties]
     secrets = read_secrets(environment, _values([*properties, *arguments]), root)
@@ -54,6 +58,14 @@ def config_from_environment(
     if ignored:
         config.warnings.append(f"these variables have no effect: {', '.join(sorted(ignored))}")
     return config
+
+
+def _mounted_file(root: str) -> str | None:
+    """Raises ConfigError for a file that is not read, because the broker could be open without it."""
+    for directory in UNREAD_DIRECTORIES:
+        if is_in_image(root) and os.path.exists(path := f"{root}{directory}/server.properties"):
+            raise ConfigError(f"{path} is not read; mount it at {MOUNTED_FILES[0]} instead")
+    return next((root + each for each in MOUNTED_FILES if os.path.exists(root + each)), None)
 
 
 def _values(properties: Sequence[Property]) -> dict[str, str]:

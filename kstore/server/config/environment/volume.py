@@ -27,7 +27,7 @@ DEFAULT_CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
 
 def default_directory(root: str) -> str:
     """The default directory with data, else a mounted one of another image, else VOLUME. Raises ConfigError."""
-    if not _is_in_image(root):
+    if not is_in_image(root):
         return root + VOLUME  # outside a container, /tmp/kafka-logs may belong to another broker
     with_data = _defaults_with_data(root)
     if len(with_data) > 1:
@@ -43,12 +43,12 @@ def default_directory(root: str) -> str:
 def default_warnings(directory: str, root: str) -> Iterator[str]:
     """A new volume at /tmp is not chosen, because it is often scratch space beside the real volume."""
     tmp = f"{root}/tmp"
-    if _is_in_image(root) and tmp in _mount_points(root, without=IN_MEMORY) and not directory.startswith(f"{tmp}/"):
+    if is_in_image(root) and tmp in _mount_points(root, without=IN_MEMORY) and not directory.startswith(f"{tmp}/"):
         yield f"the volume at {tmp} does not get the records: the logs are in {directory}; choose with KAFKA_LOG_DIRS"
 
 
 def directory_warnings(directories: Sequence[str], root: str) -> Iterator[str]:
-    if not _is_in_image(root):
+    if not is_in_image(root):
         return
     mounts, with_data = _mount_points(root), _defaults_with_data(root)
     used = sorted(set(map(os.path.realpath, directories)))
@@ -83,7 +83,7 @@ def cluster_id_of(given: Property | None, directories: Sequence[str]) -> str:
     return given.value if given else DEFAULT_CLUSTER_ID
 
 
-def _is_in_image(root: str) -> bool:
+def is_in_image(root: str) -> bool:
     """A mount at VOLUME would be no sign, because Kubernetes may ignore the volumes of an image."""
     return os.path.exists(root + START_SCRIPT)
 
