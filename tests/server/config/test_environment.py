@@ -110,6 +110,7 @@ def test_one_warning_lists_foreign_variables_without_their_values(image: Image) 
         ("LOG_RETENTION_HOUR", "did you mean KAFKA_LOG_RETENTION_HOURS?"),
         ("CFG_RETENTION_MS", "did you mean KAFKA_CFG_LOG_RETENTION_MS?"),
         ("LOG_RETENTION_DAYS", "did you mean KAFKA_LOG_RETENTION_"),
+        ("LOG_RETENTION_MB", "did you mean KAFKA_LOG_RETENTION_BYTES?"),
         ("CLEANUP_POLICY", "did you mean KAFKA_LOG_CLEANUP_POLICY?"),
         ("LOGS_DIRS", "did you mean KAFKA_LOG_DIRS?"),
         ("LOG_DIRECTORY", "did you mean KAFKA_LOG_DIRS?"),
@@ -259,3 +260,8 @@ def test_unread_file_is_refused_in_the_image(image: Image, directory: str) -> No
     assert f"{directory}/server.properties is not read" in image.refusal()
     Path(image.root + START_SCRIPT).unlink()
     assert image.load().num_partitions == 1
+
+
+@pytest.mark.parametrize("unit", ["DAYS", "SECONDS", "M", "MB", "HOUR"])
+def test_near_miss_with_another_unit_asks_for_conversion(image: Image, unit: str) -> None:
+    assert ("must be converted" in image.refusal(**{f"KAFKA_LOG_RETENTION_{unit}": "9"})) == (unit != "HOUR")

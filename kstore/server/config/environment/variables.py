@@ -32,6 +32,7 @@ OF_A_SERVICE = re.compile(r".*_(SERVICE_HOST|SERVICE_PORT\w*|PORT|PORT_\d+_\w+)"
 FOREIGN_KEYS = (*FOREIGN_SECURITY_KEYS, "zookeeper.sasl.client", "zookeeper.sasl.enabled")
 
 GUARDED_WORDS = ("retention", "cleanup.policy", "log.dir", "security", "authorizer", "zookeeper.ssl", ".acl")
+UNITS = {"ms": "milliseconds", "seconds": "seconds", "minutes": "minutes", "hours": "hours", "bytes": "bytes"}
 NEAR_MISS = 0.84  # retention.ms and log.retention.ms have 0.86
 # Beginnings of keys -> the key that was probably meant, whatever the rest is.
 STEMS = {
@@ -98,10 +99,20 @@ def _fault_of_unknown(variable: str) -> str | None:
             " write _ as __ and - as ___"
         )
     if meant := _near_miss(base_name(key)):
+        if re.search(r"retention\.([kmgt]i?b|size)$", key):
+            meant = "log.retention.bytes"  # a size cannot be converted to the closest key, which is a time
         meant = key.removesuffix(base_name(key)) + meant
         spelling = meant.upper().replace("_", "__").replace("-", "___").replace(".", "_")
-        return f"no Kafka knows the key {key}; did you mean {_prefix_of(variable)}{spelling}?"
+        return f"no Kafka knows the key {key}; did you mean {_prefix_of(variable)}{spelling}?{_unit_advice(key, meant)}"
     return None
+
+
+def _unit_advice(key: str, meant: str) -> str:
+    """A variable that is only renamed could turn a retention of 9 days into 9 ms."""
+    unit = meant.rpartition(".")[2]
+    if unit not in UNITS or key.endswith((f".{unit}", f".{UNITS[unit].removesuffix('s')}")):
+        return ""
+    return f" Its value must be converted to {UNITS[unit]}"
 
 
 def _near_miss(name: str) -> str | None:
