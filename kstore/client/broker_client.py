@@ -2,6 +2,7 @@
 
 All failures raise BrokerUnreachableError. The broker may have processed the request or not.
 A SASL session that is near its end is renewed before the next request, on the same connection (KIP-368).
+The renewal has the current password. Another user or mechanism needs a new connection.
 """
 
 import asyncio
@@ -32,6 +33,7 @@ refusals = RateLimitedLogger(logging.getLogger(__name__))
 
 # Listener name -> the TLS and SASL settings for connecting to it, or None for PLAINTEXT.
 FindSecurity: TypeAlias = "Callable[[str], ClientSecurity | None]"
+CurrentSecurity: TypeAlias = "Callable[[], ClientSecurity | None]"
 
 # Includes the TLS handshake and the login.
 CONNECT_TIMEOUT_S = 10
@@ -172,7 +174,24 @@ class _Link(asyncio.BufferedProtocol):
             raise
         self._login, self._renewal_due_s = (mechanism, login), sent_s + requests.renew_after_s
 
-    async def renew_session(self) -> None:
+    def should_reconnect(self, find_security: CurrentSecurity) -> bool:
+        """True if a renewal is due, and the broker would refuse it because the user or the mechanism has changed."""
+        return self.is_open and self._loop.time() >= self._renewal_due_s and not self._renewal_login(find_security())
+
+    def _renewal_login(self, security: "ClientSecurity | None") -> "tuple[str, Login] | None":
+        assert self._login is not None
+        mechanism, login = self._login
+        if security is None or security.login is None or security.mechanism != mechanism:
+            return None
+        return (mechanism, security.login) if security.login.username == login.username else None
+
+    async def close_after_responses(self) -> None:
+        async with self._renewing:
+            if self._waiting:
+                await asyncio.wait(self._waiting)
+            self.close("the login has changed")
+
+    async def renew_session(self, find_security: CurrentSecurity) -> None:
         """Logs in again if that is due. Raises BrokerUnreachableError."""
         if self._renewal_due_s == math.inf:
             return
@@ -185,7 +204,7 @@ class _Link(asyncio.BufferedProtocol):
             assert self._login is not None
             await sleep(self._renewal_allowed_s - self._loop.time())
             try:
-                await self.log_in(*self._login)
+                await self.log_in(*(self._renewal_login(find_security()) or self._login))
             except SaslAuthenticationError as error:
                 reason = f"failed re-authentication with {self._address}: {error}"
                 refusals.log(self._address, logging.ERROR, "%s", reason)
@@ -227,7 +246,7 @@ class BrokerClient:
         self.port = port
         self._receive_buffer = receive_buffer
         self._client_id = client_id
-        self._find_security: Callable[[], ClientSecurity | None] = lambda: None
+        self._find_security: CurrentSecurity = lambda: None
         self._link: _Link | None = None
         self._close_count = 0
         self._connecting = asyncio.Lock()
@@ -244,12 +263,12 @@ class BrokerClient:
         """Sends a request and returns the response. Raises BrokerUnreachableError. A time-out closes the connection,
         because a late response would be taken for the next request's."""
         link = self._link
-        if link is None or not link.is_open:
+        if link is None or not link.is_open or link.should_reconnect(self._find_security):
             link = await self._connected()
         timed_out = f"{self.host}:{self.port} did not respond within {timeout_ms} ms"
         timer = asyncio.get_running_loop().call_later(timeout_ms / 1000, link.close, timed_out)
         try:
-            await link.renew_session()
+            await link.renew_session(self._find_security)
             response: ResponseType = await link.ask(request, version)
             return response
         except asyncio.CancelledError:
@@ -270,22 +289,26 @@ class BrokerClient:
         if link is None or not link.is_open:
             link = await self._connected()
         timed_out = f"{self.host}:{self.port} did not respond within {timeout_ms} ms"
-        series = Series(next_request, version, timeout_ms / 1000, partial(link.close, timed_out))
         request: AnyRequest | None = first
-        try:
-            while request is not None:
-                await link.renew_session()
+        while request is not None:
+            if link.should_reconnect(self._find_security):
+                link = await self._connected()
+            series = Series(next_request, version, timeout_ms / 1000, partial(link.close, timed_out))
+            try:
+                await link.renew_session(self._find_security)
                 await link.ask(request, version, series)
-                request, series.unsent = series.unsent, None
-        except asyncio.CancelledError:
-            link.close("the request was cancelled")
-            raise
-        finally:
-            series.timer.cancel()
+            except asyncio.CancelledError:
+                link.close("the request was cancelled")
+                raise
+            finally:
+                series.timer.cancel()
+            request = series.unsent
 
     async def _connected(self) -> _Link:
         close_count = self._close_count
         async with self._connecting:
+            if self._link is not None and self._link.should_reconnect(self._find_security):
+                await self._link.close_after_responses()
             if close_count == self._close_count:
                 if self._link is not None and self._link.is_open:
                     return self._link

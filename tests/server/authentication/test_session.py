@@ -18,7 +18,7 @@ from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.protocol.messages.sasl_authenticate import SaslAuthenticateRequest
 from kstore.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from kstore.security.client_security import ClientSecurity
-from kstore.security.jaas import Login
+from kstore.security.jaas import PLAIN_MODULE, Login
 from kstore.server.apis import APIS
 from kstore.server.authentication.login_gate import TIMEOUT_MS
 from kstore.server.metrics.broker_metrics import collect
@@ -232,3 +232,33 @@ def test_request_during_a_renewal_is_logged(client: Client, caplog: pytest.LogCa
     assert not is_served(client)
     assert "after SaslHandshake" in caplog.text
     assert "security.protocol" not in caplog.text
+
+
+@pytest.mark.parametrize("is_series", [False, True])
+@pytest.mark.parametrize(("user", "connections"), [(USER, 1), ("other", 2)])
+def test_broker_client_uses_the_current_login(
+    broker: Broker, monkeypatch: pytest.MonkeyPatch, user: str, connections: int, is_series: bool
+) -> None:
+    monkeypatch.setattr("kstore.client.login.RENEWAL_FRACTION", 0)
+    for module in ("client.login", "server.authentication.session"):
+        monkeypatch.setattr(f"kstore.{module}.MIN_RENEWAL_INTERVAL_MS", 0)
+    endpoint, security = BrokerEndpoint(*broker.app.context.advertised["SASL_PLAINTEXT"]), SECURITY
+
+    def rotate_once(_response: object) -> MetadataRequest | None:
+        nonlocal security
+        if security is not SECURITY:
+            return None
+        assert not alter_broker(broker.connect(), 1, {PLAIN_JAAS: f'{PLAIN_MODULE} required user_{user}="new";'})
+        security = ClientSecurity(None, "PLAIN", Login(user, "new"))
+        return METADATA
+
+    async def use() -> None:
+        with closing(BrokerClient.to(endpoint, lambda _: security, client_id="test")) as client:
+            if is_series:
+                await client.ask_series(METADATA, 9, rotate_once, timeout_ms=30_000)
+            else:
+                rotate_once(await client.ask(METADATA, 9, timeout_ms=30_000))
+            await asyncio.gather(*(client.ask(METADATA, 9, timeout_ms=30_000) for _ in range(2)))
+
+    uvloop.run(use())
+    assert count(broker, "successful_authentication") == connections
