@@ -77,7 +77,8 @@ def _verify_signature(token: bytes, header: Mapping[str, object], keys: Sequence
             return
     if key_id is None or not named:
         raise UnknownKeyError(f"its key is unknown, kid={key_id!r:.100}")
-    raise TokenError(f"the signature is wrong, kid={key_id!r:.100}")
+    # The provider may have replaced the key and kept its id.
+    raise UnknownKeyError(f"the signature is wrong, kid={key_id!r:.100}")
 
 
 def _check_audience(claims: Claims, expected: frozenset[str]) -> None:

@@ -238,3 +238,13 @@ def test_withdrawn_key_is_noticed(
     issuer.rotate_key(keep_old=False)
     file.write_text('{"keys": []}')
     wait_until(lambda: verdict(broker.port, token) == "refused", timeout=30, what="the refusal")
+
+
+def test_new_key_with_a_known_id_passes(start: Start, issuer: TokenIssuer, monkeypatch: pytest.MonkeyPatch) -> None:
+    old = json.loads(download(urlsplit(issuer.jwks_url), None))
+    issuer.rotate_key(keep_old=False)
+    old["keys"][0]["kid"] = json.loads(download(urlsplit(issuer.jwks_url), None))["keys"][0]["kid"]
+    with monkeypatch.context() as patch:
+        patch.setattr(provider_keys, "download", lambda *_: json.dumps(old).encode())
+        broker = start()
+    assert verdict(broker.port, issuer.token("alice")) == "accepted"
