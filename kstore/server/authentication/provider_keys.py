@@ -84,13 +84,16 @@ class ProviderKeys:
     async def _keep_fresh(self) -> None:
         refresh_ms = max(MIN_REFRESH_MS, 0 if self._url.scheme == "file" else self._source.refresh_ms)
         while True:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(refresh_ms / 1000):
-                    await self._is_demanded.wait()
+            await self._wait_for_demand(refresh_ms / 1000)
             was_demanded = self._is_demanded.is_set()
             await self._load_with_retries()
             if was_demanded:
                 await sleep(DEMAND_INTERVAL_S)
+
+    async def _wait_for_demand(self, timeout_s: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await self._is_demanded.wait()
 
     async def _load_with_retries(self) -> None:
         for backoff_s in self._backoffs_s():
@@ -99,7 +102,8 @@ class ProviderKeys:
             self._is_demanded.clear()
             if await self._load() is None:
                 break
-            await sleep(backoff_s)
+            await sleep(min(backoff_s, DEMAND_INTERVAL_S))
+            await self._wait_for_demand(max(0, backoff_s - DEMAND_INTERVAL_S))
         for on_done in waiting:
             self._wake(on_done)
 
@@ -112,7 +116,7 @@ class ProviderKeys:
         """Downloads once. Returns the reason of a failure."""
         try:
             keys = await asyncio.get_running_loop().run_in_executor(self._thread, self._download)
-        except (OSError, ValueError, RuntimeError) as error:  # the last if the system refuses a thread
+        except Exception as error:  # of any kind, because the refreshes must go on
             message = "listener %s: cannot load the OAuth keys, url=%s known_keys=%d: %s"
             self._rarely.log("", logging.WARNING, message, self._listener, self._source.url, len(self.current), error)
             return str(error) or repr(error)

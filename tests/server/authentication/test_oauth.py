@@ -248,3 +248,20 @@ def test_new_key_with_a_known_id_passes(start: Start, issuer: TokenIssuer, monke
         patch.setattr(provider_keys, "download", lambda *_: json.dumps(old).encode())
         broker = start()
     assert verdict(broker.port, issuer.token("alice")) == "accepted"
+
+
+@pytest.mark.parametrize("error", [OSError("down"), KeyError("unexpected")])
+def test_login_ends_the_backoff_after_any_error(
+    start: Start, issuer: TokenIssuer, monkeypatch: pytest.MonkeyPatch, error: Exception
+) -> None:
+    def fail(*_: object) -> bytes:
+        monkeypatch.setattr(provider_keys, "download", download)
+        raise error
+
+    monkeypatch.setattr(provider_keys, "DEMAND_INTERVAL_S", 0)
+    monkeypatch.setattr(provider_keys, "MAX_WAIT_S", 0.05)
+    broker = start({f"{OAUTH}jwks.endpoint.retry.backoff.ms": "600000"})
+    monkeypatch.setattr(provider_keys, "download", fail)
+    issuer.rotate_key()
+    assert verdict(broker.port, issuer.token("alice")) == "refused"
+    wait_until(lambda: verdict(broker.port, issuer.token("alice")) == "accepted", timeout=30, what="the new key")
