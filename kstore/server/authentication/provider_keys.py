@@ -19,7 +19,7 @@ from kstore.security.oauth.signing_keys import SigningKey, parse_key_set
 from kstore.security.stores import with_java_trust_store
 from kstore.security.tls import TlsConfig
 from kstore.server.authentication.key_download import download
-from kstore.server.config.oauth.token_rules import JWKS_URL
+from kstore.server.config.oauth.token_rules import JWKS_URL, without_query
 from kstore.server.lazy_threads import LazyThreads
 
 log = logging.getLogger(__name__)
@@ -36,9 +36,10 @@ MIN_BACKOFF_MS = 10
 class ProviderKeys:
     def __init__(self, listener: str, source: KeySource, clock: Clock, system_properties: Mapping[str, str]) -> None:
         """Has no keys before `start`. Raises ConfigError."""
+        self._shown_url = without_query(source.url)
         allowed = system_properties.get(ALLOWED_URLS)
         if allowed is not None and source.url not in map(str.strip, allowed.split(",")):
-            raise ConfigError(f"{JWKS_URL}: {source.url} is not in -D{ALLOWED_URLS} of KAFKA_OPTS")
+            raise ConfigError(f"{JWKS_URL}: {self._shown_url} is not in -D{ALLOWED_URLS} of KAFKA_OPTS")
         self.current: list[SigningKey] = []
         self._listener = listener
         self._source = source
@@ -65,7 +66,7 @@ class ProviderKeys:
             await sleep(min(next(backoffs_s), deadline - loop.time()))
         if not self.current:
             reason = failure or "it has no key for signatures: RSA from 2048 bits on, EC or EdDSA"
-            raise ConfigError(f"listener {self._listener}: {JWKS_URL}: {self._source.url}: {reason}")
+            raise ConfigError(f"listener {self._listener}: {JWKS_URL}: {self._shown_url}: {reason}")
         self._task = loop.create_task(self._keep_fresh())
 
     def refresh(self, on_done: Callable[[], None] | None = None) -> None:
@@ -117,9 +118,10 @@ class ProviderKeys:
         try:
             keys = await asyncio.get_running_loop().run_in_executor(self._thread, self._download)
         except Exception as error:  # of any kind, because the refreshes must go on
+            reason = without_query(str(error) or repr(error))
             message = "listener %s: cannot load the OAuth keys, url=%s known_keys=%d: %s"
-            self._rarely.log("", logging.WARNING, message, self._listener, self._source.url, len(self.current), error)
-            return str(error) or repr(error)
+            self._rarely.log("", logging.WARNING, message, self._listener, self._shown_url, len(self.current), reason)
+            return reason
         if keys != self.current:
             level, key_ids = logging.INFO if keys else logging.WARNING, [key.key_id for key in keys]
             log.log(level, "listener %s: OAuth keys loaded, kids=%.500r", self._listener, key_ids)

@@ -265,3 +265,11 @@ def test_login_ends_the_backoff_after_any_error(
     issuer.rotate_key()
     assert verdict(broker.port, issuer.token("alice")) == "refused"
     wait_until(lambda: verdict(broker.port, issuer.token("alice")) == "accepted", timeout=30, what="the new key")
+
+
+@pytest.mark.parametrize("query", ["key=hunter2", "key= hunter2"])
+def test_query_is_not_shown(start: Start, issuer: TokenIssuer, caplog: pytest.LogCaptureFixture, query: str) -> None:
+    issuer.is_down = True
+    with pytest.raises(ConfigError, match="HTTP") as caught:
+        start({URL: f"{issuer.jwks_url}?{query}", **NO_RETRIES})
+    assert "hunter2" not in f"{caught.value} {caplog.text}"

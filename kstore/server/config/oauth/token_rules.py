@@ -4,6 +4,7 @@ Two configurations are refused because Kafka accepts forged tokens with them: wi
 tokens, and without the address of the keys it takes any signature (DefaultJwtValidator.java).
 """
 
+import re
 from collections.abc import Callable, Mapping
 from importlib.util import find_spec
 from typing import Any
@@ -78,13 +79,18 @@ def _key_source(settings: Settings, jaas_options: Settings, warn: Warn) -> KeySo
     )
 
 
+def without_query(text: str) -> str:
+    """Cuts an address, or a message that has one, at the query, because that may hold a secret."""
+    return re.sub(r"(?s)\?.+", "?...", text)
+
+
 def _check_url(url: str, warn: Warn) -> None:
     parts = urlsplit(url)
     if parts.username is not None:
         raise ValueError("the address must not have a user or a password")
     is_file = parts.scheme == "file" and parts.netloc in ("", "localhost") and parts.path
     if not (is_file or (parts.scheme in ("http", "https") and parts.hostname and parts.port != 0)):
-        raise ValueError(f"{url!r} is none of https://HOST/PATH, http://HOST/PATH and file:/PATH")
+        raise ValueError(f"{without_query(url)!r} is none of https://HOST/PATH, http://HOST/PATH and file:/PATH")
     if parts.scheme == "http" and parts.hostname not in ("localhost", "127.0.0.1", "::1"):
         warn(f"{JWKS_URL} has no TLS, so the keys can be replaced on their way")
 
