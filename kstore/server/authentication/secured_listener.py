@@ -1,6 +1,6 @@
 """Everything that a listener with TLS or SASL has loaded: certificates, mechanisms and passwords.
 
-A SecuredListener is immutable. A changed configuration makes a new one, which only new connections use.
+A SecuredListener is immutable. A changed configuration makes a new one, which new connections and renewals use.
 """
 
 import os
