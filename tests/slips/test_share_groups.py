@@ -2,13 +2,24 @@
 
 from contextlib import closing
 
+import pytest
+
 from tests.fix_broker import Client
+from tests.judge.home import KAFKA_4
+from tests.judge.kraft import Quorum
 from tests.server.access.requests import ask
 from tests.server.shares.members import ACCEPT, Queue
 from tests.slips.cases import ALL, cases
 from tests.slips.site import ALONE, KRAFT
 from tests.slips.test_topics import replace_topic_while_away
 from tests.zk.members import partition_of
+
+
+@pytest.fixture
+def quorum(tmp_path):
+    """A shared controller would keep the internal topics on the brokers of an earlier test."""
+    with Quorum(KAFKA_4, tmp_path / "controllers") as started:
+        yield started
 
 
 def take_and_accept(site):
