@@ -8,12 +8,12 @@ Kafka: ShareCoordinatorService.java
 The five have the same shape: some fields of a state for each partition, in the request and in the response.
 """
 
+from itertools import islice
+
 from kstore._native.network.connection import Request
 from kstore.coordinator.share_state.records import state_of, struct_of
 from kstore.coordinator.share_state.state import ShareKey
-from kstore.errors import (
-    KafkaError,
-)
+from kstore.errors import KafkaError
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import CLUSTER_ACTION
@@ -21,7 +21,7 @@ from kstore.server.context import Context
 from kstore.server.coordinators.coordinator import Reply
 from kstore.server.network.inter_broker_listener import require_broker
 from kstore.server.responses.respond import error_fields, respond_later
-from kstore.server.shares.state_client import STATE_APIS
+from kstore.server.shares.state_client import KEYS_AT_ONCE, STATE_APIS
 from kstore.server.time_slices import TimeSlices
 
 
@@ -42,28 +42,29 @@ def refusal_of(context: Context, request: Request) -> KafkaError | None:
 
 async def answer(context: Context, request: Request, asked: MessageStruct) -> MessageStruct:
     api, refusal, slices = STATE_APIS[request.api_key], refusal_of(context, request), TimeSlices()
-    replies: dict[bytes, list[tuple[int, Reply]]] = {}
-    for topic in asked.topics:
-        for part in topic.partitions:
-            key, reply = ShareKey(asked.group_id, topic.topic_id, part.partition), Reply()
-            replies.setdefault(key.topic_id, []).append((key.partition, reply))
+    kind: MessageStruct = schema(api.key)[1]
+    results: dict[bytes, list[MessageStruct]] = {}
+    parts = ((topic.topic_id, part, Reply()) for topic in asked.topics for part in topic.partitions)
+    # In portions, because a waiting reply needs a hundred times the memory of its part of the request.
+    while some := list(islice(parts, KEYS_AT_ONCE)):
+        for topic_id, part, reply in some:
             if refusal is None:
+                key = ShareKey(asked.group_id, topic_id, part.partition)
                 context.shares.client.serve_here(api, key, state_of(part), reply)
             else:
                 reply.complete(refusal)
-            await slices.give_way()
-    kind: MessageStruct = schema(api.key)[1]
-    topic_kind, response = getattr(kind, f"{api.struct_prefix}Result"), kind()
-    for topic_id, of_topic in replies.items():
-        partitions = [await result_of(kind, index, reply) for index, reply in of_topic]
-        response.results.append(topic_kind(topic_id=topic_id, partitions=partitions))
-    return response
+        for topic_id, part, reply in some:
+            results.setdefault(topic_id, []).append(await result_of(kind, part.partition, reply))
+        await slices.give_way()
+    topic_kind = getattr(kind, f"{api.struct_prefix}Result")
+    return kind(results=[topic_kind(topic_id=topic_id, partitions=each) for topic_id, each in results.items()])
 
 
 async def result_of(kind: MessageStruct, index: int, reply: Reply) -> MessageStruct:
     try:
         state = await reply
     except KafkaError as error:
+        error.__traceback__ = None  # It would grow with each partition that shares the error.
         return kind.PartitionResult(partition=index, **error_fields(error))
     state = state._replace(leader_epoch=max(state.leader_epoch, 0))
     return struct_of(kind, kind.PartitionResult, state, partition=index)
