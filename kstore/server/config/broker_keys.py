@@ -19,13 +19,15 @@ REASONS = {
     "magic": "kstore keeps records of format version 2 only and never converts them",
     "mechanisms": "kstore has no GSSAPI, and gets no OAuth token of its own",
     "metrics": "kstore loads no reporters and keeps its own figures",
-    "newgroups": "kstore has no streams groups, and its coordinators have no such choice",
+    "newgroups": "the coordinators of kstore have no such choice",
     "openssl": "kstore uses OpenSSL instead of Java's providers",
     "plugins": "kstore cannot load Java classes",
     "purgatory": "waiting requests are forgotten when they are answered",
     "quorum": "it is a setting of Kafka's controllers, or of its copy of their log",
     "quotas": "the only quotas of kstore are byte rates",
     "replication": "kstore does not do this between brokers yet",
+    "shares": "the feature share.version turns share groups on, or with ZooKeeper group.coordinator.rebalance.protocols",
+    "streams": "kstore has no streams groups",
     "tiers": "kstore has no remote storage",
     "tokens": "kstore has no delegation tokens",
     "transactions": "kstore has no two-phase commit",
@@ -308,9 +310,18 @@ group.coordinator.new.enable boolean false ro,3,i
 group.share.assignor.offload.enable boolean true cluster,4,i
 group.share.assignors list simple ro,4
 group.share.dlq.manager.class.name string org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager ro,4,i
-group.share.enable boolean false ro,3,i
 group.share.max.groups short 10 ro,3 1..100
 group.share.persister.class.name string org.apache.kafka.server.share.persister.DefaultStatePersister ro,4,i
+share.coordinator.append.linger.ms int -1 ro,4 -1..
+share.coordinator.cached.buffer.max.bytes int 1048588 cluster,4 524288..
+share.coordinator.cold.partition.snapshot.interval.ms int 300000 ro,4,i 1..
+share.coordinator.threads int 1 ro,4 1..
+share.fetch.purgatory.purge.interval.requests int 1000 ro,4
+""",
+    "shares": """
+group.share.enable boolean false ro,3,i
+""",
+    "streams": """
 group.streams.acceptable.recovery.lag long 10000 ro,4,i 0..
 group.streams.assignment.interval.ms int 1000 cluster,4 0..
 group.streams.assignor.offload.enable boolean true cluster,4,i
@@ -332,11 +343,6 @@ group.streams.num.warmup.replicas int 2 ro,4,i 0..
 group.streams.rack.aware.assignment.tags list '' ro,4
 group.streams.task.offset.interval.ms int 60000 ro,4,i 1..
 group.streams.topology.description.plugin.class class - ro,4
-share.coordinator.append.linger.ms int -1 ro,4 -1..
-share.coordinator.cached.buffer.max.bytes int 1048588 cluster,4 524288..
-share.coordinator.cold.partition.snapshot.interval.ms int 300000 ro,4,i 1..
-share.coordinator.threads int 1 ro,4 1..
-share.fetch.purgatory.purge.interval.requests int 1000 ro,4
 """,
     "plugins": """
 alter.config.policy.class.name class - ro
