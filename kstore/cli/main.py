@@ -69,6 +69,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         for number in (signal.SIGTERM, signal.SIGHUP):
             if signal.getsignal(number) is signal.SIG_DFL:  # `nohup` has SIGHUP ignored
                 signal.signal(number, on_signal)
+    if sys.stdout is None:
+        # Records would count as printed, and the first file that is opened would get the descriptor.
+        print("kstore: standard output is closed; to discard it, write >/dev/null", file=sys.stderr)
+        return FAILED
     status, message = run(arguments)
     try:
         sys.stdout.flush()  # before the message on standard error

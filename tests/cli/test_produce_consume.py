@@ -43,6 +43,26 @@ def test_lines_round_trip(kstore: Kstore, bootstrap: str, topic: str, type_in: T
     assert (ran.status, ran.out) == (0, "one\n\nthree €\nno newline at the end\n")
 
 
+def test_consumer_fails_at_a_damaged_batch(kstore: Kstore, tmp_path: Path) -> None:
+    with Broker(tmp_path) as broker:
+        for value in ("first", "second", "third"):
+            broker.log("worn").append(value)
+        with next(tmp_path.glob("worn-0/*.log")).open("r+b") as segment:
+            segment.seek(segment.read().index(b"second"))
+            segment.write(b"S")
+        ran = kstore("consume", "worn", "-e", "-b", broker.bootstrap_servers)
+    assert (ran.status, ran.out) == (1, "first\n")
+    assert "offset 1" in ran.err
+
+
+def test_closed_output_is_refused_before_a_record_is_read(kstore: Kstore, monkeypatch: pytest.MonkeyPatch) -> None:
+    with Broker() as broker, monkeypatch.context() as patched:
+        patched.setattr(sys, "stdout", None)
+        ran = kstore("consume", "jobs", "-e", "-b", broker.bootstrap_servers)
+    assert ran.status == 1
+    assert "standard output is closed" in ran.err
+
+
 def test_header_name_that_is_no_text_stops_no_consumer(kstore: Kstore) -> None:
     before = ["before"] * 100  # enough for Python to optimize the calls
     with Broker() as broker:
