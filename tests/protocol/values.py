@@ -7,7 +7,6 @@ import random
 from collections.abc import Iterator
 from typing import Any
 
-from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Field, Message, within
 
 # Error codes are enumerated by some judges, and times are dates to them.
@@ -23,9 +22,6 @@ RANGES = {
     "int64": (-(1 << 63), (1 << 63) - 1),
 }
 TEXTS = ("", "a", "orders-eu.v2", "Grüße", "日本語", "\U0001f980", "x" * 130, "\0", 'q"\\')
-
-# The newest version of these is from Kafka 4.4, and only Kafka judges it.
-NEWER_THAN_CLIENTS = {Api.API_VERSIONS, Api.TXN_OFFSET_COMMIT, Api.DELETE_GROUPS}
 
 
 def fields_of(message: type[Message], version: int, struct: str = "") -> list[Field]:
