@@ -218,7 +218,11 @@ def named(topic: str | bytes) -> dict[str, str | bytes]:
 
 
 class Broker:
-    """An App in an event loop of its own thread."""
+    """An App in an event loop of its own thread.
+
+    The library's BrokerHost does not fit, because it tends the logs at its start, and limits the open files of the
+    whole process.
+    """
 
     def __init__(self, config: ServerConfig, clock: Clock | None = None) -> None:
         self.config = config
