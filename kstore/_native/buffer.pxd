@@ -48,6 +48,8 @@ cdef int refuse(Cursor* c, str problem) except -1
 cdef int refuse_short(Cursor* c, Py_ssize_t need) except -1
 cdef int refuse_allowance(Cursor* c) except -1
 cdef str decode_text(Cursor* c, bytes_ptr p, Py_ssize_t size)
+cdef int64_t read_tag_count(Cursor* c) except -1
+cdef int64_t read_tag_size(Cursor* c) except -1
 cdef int skip_tags(Cursor* c) except -1
 cdef int expect_end(Cursor* c) except -1
 cdef object uuid_bytes(bytes_ptr p)

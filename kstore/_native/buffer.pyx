@@ -45,19 +45,28 @@ cdef str decode_text(Cursor* c, bytes_ptr p, Py_ssize_t size):
         refuse(c, f"not UTF-8: {error.object[:64]!r}")
 
 
-cdef int skip_tags(Cursor* c) except -1:
-    """Skips a tagged-field section, without creating objects for its fields."""
+cdef int64_t read_tag_count(Cursor* c) except -1:
     cdef int64_t count = read_uvarint(c)
-    cdef int64_t size
     if count > (c.end - c.p) // 2:
         refuse(c, f"{count} tagged fields of at least 2 bytes cannot be in the {c.end - c.p} bytes left")
-    while count > 0:
+    return count
+
+
+cdef int64_t read_tag_size(Cursor* c) except -1:
+    """The size of a tagged value, which follows in full."""
+    cdef int64_t size = read_uvarint(c)
+    if size > c.end - c.p:
+        refuse_short(c, size)
+    return size
+
+
+cdef int skip_tags(Cursor* c) except -1:
+    """Skips a tagged-field section, without creating objects for its fields."""
+    cdef int64_t _, size
+    for _ in range(read_tag_count(c)):
         read_uvarint(c)
-        size = read_uvarint(c)
-        if size > c.end - c.p:
-            refuse_short(c, size)
+        size = read_tag_size(c)
         c.p += size
-        count -= 1
     return 0
 
 

@@ -16,8 +16,8 @@ from libc.string cimport memcmp
 
 from kstore._native.buffer cimport (
     INT_COST, LIST_COST, TEXT_COST, Cursor, Writer, bytes_ptr, charge, cursor_init, decode_text,
-    load_u64, need, read_count, read_int8, read_int16, read_int32, read_int64, read_size, read_uvarint,
-    refuse, refuse_short, reserve, skip_tags, store_u32, uuid_bytes, write_count, write_int8, write_int16, write_int32,
+    load_u64, need, read_count, read_int8, read_int16, read_int32, read_int64, read_size, read_tag_count, read_tag_size,
+    read_uvarint, refuse, reserve, skip_tags, store_u32, uuid_bytes, write_count, write_int8, write_int16, write_int32,
     write_int64, write_raw, write_uvarint, writer_finish, writer_free, writer_init,
 )
 
@@ -303,18 +303,12 @@ cdef int read_fetch_tags(Cursor* c, FetchPayload payload) except -1:
 
     Tag 0: cluster id; tag 1 from version 15 on: replica id and epoch (KIP-595, KIP-903).
     """
-    cdef int64_t count, tag, size
+    cdef int64_t _, tag, size
     cdef bytes_ptr outer_end
     c.field = b"tagged fields"
-    count = read_uvarint(c)
-    if count > (c.end - c.p) // 2:
-        refuse(c, f"{count} tagged fields of at least 2 bytes cannot be in the {c.end - c.p} bytes left")
-    while count > 0:
-        count -= 1
+    for _ in range(read_tag_count(c)):
         tag = read_uvarint(c)
-        size = read_uvarint(c)
-        if size > c.end - c.p:
-            refuse_short(c, size)
+        size = read_tag_size(c)
         outer_end = c.end
         c.end = c.p + size
         if tag == 0:
@@ -335,19 +329,13 @@ cdef int read_fetch_tags(Cursor* c, FetchPayload payload) except -1:
 cdef int skip_fetch_partition_tags(Cursor* c) except -1:
     """Skips the replica's directory id (tag 0, from version 17 on, KIP-853) and the high watermark that it knows (tag
     1, from 18 on, KIP-1166): only a leader of the metadata log looks at them."""
-    cdef int64_t count, tag, size
+    cdef int64_t _, tag, size
     c.field = b"topics.partitions tagged fields"
     if c.version < 17:
         return skip_tags(c)
-    count = read_uvarint(c)
-    if count > (c.end - c.p) // 2:
-        refuse(c, f"{count} tagged fields of at least 2 bytes cannot be in the {c.end - c.p} bytes left")
-    while count > 0:
-        count -= 1
+    for _ in range(read_tag_count(c)):
         tag = read_uvarint(c)
-        size = read_uvarint(c)
-        if size > c.end - c.p:
-            refuse_short(c, size)
+        size = read_tag_size(c)
         if tag == 0 and size != 16:
             refuse(c, f"a directory id of {size} bytes")
         if tag == 1 and c.version >= 18 and size != 8:

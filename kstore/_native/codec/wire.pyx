@@ -23,7 +23,7 @@ from libc.string cimport memcpy
 from kstore._native.buffer cimport (
     INT_COST, LIST_COST, TEXT_COST, bytes_ptr, charge, cursor_init, decode_text, expect_end, load_u16,
     load_u32, load_u64, need, read_count, read_int8, read_int16, read_int32, read_int64, read_size,
-    read_uvarint, refuse, refuse_short, store_u32, uuid_bytes, write_count, write_int8, write_int16,
+    read_tag_count, read_tag_size, read_uvarint, refuse, store_u32, uuid_bytes, write_count, write_int8, write_int16,
     write_int32, write_int64, write_raw, write_uvarint, writer_finish, writer_free, writer_init,
 )
 
@@ -263,18 +263,14 @@ cdef class Program:
         cdef bytes_ptr outer_end
         cdef list unknown = None
         c.field = self.tags_path
-        cdef int64_t count = read_uvarint(c)
-        if count > (c.end - c.p) // 2:
-            refuse(c, f"{count} tagged fields of at least 2 bytes cannot be in the {c.end - c.p} bytes left")
+        cdef int64_t count = read_tag_count(c)
         for i in range(self.tag_count):
             slot_set(made, self.tags[i].offset, fallback(&self.tags[i]))
         while count > 0:
             count -= 1
             c.field = self.tags_path
             tag = read_uvarint(c)
-            size = read_uvarint(c)
-            if size > c.end - c.p:
-                refuse_short(c, size)
+            size = read_tag_size(c)
             op = NULL
             for i in range(self.tag_count):
                 if self.tags[i].tag == tag:
