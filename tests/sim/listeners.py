@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from kstore._native.network.connection import Connection
+from kstore._native.network.connection import Connection, Turns
 from kstore.errors import InvalidRequestError
 from kstore.server.config.endpoints import Endpoint
 from kstore.server.network.listener import Listeners
@@ -99,7 +99,7 @@ class ServerEnd:
             listener_name=endpoint.listener,
             loop=self,
             dispatch=listeners._dispatch,
-            end_turn=listeners._end_turn,
+            turns=Turns(loop=self, end_turn=listeners._end_turn),
             readers=listeners._readers,
             on_close=listeners._closed,
             budget=listeners._budget,

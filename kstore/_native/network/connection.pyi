@@ -49,7 +49,7 @@ class Connection(BufferOwner):
         listener_name: str,
         loop: asyncio.AbstractEventLoop | Poller,
         dispatch: Callable[[Request], object],
-        end_turn: Callable[[], None] | Turns,
+        turns: Turns,
         on_close: Callable[[Connection, str | InvalidRequestError | None], None],
         budget: MemoryBudget,
         max_frame: int,

@@ -216,10 +216,10 @@ cdef class Connection(BufferOwner):
     """Reads and writes a non-blocking socket in callbacks of the event loop."""
 
     def __cinit__(
-        self, *, sock, peer, listener_name, loop, dispatch, end_turn, on_close, MemoryBudget budget not None,
+        self, *, sock, peer, listener_name, loop, dispatch, Turns turns not None, on_close, MemoryBudget budget not None,
         Py_ssize_t max_frame, readers=None, list durations=None, tls=None,
     ):
-        """Wraps an accepted socket. All connections of an event loop should have the same Turns as `end_turn`.
+        """Wraps an accepted socket. All connections of an event loop should have the same `turns`.
 
         `loop` may be a Poller, which then calls the connection instead of the event loop.
 
@@ -239,7 +239,7 @@ cdef class Connection(BufferOwner):
         self.client_id = None
         self.loop = loop
         self.dispatch = dispatch
-        self.turns = end_turn if isinstance(end_turn, Turns) else Turns(loop=loop, end_turn=end_turn)
+        self.turns = turns
         self.on_close = on_close
         self.readers = readers
         self.budget = budget

@@ -273,7 +273,7 @@ class Listeners:
             listener_name=listener,
             loop=self._poller,
             dispatch=self._dispatch,
-            end_turn=self._turns,
+            turns=self._turns,
             readers=self._readers,
             on_close=self._closed,
             budget=self._budget,

@@ -55,7 +55,7 @@ def connect(polled, dispatch):
         listener_name="PLAINTEXT",
         loop=polled.poller,
         dispatch=dispatch,
-        end_turn=polled.turns,
+        turns=polled.turns,
         on_close=lambda *_: None,
         budget=MemoryBudget(1 << 20),
         max_frame=1 << 20,

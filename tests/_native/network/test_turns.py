@@ -39,7 +39,7 @@ class Broker:
             listener_name="PLAINTEXT",
             loop=self.loop,
             dispatch=self.dispatch,
-            end_turn=self.turns,
+            turns=self.turns,
             on_close=self.on_close,
             budget=MemoryBudget(1 << 20),
             max_frame=1 << 20,

@@ -10,7 +10,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from kstore._native.network.connection import PENDING, Connection, Request
+from kstore._native.network.connection import PENDING, Connection, Request, Turns
 from kstore._native.network.memory_budget import MemoryBudget
 from kstore._native.requests.fetch import has_nothing_new
 from kstore._native.requests.fetch_session import FINAL_EPOCH, FULL_CHECK_MS, NO_SESSION, NOT_COMPARED
@@ -167,7 +167,7 @@ def received_request() -> Request:
             listener_name="BROKERS",
             loop=Mock(),
             dispatch=requests.append,
-            end_turn=lambda: None,
+            turns=Turns(loop=Mock(), end_turn=lambda: None),
             on_close=None,
             budget=MemoryBudget(0),
             max_frame=100,
