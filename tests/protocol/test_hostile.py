@@ -185,7 +185,7 @@ def crowds(message: type[Message], version: int, size: int) -> Iterator[tuple[st
 
 
 def smallest_element(message: type[Message], kind: str) -> Any:
-    plain = {"string": "", "int32": 1 << 20, "int64": 1 << 40, "int8": 0, "uuid": b"u" * 16}
+    plain = {"string": "", "int32": 1 << 20, "int64": 1 << 40, "int8": 0, "int16": 1 << 10, "uuid": b"u" * 16}
     return plain[kind] if kind in plain else getattr(message, kind)()
 
 
