@@ -275,7 +275,7 @@ lab-down: ## removes the lab
 # The playbooks under load and with faults, in a new lab. A failure leaves the lab running, for CONTINUE=1.
 lab-test: $(VENV)/.test ## the playbooks under load and faults
 	@$(PYTHON) tests/setup/prepare.py jars
-	$(BIN)/pytest -v -s --durations=0 --stepwise $(if $(CONTINUE),,--stepwise-reset) tests/lab/story.py
+	$(BIN)/pytest -v -s --durations=0 --stepwise $(if $(CONTINUE),,--stepwise-reset) tests/lab/cluster_life.py
 
 # A cluster with kstore_secured, in a new lab. It keeps running until `make lab-down`.
 lab-test-secured: $(VENV)/.test ## the playbooks of a secured cluster

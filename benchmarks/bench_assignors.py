@@ -12,7 +12,7 @@ import pytest
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore.coordinator.group.config import Timing
-from tests.coordinator.group.consumer.members import JOIN, with_topics
+from tests.coordinator.group.consumer.shard_members import JOIN, with_topics
 
 MEMBERS, PARTITIONS = 1000, 10_000
 GOAL_S = 0.05

@@ -19,7 +19,7 @@ from benchmarks.side_by_side.machine import process_times
 from benchmarks.side_by_side.statistics import ratio_of_pairs
 from tests.fix_broker import Client
 from tests.judge.tools import KafkaTools
-from tests.server.shares.members import Queue, configure
+from tests.server.shares.share_clients import Queue, configure
 
 KAFKA = "4.4.0"
 TOPIC, PARTITIONS, CONSUMERS = "jobs", 2, 3

@@ -8,7 +8,7 @@ from benchmarks.growth.requests import ask_all, check, create_log, create_topics
 from benchmarks.growth.site import Scenario, Site, wait_for
 from tests.fix_broker import Client, batch
 from tests.server.access.requests import ask, build
-from tests.server.shares.members import ACCEPT
+from tests.server.shares.share_clients import ACCEPT
 
 
 def heartbeat(group: str, member_id: str, epoch: int = 0) -> Any:

@@ -23,7 +23,7 @@ from tests.chaos.load import LibrdkafkaProducer, Where, Worker, read_everything
 from tests.chaos.story import SHOWN_ANOMALIES, Report, Story
 from tests.fix_broker import Client
 from tests.judge.kafka import KafkaBroker
-from tests.server.shares.members import configure
+from tests.server.shares.share_clients import configure
 
 WITH_ZOOKEEPER = {"group.coordinator.rebalance.protocols": "classic,share"}
 MAX_DELIVERIES = 10

@@ -13,7 +13,7 @@ from tests.cli.run import Kstore, Ran
 from tests.judge.java import free_port
 from tests.judge.kafka import ZooKeeper
 from tests.marks import slow
-from tests.zk.members import Ledger, Member, create_topic, eventually, kafka_member, kstore_member
+from tests.zk.zk_brokers import Ledger, Member, create_topic, eventually, kafka_member, kstore_member
 
 pytestmark = pytest.mark.kafka
 

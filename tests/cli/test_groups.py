@@ -15,7 +15,7 @@ from tests.judge.heartbeats import JOIN, GroupClient
 from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker
 from tests.judge.tools import KafkaTools
-from tests.server.shares.members import Queue
+from tests.server.shares.share_clients import Queue
 
 SLOW_KAFKA = [pytest.mark.kafka, pytest.mark.slow]
 

@@ -55,7 +55,7 @@ from kstore.protocol.messages.control_records import decode_control_record
 from kstore.protocol.messages.metadata_records import RECORD_TYPES, decode_record, encode_record
 from kstore.server.apis import APIS
 from kstore.server.config.properties_file import read_properties
-from tests.coordinator.group.consumer.members import Member, classic_protocols, with_topics
+from tests.coordinator.group.consumer.shard_members import Member, classic_protocols, with_topics
 from tests.coordinator.group.test_records import GROUP
 from tests.fuzz.authentication_targets import TARGETS as AUTHENTICATION
 from tests.log.memory_directory import MemoryDirectory

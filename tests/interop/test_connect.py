@@ -19,8 +19,8 @@ from tests.judge.java import free_port, wait_until
 from tests.judge.kraft import Quorum
 from tests.judge.kstore import KstoreServer
 from tests.judge.records import values_in, write
-from tests.kraft.members import admin_of, kstore_member, running
-from tests.zk.members import Member, bootstrap, create_topic, partition_of
+from tests.kraft.kraft_brokers import admin_of, kstore_member, running
+from tests.zk.zk_brokers import Member, bootstrap, create_topic, partition_of
 
 pytestmark = [pytest.mark.kafka, pytest.mark.slow, pytest.mark.timeout(900)]
 

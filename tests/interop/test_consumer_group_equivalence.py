@@ -19,7 +19,12 @@ from kstore.protocol.messages.leave_group import LeaveGroupRequest
 from kstore.protocol.messages.list_groups import ListGroupsRequest
 from kstore.protocol.messages.offset_fetch import OffsetFetchRequest
 from kstore.protocol.messages.sync_group import SyncGroupRequest
-from tests.coordinator.group.consumer.members import classic_assignment, classic_protocols, partitions, read_assignment
+from tests.coordinator.group.consumer.shard_members import (
+    classic_assignment,
+    classic_protocols,
+    partitions,
+    read_assignment,
+)
 from tests.judge.heartbeats import JOIN, LONG_MS, SETTINGS, GroupClient
 from tests.judge.home import VERSIONS
 from tests.judge.kafka import KafkaBroker

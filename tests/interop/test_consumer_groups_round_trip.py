@@ -11,12 +11,12 @@ from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kstore.protocol.messages.join_group import JoinGroupRequest
 from kstore.protocol.messages.update_features import UpdateFeaturesRequest
-from tests.coordinator.group.consumer.members import classic_protocols
+from tests.coordinator.group.consumer.shard_members import classic_protocols
 from tests.fix_broker import records_in
+from tests.judge.consumer_processes import PARTITIONS, Members
 from tests.judge.heartbeats import JOIN, LONG_MS, SETTINGS, GroupClient
 from tests.judge.home import KAFKA_4
 from tests.judge.java import wait_until
-from tests.judge.members import PARTITIONS, Members
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(400)]
 

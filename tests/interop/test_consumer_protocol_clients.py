@@ -6,7 +6,7 @@ import pytest
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient
 
-from tests.judge.members import PARTITIONS, Members
+from tests.judge.consumer_processes import PARTITIONS, Members
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(400)]
 

@@ -7,11 +7,11 @@ import pytest
 
 from tests.fix_broker import Client
 from tests.fix_kstore import StartKstore
+from tests.judge.consumer_processes import go_program
 from tests.judge.copiers import Copiers, copy_during, expected_copies, fill_input, read_copies
 from tests.judge.features import set_transaction_version
 from tests.judge.home import KAFKA_4
 from tests.judge.java import java_command
-from tests.judge.members import go_program
 from tests.marks import slow
 from tests.server.access.scene import until_success
 from tests.server.transactions.test_transactions import committed_values

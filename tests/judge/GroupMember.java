@@ -9,7 +9,7 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 
 /**
  * A member of the group "g" on the topic "t": GroupMember BOOTSTRAP NAME PROTOCOL.
- * members.py describes its output. It leaves the group when it gets a line of input.
+ * consumer_processes.py describes its output. It leaves the group when it gets a line of input.
  */
 public class GroupMember implements ConsumerRebalanceListener {
     private final String name;

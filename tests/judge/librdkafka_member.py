@@ -1,6 +1,6 @@
 """A member of the group "g" on the topic "t": librdkafka_member.py BOOTSTRAP NAME PROTOCOL.
 
-members.py describes its output. It leaves the group when its input ends.
+consumer_processes.py describes its output. It leaves the group when its input ends.
 """
 
 import os

@@ -7,7 +7,7 @@ import pytest
 
 from tests.judge.home import KAFKA_4
 from tests.judge.kraft import Quorum
-from tests.kraft.members import StartQuorum
+from tests.kraft.kraft_brokers import StartQuorum
 
 
 @pytest.fixture

@@ -16,8 +16,8 @@ from tests.judge.home import KAFKA_4
 from tests.judge.java import free_port
 from tests.judge.kraft import Quorum
 from tests.judge.tools import KafkaTools
-from tests.kraft.members import admin_of, errors_of, features, kstore_member, refusal, running, unique_name
-from tests.zk.members import (
+from tests.kraft.kraft_brokers import admin_of, errors_of, features, kstore_member, refusal, running, unique_name
+from tests.zk.zk_brokers import (
     Ledger,
     Member,
     bootstrap,

@@ -24,8 +24,8 @@ from tests.judge.kraft import Controller, Quorum
 from tests.judge.process import MetadataProbe
 from tests.judge.secured_listeners import Pki
 from tests.judge.tools import KafkaTools, config_command
-from tests.kraft.members import StartQuorum, admin_of, errors_of, kstore_member, running
-from tests.zk.members import (
+from tests.kraft.kraft_brokers import StartQuorum, admin_of, errors_of, kstore_member, running
+from tests.zk.zk_brokers import (
     Ledger,
     Member,
     consumed,

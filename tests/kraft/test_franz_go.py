@@ -15,8 +15,8 @@ from tests.judge import home
 from tests.judge.home import KAFKA_4
 from tests.judge.kraft import Quorum
 from tests.judge.kstore import KstoreServer
-from tests.kraft.members import errors_of, running
-from tests.zk.members import bootstrap
+from tests.kraft.kraft_brokers import errors_of, running
+from tests.zk.zk_brokers import bootstrap
 
 GO_MODULE = home.REPOSITORY / "tests/interop/go"
 # The defaults of Kafka. The other tests have shorter times.

@@ -8,10 +8,10 @@ import pytest
 
 from tests.chaos.disk import fill, small_disk, why_no_small_disk
 from tests.judge.home import KAFKA_4
-from tests.kraft.members import admin_of, errors_of, kstore_member, running
+from tests.kraft.kraft_brokers import admin_of, errors_of, kstore_member, running
 from tests.marks import slow
-from tests.zk.members import consumed, create_topic, eventually, partition_of, wait_for_isr, wait_for_leader
 from tests.zk.test_full_disk import HANDOVER_S, written
+from tests.zk.zk_brokers import consumed, create_topic, eventually, partition_of, wait_for_isr, wait_for_leader
 
 pytestmark = [pytest.mark.kafka, pytest.mark.skipif(why_no_small_disk() is not None, reason=str(why_no_small_disk()))]
 

@@ -18,7 +18,7 @@ from deploy.lab.host import STATE, check_host
 from deploy.lab.lab import BROKERS, SEVEN, ZOOKEEPERS
 from tests.judge import home
 from tests.lab.cluster import Cluster
-from tests.lab.story import count_changes
+from tests.lab.cluster_life import count_changes
 
 pytestmark = pytest.mark.timeout(1800)
 

@@ -15,7 +15,7 @@ from deploy.lab.host import ROOT, STATE, check_host, wait_until
 from deploy.lab.lab import ADDRESSES, BOOTSTRAP, BROKERS, PLAYBOOKS, SEVEN, ZOOKEEPERS
 from tests.lab.alerts import promtool_test
 from tests.lab.cluster import Cluster
-from tests.lab.story import RULES, count_changes
+from tests.lab.cluster_life import RULES, count_changes
 
 pytestmark = pytest.mark.timeout(1800)
 

@@ -30,7 +30,7 @@ from tests.promises.content import (
     Topic,
     Written,
 )
-from tests.zk.members import kstore_member, wait_for_isr
+from tests.zk.zk_brokers import kstore_member, wait_for_isr
 
 FORMAT_1 = Path(__file__).resolve().parent / "format-1"
 COMPACTED = "compacted"

@@ -18,7 +18,7 @@ from tests.judge.kstore import KstoreServer
 from tests.promises.content_2 import ACLS, GROUP, TOPIC, TRANSACTIONS, USERS, settings, values_of
 from tests.promises.test_data import committed
 from tests.server.access.scene import stored_acls
-from tests.zk.members import kstore_member, wait_for_isr
+from tests.zk.zk_brokers import kstore_member, wait_for_isr
 
 FORMAT_2 = Path(__file__).resolve().parent / "format-2"
 

@@ -10,11 +10,11 @@ from confluent_kafka.admin import AdminClient
 import kstore
 from kstore.cli.main import main
 from tests.judge.kstore import KstoreServer
-from tests.kraft.members import kstore_member
+from tests.kraft.kraft_brokers import kstore_member
 from tests.promises import content_3 as content
 from tests.promises.content_3 import GROUP, TOPIC, VALUES
 from tests.promises.test_data import committed
-from tests.zk.members import consumed, wait_for_isr, wait_for_leader
+from tests.zk.zk_brokers import consumed, wait_for_isr, wait_for_leader
 
 FORMAT_3 = Path(__file__).resolve().parent / "format-3"
 

@@ -14,7 +14,7 @@ from tests.judge.kstore import KstoreServer
 from tests.marks import amount
 from tests.server.access.requests import API_KEYS, ask, error_codes, samples, verdict
 from tests.server.access.scene import acl, create_acls, fill, log_in, settings, stored_acls, until_success
-from tests.zk.members import eventually
+from tests.zk.zk_brokers import eventually
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(900)]
 

@@ -11,7 +11,7 @@ from tests.fix_broker import Client, batch
 from tests.judge.java import free_port, wait_until
 from tests.judge.kraft import Quorum
 from tests.judge.secured_listeners import jaas
-from tests.kraft.members import kstore_member
+from tests.kraft.kraft_brokers import kstore_member
 
 LIFETIME_S = 10
 SECURED = {

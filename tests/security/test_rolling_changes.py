@@ -17,7 +17,7 @@ from tests.docs.test_security import PAGE, blocks
 from tests.judge.java import free_port
 from tests.judge.kafka import KafkaBroker, ZooKeeper
 from tests.judge.kstore import KstoreServer
-from tests.zk.members import QUICK, eventually
+from tests.zk.zk_brokers import QUICK, eventually
 
 pytestmark = [pytest.mark.kafka, pytest.mark.slow, pytest.mark.timeout(1200)]
 

@@ -12,7 +12,7 @@ from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.server.config.config_keys import broker_key, broker_key_names
 from kstore.server.config.dynamic_config import ONLY_AT_START
 from tests.fix_broker import batch
-from tests.server.shares.members import REJECT, Queue, letters, wait
+from tests.server.shares.share_clients import REJECT, Queue, letters, wait
 
 NONE, INVALID_REQUEST = 0, 42
 

@@ -19,7 +19,7 @@ from kstore.protocol.messages.offset_commit import OffsetCommitRequest
 from tests.chaos.disk import fill, small_disk, why_no_ext4, why_no_small_disk
 from tests.fix_broker import Client, batch
 from tests.judge.kstore import KstoreServer
-from tests.zk.members import eventually
+from tests.zk.zk_brokers import eventually
 
 pytestmark = pytest.mark.skipif(why_no_small_disk() is not None, reason=str(why_no_small_disk()))
 

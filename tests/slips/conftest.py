@@ -6,10 +6,10 @@ import pytest
 
 from tests.judge.home import KAFKA_4
 from tests.judge.kraft import Quorum
-from tests.kraft import members as kraft
-from tests.server.shares.members import SMALL
+from tests.kraft import kraft_brokers as kraft
+from tests.server.shares.share_clients import SMALL
 from tests.slips.site import ALONE, ZOOKEEPER, Broker, Site
-from tests.zk import members as zk
+from tests.zk import zk_brokers as zk
 
 # The tests share a controller, so each has broker ids of its own.
 FIRST_IDS = count(1000, 3)

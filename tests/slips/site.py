@@ -10,8 +10,16 @@ from confluent_kafka.admin import AdminClient
 
 from tests.judge.java import JudgeError
 from tests.judge.kstore import KstoreServer
-from tests.kraft.members import unique_name
-from tests.zk.members import Ledger, consumed, create_topic, eventually, partition_of, wait_for_isr, wait_for_same_logs
+from tests.kraft.kraft_brokers import unique_name
+from tests.zk.zk_brokers import (
+    Ledger,
+    consumed,
+    create_topic,
+    eventually,
+    partition_of,
+    wait_for_isr,
+    wait_for_same_logs,
+)
 
 ALONE, ZOOKEEPER, KRAFT = "alone", "zookeeper", "kraft"
 SETTINGS = {"log.segment.bytes": "2000", "auto.create.topics.enable": "false"}

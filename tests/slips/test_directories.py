@@ -10,7 +10,7 @@ import socket
 from tests.slips.cases import ALL, CLUSTERS, cases
 from tests.slips.site import ALONE, KRAFT, ZOOKEEPER
 from tests.slips.slips import DOUBTFUL, HARMLESS, LOSSES, damage_last_batch
-from tests.zk.members import partition_of, wait_for_leader
+from tests.zk.zk_brokers import partition_of, wait_for_leader
 
 # --- slips with the start, after which the data is complete ---
 

@@ -8,11 +8,11 @@ from tests.fix_broker import Client
 from tests.judge.home import KAFKA_4
 from tests.judge.kraft import Quorum
 from tests.server.access.requests import ask
-from tests.server.shares.members import ACCEPT, Queue
+from tests.server.shares.share_clients import ACCEPT, Queue
 from tests.slips.cases import ALL, cases
 from tests.slips.site import ALONE, KRAFT
 from tests.slips.test_topics import replace_topic_while_away
-from tests.zk.members import partition_of
+from tests.zk.zk_brokers import partition_of
 
 
 @pytest.fixture

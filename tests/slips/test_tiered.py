@@ -15,10 +15,10 @@ from kstore.log.dirs.meta_properties import read_meta_properties
 from tests.judge.home import KAFKA_4
 from tests.judge.kstore import KstoreServer
 from tests.judge.tools import config_command
-from tests.kraft.members import refusal
+from tests.kraft.kraft_brokers import refusal
 from tests.slips.cases import CLUSTERS, cases
 from tests.slips.site import KRAFT
-from tests.zk.members import wait_for_leader
+from tests.zk.zk_brokers import wait_for_leader
 
 TIERED = {"remote.storage.enable": "true"}
 

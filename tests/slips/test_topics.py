@@ -9,7 +9,7 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 from tests.slips.cases import ALL, cases
 from tests.slips.site import ALONE, KRAFT, ZOOKEEPER
 from tests.slips.slips import DOUBTFUL, overwrite
-from tests.zk.members import bootstrap, consumed, create_topic, eventually
+from tests.zk.zk_brokers import bootstrap, consumed, create_topic, eventually
 
 
 def leave_copy(partition):

@@ -5,7 +5,7 @@ from confluent_kafka import AcknowledgeType, ShareConsumer
 
 from kstore.errors import InvalidConfigError
 from kstore.testing import EphemeralBroker, EphemeralCluster
-from tests.server.shares.members import wait
+from tests.server.shares.share_clients import wait
 
 GROUP = "the/workers.."
 

@@ -15,7 +15,7 @@ from tests.fix_broker import batch
 from tests.judge.java import free_port
 from tests.server.access.requests import ask, error_codes
 from tests.server.access.scene import acl, create_acls, delete_acls, log_in, settings, stored_acls, until_success
-from tests.zk.members import eventually
+from tests.zk.zk_brokers import eventually
 
 pytestmark = pytest.mark.kafka
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.judge.kafka import KafkaBroker, ZooKeeper
 from tests.judge.kstore import KstoreServer
-from tests.zk.members import (
+from tests.zk.zk_brokers import (
     Ledger,
     Member,
     consumed,

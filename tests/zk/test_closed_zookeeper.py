@@ -14,8 +14,8 @@ from tests.fix_broker import Broker, StartBroker
 from tests.judge.certificates import Authority
 from tests.judge.secure_zookeeper import TlsZooKeeper
 from tests.server.access.scene import acl, create_acls
-from tests.zk.members import eventually
 from tests.zk.test_identity import tls_options, znodes
+from tests.zk.zk_brokers import eventually
 
 pytestmark = pytest.mark.kafka
 

@@ -7,7 +7,7 @@ import pytest
 
 from tests.judge.kafka import ZooKeeper
 from tests.zk.admin_requests import BROKER, configs_of, json_at, set_configs, znodes
-from tests.zk.members import create_topic, eventually, kafka_member, kstore_member
+from tests.zk.zk_brokers import create_topic, eventually, kafka_member, kstore_member
 
 pytestmark = pytest.mark.kafka
 

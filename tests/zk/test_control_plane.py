@@ -14,7 +14,7 @@ from tests.judge.java import free_port
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
 from tests.marks import slow
-from tests.zk.members import (
+from tests.zk.zk_brokers import (
     Ledger,
     Member,
     create_topic,

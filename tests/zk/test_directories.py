@@ -6,7 +6,7 @@ import pytest
 
 from tests.judge.kafka import ZooKeeper
 from tests.zk.admin_requests import elect, elected, json_at, znodes
-from tests.zk.members import (
+from tests.zk.zk_brokers import (
     Ledger,
     consumed,
     create_topic,

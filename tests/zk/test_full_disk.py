@@ -13,7 +13,7 @@ from kazoo.client import KazooClient
 from tests.chaos.disk import fill, small_disk, why_no_small_disk
 from tests.judge.kafka import ZooKeeper
 from tests.zk.admin_requests import json_at, znodes
-from tests.zk.members import (
+from tests.zk.zk_brokers import (
     Ledger,
     Member,
     bootstrap,

@@ -17,7 +17,7 @@ from tests.judge.java import QUICK_JVM, JudgeError, free_port
 from tests.judge.kafka import KafkaBroker, ZooKeeper
 from tests.judge.kstore import KstoreServer
 from tests.judge.secure_zookeeper import SaslZooKeeper, TlsZooKeeper, client_login
-from tests.zk.members import QUICK, Ledger, create_topic, kafka_member, kstore_member, wait_for_isr
+from tests.zk.zk_brokers import QUICK, Ledger, create_topic, kafka_member, kstore_member, wait_for_isr
 
 pytestmark = pytest.mark.kafka
 

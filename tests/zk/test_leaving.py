@@ -12,7 +12,7 @@ from kstore.server.app import App
 from kstore.server.config.server_config import ServerConfig
 from tests.judge.kafka import ZooKeeper
 from tests.zk.admin_requests import json_at, znodes
-from tests.zk.members import QUICK, create_topic, eventually, kstore_member, wait_for_isr, wait_for_leader
+from tests.zk.zk_brokers import QUICK, create_topic, eventually, kstore_member, wait_for_isr, wait_for_leader
 
 pytestmark = pytest.mark.kafka
 

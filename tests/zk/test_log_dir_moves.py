@@ -8,7 +8,7 @@ import pytest
 
 from tests.judge.kafka import ZooKeeper
 from tests.judge.tools import KafkaTools
-from tests.zk.members import Ledger, bootstrap, consumed, create_topic, eventually, kstore_member
+from tests.zk.zk_brokers import Ledger, bootstrap, consumed, create_topic, eventually, kstore_member
 
 pytestmark = pytest.mark.kafka
 

@@ -14,7 +14,7 @@ from tests.judge.java import JudgeError
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
 from tests.zk.admin_requests import json_at, znodes
-from tests.zk.members import (
+from tests.zk.zk_brokers import (
     Ledger,
     bootstrap,
     consumed,

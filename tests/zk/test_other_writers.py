@@ -10,7 +10,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from tests.judge.kafka import ZooKeeper
 from tests.marks import slow
 from tests.zk.admin_requests import configs_of, json_at, write, znodes
-from tests.zk.members import (
+from tests.zk.zk_brokers import (
     Ledger,
     bootstrap,
     create_topic,

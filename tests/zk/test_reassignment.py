@@ -14,7 +14,7 @@ from tests.judge.kstore import KstoreServer
 from tests.judge.tools import KafkaTools
 from tests.marks import slow
 from tests.zk.admin_requests import json_at, reassign, reassigned, reassignments, write, znodes
-from tests.zk.members import (
+from tests.zk.zk_brokers import (
     Ledger,
     Member,
     bootstrap,

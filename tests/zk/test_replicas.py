@@ -16,7 +16,7 @@ from tests.fix_broker import Client, batch, fetch_request, produce_request, reco
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
 from tests.zk.admin_requests import BROKER, set_configs
-from tests.zk.members import (
+from tests.zk.zk_brokers import (
     Ledger,
     bootstrap,
     consumed,

@@ -9,7 +9,7 @@ from confluent_kafka import Producer
 from kstore.cli.main import main
 from tests.fix_broker import Client
 from tests.server.handlers.test_produce import producer
-from tests.zk.members import bootstrap, consumed, create_topic, eventually, kstore_member, partition_of, wait_for_isr
+from tests.zk.zk_brokers import bootstrap, consumed, create_topic, eventually, kstore_member, partition_of, wait_for_isr
 
 pytestmark = pytest.mark.kafka
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.judge.kafka import ZooKeeper
-from tests.zk.members import (
+from tests.zk.zk_brokers import (
     Ledger,
     consumed,
     create_topic,

@@ -8,7 +8,7 @@ import pytest
 from kstore.log.dirs.incarnation import INCARNATION_FILE, read_boot_id
 from tests.judge.kafka import KafkaBroker, ZooKeeper
 from tests.zk.admin_requests import elect, elected, json_at, znodes
-from tests.zk.members import (
+from tests.zk.zk_brokers import (
     Ledger,
     Member,
     consumed,

@@ -14,7 +14,7 @@ from tests.interop.tool_questions import tool_questions
 from tests.judge.kafka import KafkaBroker, ZooKeeper
 from tests.judge.topics import create_topic, offset
 from tests.judge.wire_client import message
-from tests.zk.members import eventually, kstore_member
+from tests.zk.zk_brokers import eventually, kstore_member
 
 pytestmark = pytest.mark.kafka
 

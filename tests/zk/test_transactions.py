@@ -18,7 +18,16 @@ from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
 from tests.marks import slow
 from tests.server.access.scene import until_success
-from tests.zk.members import QUICK, Member, bootstrap, consumed, create_topic, eventually, kafka_member, kstore_member
+from tests.zk.zk_brokers import (
+    QUICK,
+    Member,
+    bootstrap,
+    consumed,
+    create_topic,
+    eventually,
+    kafka_member,
+    kstore_member,
+)
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(420)]
 

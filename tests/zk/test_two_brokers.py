@@ -7,7 +7,7 @@ import pytest
 
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
-from tests.zk.members import (
+from tests.zk.zk_brokers import (
     Ledger,
     consumed,
     create_topic,

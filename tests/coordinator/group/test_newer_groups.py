@@ -14,7 +14,7 @@ from kstore.errors import (
     RequestTimedOutError,
     UnknownMemberIdError,
 )
-from tests.coordinator.group.consumer.members import JOIN
+from tests.coordinator.group.consumer.shard_members import JOIN
 from tests.fix_groups import START_MS, Coordinator
 
 

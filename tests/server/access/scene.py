@@ -5,7 +5,7 @@ from kstore.cluster.access.records import acl_fields
 from kstore.server.config.authorizer_config import STANDARD_AUTHORIZER, ZOOKEEPER_AUTHORIZER
 from tests.fix_broker import Client
 from tests.server.access.requests import TOPICS, ask, error_codes
-from tests.zk.members import eventually
+from tests.zk.zk_brokers import eventually
 
 
 def acl(user, text):

@@ -17,7 +17,7 @@ from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.heartbeat import HeartbeatRequest
 from kstore.replica.log_copy import append_to_copy
 from kstore.server.coordinators import coordinator, log_replay, shard_runner
-from tests.server.handlers.members import Member
+from tests.server.handlers.raw_member import Member
 
 UNKNOWN_SERVER_ERROR, NONE = -1, 0
 LOADING, NOT_AVAILABLE, NOT_COORDINATOR = 14, 15, 16

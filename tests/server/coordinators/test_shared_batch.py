@@ -16,7 +16,7 @@ from tests.server.coordinators.test_shard_runner import (
     offsets_log,
     start,  # noqa: F401
 )
-from tests.server.handlers.members import Member
+from tests.server.handlers.raw_member import Member
 from tests.server.handlers.test_produce import follower_fetches, with_follower
 
 INVALID_COMMIT_OFFSET_SIZE = 28

@@ -11,7 +11,7 @@ from kstore.testing.znodes.tree import ZnodeTree
 from tests import fix_broker
 from tests.fix_broker import Broker
 from tests.judge.java import wait_until
-from tests.server.handlers.members import Member
+from tests.server.handlers.raw_member import Member
 
 NONE, LOAD_IN_PROGRESS = 0, 14
 OFFSETS, KEY = "__consumer_offsets", ("orders", 0)

@@ -5,7 +5,7 @@ import pytest
 from kstore.clock import ManualClock
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.server.groups import known_heartbeats
-from tests.server.handlers.members import Member
+from tests.server.handlers.raw_member import Member
 
 NONE, NOT_COORDINATOR, ILLEGAL_GENERATION, UNKNOWN_MEMBER, REBALANCE, FENCED_INSTANCE = 0, 16, 22, 25, 27, 82
 

@@ -6,7 +6,7 @@ from kstore.cluster.topic_names import GROUPS_TOPIC, TRANSACTIONS_TOPIC
 from kstore.protocol.messages.create_partitions import CreatePartitionsRequest
 from kstore.protocol.messages.metadata import MetadataRequest
 from tests.fix_broker import batch
-from tests.server.handlers.members import Member
+from tests.server.handlers.raw_member import Member
 from tests.server.transactions.test_transactions import TransactionalProducer
 
 NONE, UNKNOWN_TOPIC, INVALID_PARTITIONS, INVALID_ASSIGNMENT = 0, 3, 37, 39

@@ -19,7 +19,7 @@ from kstore.protocol.messages.delete_records import DeleteRecordsRequest
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from tests.fix_broker import batch, fetch_request, records_in
 from tests.log.build import marker
-from tests.server.handlers.story import LONG_MS, TOPIC_IDS_FROM, Story
+from tests.server.handlers.own_topic import LONG_MS, TOPIC_IDS_FROM, Story
 
 UNCOMMITTED, COMMITTED = 0, 1
 OUT_OF_RANGE = errors.OffsetOutOfRangeError.code

@@ -15,7 +15,7 @@ from kstore.protocol.messages.offset_fetch import OffsetFetchRequest
 from kstore.server.config.server_config import ServerConfig
 from tests.fix_broker import Broker, Client
 from tests.fix_groups import subscription
-from tests.server.handlers.members import Member, by_topic, capped
+from tests.server.handlers.raw_member import Member, by_topic, capped
 
 NONE, UNKNOWN_TOPIC, INVALID_REQUEST = 0, 3, 42
 NOT_COORDINATOR = 16

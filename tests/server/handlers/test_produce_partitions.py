@@ -6,7 +6,7 @@ import pytest
 
 from kstore import errors
 from tests.fix_broker import batch, produce_request
-from tests.server.handlers.story import Story, appended
+from tests.server.handlers.own_topic import Story, appended
 from tests.server.transactions.test_transactions import ABORTABLE, TransactionalProducer
 
 NONE = 0

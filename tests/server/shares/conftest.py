@@ -2,7 +2,7 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from tests.server.shares.members import Queue
+from tests.server.shares.share_clients import Queue
 
 
 @pytest.fixture

@@ -11,10 +11,10 @@ from tests.judge.home import KAFKA_4
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kraft import Quorum
 from tests.judge.kstore import KstoreServer
-from tests.kraft.members import errors_of, running
+from tests.kraft.kraft_brokers import errors_of, running
 from tests.server.access.requests import ask
-from tests.server.shares.members import ACCEPT, GAP, REJECT, RELEASE, RENEW, SMALL, letters, wait
-from tests.zk.members import wait_for_isr
+from tests.server.shares.share_clients import ACCEPT, GAP, REJECT, RELEASE, RENEW, SMALL, letters, wait
+from tests.zk.zk_brokers import wait_for_isr
 
 pytestmark = pytest.mark.kafka
 

@@ -10,7 +10,7 @@ from kstore.errors import UnknownServerError
 from kstore.server.shares import dead_letters, state_client
 from kstore.testing import EphemeralCluster
 from tests.server.access.requests import ask
-from tests.server.shares.members import ACCEPT, REJECT, RELEASE, SMALL, letters, wait
+from tests.server.shares.share_clients import ACCEPT, REJECT, RELEASE, SMALL, letters, wait
 
 STATES = "__share_group_state"
 SEGMENT = f"{0:020}.log"

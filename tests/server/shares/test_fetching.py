@@ -12,7 +12,7 @@ from kstore.server.metrics.share_metrics import share_metrics
 from tests.judge.java import free_port
 from tests.server.access.requests import ask, error_codes
 from tests.server.access.scene import acl, create_acls, delete_acls, log_in, settings
-from tests.server.shares.members import ACCEPT, GAP, REJECT, RELEASE, RENEW, SMALL, configure, letters, wait
+from tests.server.shares.share_clients import ACCEPT, GAP, REJECT, RELEASE, RENEW, SMALL, configure, letters, wait
 
 LONG_MS = 60_000
 

@@ -8,7 +8,7 @@ import pytest
 from kstore.clock import ManualClock
 from tests.fix_broker import batch
 from tests.judge.java import wait_until
-from tests.server.handlers.members import Member
+from tests.server.handlers.raw_member import Member
 from tests.server.handlers.test_delete_records import delete
 from tests.server.handlers.test_update_features import TRANSACTION_VERSION, update
 from tests.server.transactions.test_transactions import NONE, TransactionalProducer, commit_offset, committed_values

@@ -33,7 +33,7 @@ from kstore.server.metrics.transaction_metrics import partition_transactions
 from kstore.server.transactions.marker_connections import client_id_of
 from tests.fix_broker import batch, produce_request
 from tests.judge.java import wait_until
-from tests.server.handlers.members import Member
+from tests.server.handlers.raw_member import Member
 
 NONE, UNKNOWN_TOPIC, INVALID_EPOCH, INVALID_STATE, NO_PRODUCER = 0, 3, 47, 48, 49
 NOT_ATTEMPTED, FENCED, NOT_FOUND, ABORTABLE, INVALID_REQUEST = 55, 90, 105, 120, 42

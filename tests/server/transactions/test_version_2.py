@@ -7,7 +7,7 @@ import pytest
 from kstore.protocol.messages.end_txn import EndTxnRequest
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from tests.judge.java import wait_until
-from tests.server.handlers.members import Member
+from tests.server.handlers.raw_member import Member
 from tests.server.handlers.test_update_features import TRANSACTION_VERSION, update
 from tests.server.transactions.test_transactions import NONE, TransactionalProducer, commit_offset, committed_values
 

@@ -6,7 +6,7 @@ import pytest
 
 from kstore.coordinator.group.consumer.assignors import ASSIGNORS, Candidate, assign_ranges, assign_uniformly
 from kstore.coordinator.group.topics import Topic, Topics
-from tests.coordinator.group.consumer.members import partitions
+from tests.coordinator.group.consumer.shard_members import partitions
 from tests.fix_groups import topic_id
 
 

@@ -8,7 +8,7 @@ from kstore.errors import (
     NotEnoughReplicasError,
     UnknownServerError,
 )
-from tests.coordinator.group.consumer.members import JOIN, Member, with_topics
+from tests.coordinator.group.consumer.shard_members import JOIN, Member, with_topics
 
 
 def with_held_writes():

@@ -12,7 +12,7 @@ from kstore.errors import (
     RebalanceInProgressError,
     UnknownMemberIdError,
 )
-from tests.coordinator.group.consumer.members import (
+from tests.coordinator.group.consumer.shard_members import (
     JOIN,
     Member,
     classic_assignment,

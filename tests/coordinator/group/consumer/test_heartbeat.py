@@ -14,7 +14,7 @@ from kstore.errors import (
     UnreleasedInstanceIdError,
     UnsupportedAssignorError,
 )
-from tests.coordinator.group.consumer.members import JOIN, Member, partitions, settle, with_topics
+from tests.coordinator.group.consumer.shard_members import JOIN, Member, partitions, settle, with_topics
 from tests.fix_groups import REBALANCE_MS
 
 SESSION_MS = Timing().session_timeout_ms

@@ -13,7 +13,7 @@ from kstore.errors import (
     UnknownMemberIdError,
     UnsupportedVersionError,
 )
-from tests.coordinator.group.consumer.members import JOIN, Member, settle, with_topics
+from tests.coordinator.group.consumer.shard_members import JOIN, Member, settle, with_topics
 
 OK = None
 

@@ -23,7 +23,12 @@ from kstore.errors import (
     UnknownMemberIdError,
 )
 from tests.coordinator.group.consumer.kafka_replay import assert_kafka_loads, compacted
-from tests.coordinator.group.consumer.members import assign_as_leader, classic_protocols, read_assignment, with_topics
+from tests.coordinator.group.consumer.shard_members import (
+    assign_as_leader,
+    classic_protocols,
+    read_assignment,
+    with_topics,
+)
 
 HISTORIES = int(os.environ.get("KSTORE_GROUP_HISTORIES", "100"))
 PARTS = 4

@@ -1,5 +1,5 @@
 // A member of the group "g" on the topic "t" that asks for the consumer protocol: member BOOTSTRAP NAME.
-// tests/judge/members.py describes its output. It leaves the group when its input ends.
+// tests/judge/consumer_processes.py describes its output. It leaves the group when its input ends.
 package main
 
 import (

@@ -11,7 +11,7 @@ from confluent_kafka.admin import AdminClient
 from tests.judge.kraft import Quorum
 from tests.judge.kstore import KstoreServer
 from tests.judge.tools import KafkaTools
-from tests.zk.members import Member, bootstrap, eventually
+from tests.zk.zk_brokers import Member, bootstrap, eventually
 
 QUICK = {
     "replica.lag.time.max.ms": "5000",
