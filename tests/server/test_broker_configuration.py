@@ -104,7 +104,9 @@ def test_every_key_that_may_change_and_has_an_effect_is_known_here():
     }
     # Tested in tests/server/authentication.
     changeable -= {name for name in changeable if name.startswith(("ssl.", "sasl."))}
-    assert changeable == set(TOPIC_DEFAULTS) | set(CLEANER) | OTHERS | ONLY_AT_START
+    assert changeable == set(TOPIC_DEFAULTS) | set(CLEANER) | OTHERS | ONLY_AT_START, (
+        "test a change of the key, and add it to OTHERS"
+    )
 
 
 @pytest.mark.parametrize("per_broker", [False, True])
