@@ -10,7 +10,7 @@ import pytest
 from tests.chaos.cluster import KAFKA, KSTORE, Cluster, StartCluster, eventually
 from tests.chaos.faults import Kill, broker, happening
 from tests.chaos.history import History
-from tests.chaos.kafka_errors import errors_of
+from tests.chaos.kafka_errors import PATIENT_WITH_ZOOKEEPER, errors_of
 from tests.chaos.load import AssignReader, GroupReader, JavaProducer, LibrdkafkaProducer, Where, Worker
 from tests.chaos.moves import Move, elect_preferred
 from tests.chaos.same_batches import assert_same_batches
@@ -115,7 +115,7 @@ def assert_all_agree(cluster: Cluster, tools: KafkaTools) -> None:
 def test_kafka_and_kstore_replicas_stay_equal_through_leader_changes_and_kills(
     start_cluster: StartCluster, tools_39: KafkaTools, tmp_path: Path, controller: str
 ) -> None:
-    cluster = start_cluster(kinds=[KSTORE, KAFKA, KSTORE])
+    cluster = start_cluster(kinds=[KSTORE, KAFKA, KSTORE], overrides=PATIENT_WITH_ZOOKEEPER)
     cluster.create_groups_topic()
     with Story(cluster, TOPIC, partitions=PARTITIONS, load=load(tmp_path), recovery_s=120) as story:
         move_controller(cluster, controller)
@@ -135,7 +135,7 @@ def test_kafka_and_kstore_replicas_stay_equal_through_leader_changes_and_kills(
 def test_three_kafka_brokers_become_three_of_kstore_and_go_back(
     start_cluster: StartCluster, tools_39: KafkaTools, tmp_path: Path
 ) -> None:
-    cluster = start_cluster(kinds=[KAFKA, KAFKA, KAFKA])
+    cluster = start_cluster(kinds=[KAFKA, KAFKA, KAFKA], overrides=PATIENT_WITH_ZOOKEEPER)
     cluster.create_groups_topic()
     with Story(cluster, TOPIC, partitions=PARTITIONS, load=load(tmp_path), recovery_s=120) as story:
         story.wait_for_progress(1000, timeout=60)

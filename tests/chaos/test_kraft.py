@@ -17,7 +17,7 @@ from tests.chaos.faults import (
     leader_of,
 )
 from tests.chaos.history import History
-from tests.chaos.kafka_errors import errors_of
+from tests.chaos.kafka_errors import PATIENT_WITH_KRAFT, errors_of
 from tests.chaos.kraft_cluster import KraftCluster
 from tests.chaos.load import Where, Worker
 from tests.chaos.story import Story, full_load, transactional_load
@@ -63,7 +63,7 @@ def test_a_failed_directory_costs_only_its_own_leaderships(tmp_path: Path) -> No
 
 
 def test_three_kafka_brokers_become_three_of_kstore_and_go_back(tmp_path: Path) -> None:
-    with KraftCluster(tmp_path, kinds=[KAFKA] * 3) as cluster:
+    with KraftCluster(tmp_path, kinds=[KAFKA] * 3, overrides=PATIENT_WITH_KRAFT) as cluster:
         cluster.create_groups_topic()
         transactions = Story(cluster, "transactions", load=with_java, recovery_s=120)
         with transactions, Story(cluster, "orders", load=full_load, recovery_s=120) as story:
