@@ -12,8 +12,8 @@ EXPECTED_ERRORS = re.compile(
     r"|fails to send a request to broker|NOT_LEADER_OR_FOLLOWER|NotLeaderOrFollowerException|could not be established"
     r"|OutOfOrderSequenceException|controller event queue overloaded"
 )
-# Kafka logs errors when its session ends or an ISR is too small. With the short times of the other tests, a busy machine
-# causes both.
+# Kafka logs errors when its session ends or an ISR is too small. With the short times of the other tests, a busy
+# machine causes both.
 PATIENT = {"replica.lag.time.max.ms": "20000", "replica.socket.timeout.ms": "20000"}
 PATIENT_WITH_ZOOKEEPER = PATIENT | {"zookeeper.session.timeout.ms": "12000"}
 PATIENT_WITH_KRAFT = PATIENT | {"broker.session.timeout.ms": "9000"}
