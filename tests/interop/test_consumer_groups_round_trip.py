@@ -22,7 +22,8 @@ pytestmark = [pytest.mark.kafka, pytest.mark.timeout(400)]
 
 LIVE = SETTINGS | {
     "node.id": "1",
-    "group.consumer.heartbeat.interval.ms": "100",
+    # librdkafka drops a response that takes longer, and is fenced if that had a new epoch. A new Kafka is slow.
+    "group.consumer.heartbeat.interval.ms": "1500",
     "group.consumer.min.heartbeat.interval.ms": "100",
     "log.cleaner.backoff.ms": "100",
     "log.cleaner.dedupe.buffer.size": "4000000",
