@@ -4,6 +4,7 @@
 """
 
 import argparse
+import gc
 import os
 import signal
 import sys
@@ -142,9 +143,12 @@ def run_broker(options: argparse.Namespace) -> int:
     if options.check:
         print_check(config)
         return 0
+    gc.disable()  # The collector would search the objects of the modules again and again.
     # Imported after the options are checked, so that a mistyped option gets its error at once.
     from kstore.server.app import run
 
+    gc.freeze()
+    gc.enable()
     try:
         run(config, options.metrics_port, dict(options.create_topic))
     except (KstoreError, OSError) as error:

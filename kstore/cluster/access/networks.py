@@ -5,7 +5,10 @@ Java accepts more spellings than Python does. They count here too, because a DEN
 
 import re
 from functools import lru_cache
-from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:  # Few brokers have such ACLs, and the import delays the start.
+    from ipaddress import IPv4Network, IPv6Network
 
 NETWORKS_FROM = 32  # metadata.version 4.4-IV1
 
@@ -14,8 +17,10 @@ DECORATION = re.compile(r"[\[\]]|%.*|\b0+(?=\w)")
 
 
 @lru_cache(maxsize=4096)
-def network_of(text: str) -> IPv4Network | IPv6Network | None:
+def network_of(text: str) -> "IPv4Network | IPv6Network | None":
     """None if the text is no range. The bits of the address after the prefix are ignored."""
+    from ipaddress import ip_network
+
     address, _, length = text.partition("/")
     try:
         return ip_network((DECORATION.sub("", address), int(length)), strict=False)
@@ -24,5 +29,7 @@ def network_of(text: str) -> IPv4Network | IPv6Network | None:
 
 
 def is_in_network(address: str, text: str) -> bool:
+    from ipaddress import ip_address
+
     network = network_of(text)
     return network is not None and ip_address(address) in network
