@@ -216,8 +216,8 @@ cdef class Connection(BufferOwner):
     """Reads and writes a non-blocking socket in callbacks of the event loop."""
 
     def __cinit__(
-        self, *, sock, peer, listener_name, loop, dispatch, Turns turns not None, on_close, MemoryBudget budget not None,
-        Py_ssize_t max_frame, readers=None, list durations=None, tls=None,
+        self, *, sock, peer, listener_name, loop, dispatch, Turns turns not None, on_close,
+        MemoryBudget budget not None, Py_ssize_t max_frame, readers=None, list durations=None, tls=None,
     ):
         """Wraps an accepted socket. All connections of an event loop should have the same `turns`.
 
