@@ -1,6 +1,6 @@
 """How fast is the engine below the log: build, check, append, read, search, each codec, scan.
 
-Every row says in `unit` how much one call does, and in `per_second` how much that makes in a second at the best time:
+Every row says in `unit` how much one call does, and in `per_second` how much that makes in a second (median):
 the noise of a shared machine only ever adds. `bare write()` is what an append is to be measured against.
 """
 

@@ -29,7 +29,7 @@ COMPRESSION = pytest.mark.parametrize("compression", ["none", "lz4", "zstd"])
 
 @pytest.fixture
 def measure(measure: Callable[..., Any], benchmark: Any) -> Callable[..., Any]:
-    """Reports the median of the CPU time instead of the best round, because these figures are in the manual."""
+    """Reports the CPU time instead of the elapsed time, because these figures are in the manual."""
 
     def run(function: Callable[[], Any], unit: str, units: float) -> Any:
         seconds: list[float] = []

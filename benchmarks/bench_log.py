@@ -6,6 +6,7 @@ import shutil
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from statistics import median
 from typing import Any
 
 import pytest
@@ -78,10 +79,10 @@ def test_append_of_an_idempotent_producer(measure: Callable[..., Any], tmp_path:
 @pytest.mark.benchmark(group="log: append a produced batch, of a bare write() loop")
 @SIZES
 def test_append_beside_bare_write(benchmark: Any, tmp_path: Path, data: bytearray) -> None:
-    """By turns, so that a busy disk or neighbour meets both: the ratio of the best times is what counts."""
+    """By turns, so that a busy disk or neighbour meets both: the median of the ratios counts."""
     log = log_of_one_record(tmp_path / "topic-0")
     fd = os.open(tmp_path / "bare.log", os.O_RDWR | os.O_CREAT)
-    best = [float("inf"), float("inf")]
+    ratios = []
 
     def both() -> None:
         os.ftruncate(fd, 0)
@@ -93,12 +94,11 @@ def test_append_beside_bare_write(benchmark: Any, tmp_path: Path, data: bytearra
         between = time.perf_counter()
         for _ in range(APPENDS):
             append(log, data)
-        best[0] = min(best[0], between - start)
-        best[1] = min(best[1], time.perf_counter() - between)
+        ratios.append((between - start) / (time.perf_counter() - between))
 
     benchmark.pedantic(both, rounds=15, warmup_rounds=2)
     os.close(fd)
-    benchmark.extra_info.update(unit="of a bare write() loop", per_second=f"{best[0] / best[1]:.2f}")
+    benchmark.extra_info.update(unit="of a bare write() loop", per_second=f"{median(ratios):.2f}")
 
 
 # Read

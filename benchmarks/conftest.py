@@ -22,7 +22,7 @@ def measure(benchmark: Any) -> Callable[..., Any]:
         warm_up_rounds: int = 2,
     ) -> Any:
         result = benchmark.pedantic(function, rounds=rounds, warmup_rounds=warm_up_rounds, setup=setup)
-        rate = units / benchmark.stats.stats.min
+        rate = units / benchmark.stats.stats.median
         benchmark.extra_info.update(unit=unit, per_second=f"{rate:,.0f}")
         return result
 
@@ -64,7 +64,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
     if not rows:
         return
     terminalreporter.write_line("")
-    terminalreporter.write_line("In a second, at the best time:")
+    terminalreporter.write_line("In a second, at the median time:")
     table = config.getoption("--table")
     if table is not None:
         write_table(table, sorted(rows))
@@ -81,7 +81,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def write_table(path: Path, rows: list[tuple[str, str, str, str]]) -> None:
-    lines = ["# kstore's parts alone: in a second, at the best time", ""]
+    lines = ["# kstore's parts alone: in a second, at the median time", ""]
     lines += [f"- {key}: {value}" for key, value in describe().items()]
     shown = ""
     for group, name, rate, unit in rows:
