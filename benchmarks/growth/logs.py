@@ -2,7 +2,16 @@
 
 import time
 
-from benchmarks.growth.requests import TRANSACTION, ask_all, check, coordinator, create_log, leader_of, wait_in_sync
+from benchmarks.growth.requests import (
+    TRANSACTION,
+    ask_all,
+    check,
+    coordinator,
+    create_log,
+    create_log_away_from,
+    leader_of,
+    wait_in_sync,
+)
 from benchmarks.growth.site import Scenario, Site, wait_for
 from benchmarks.growth.topics import delete_records_request, list_offsets_request
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
@@ -79,8 +88,9 @@ def segments(site: Site, size: int) -> None:
 
 
 def aborts(site: Site, size: int) -> None:
-    leader = site.client(create_log(site, TOPIC))
-    transactions = site.client(coordinator(site, TRANSACTION))
+    # Both sizes need the same placement, because a coordinator that also leads saves requests between brokers.
+    coordinator_id = coordinator(site, TRANSACTION)
+    transactions, leader = site.client(coordinator_id), site.client(create_log_away_from(site, TOPIC, coordinator_id))
     names = [f"producer-{number}" for number in range(TRANSACTIONAL_IDS)]
     identities = [init_producer(transactions, name) for name in names]
     with site.measure("abort"):

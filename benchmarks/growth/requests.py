@@ -67,6 +67,19 @@ def create_log(site: Site, name: str, configs: Mapping[str, str] | None = None) 
     return leader_of(site, name)
 
 
+def create_log_away_from(site: Site, name: str, broker_id: int) -> int:
+    """Like `create_log`, but in a cluster another broker leads."""
+    replicas = sorted(site.brokers, key=lambda each: each == broker_id)
+    assignment = CreateTopicsRequest.CreatableReplicaAssignment(partition_index=0, broker_ids=replicas)
+    topic = CreateTopicsRequest.CreatableTopic(
+        name=name, num_partitions=-1, replication_factor=-1, assignments=[assignment]
+    )
+    count = len(partitions_of(site))
+    check(site.ask_controller(CreateTopicsRequest(topics=[topic], timeout_ms=TIMEOUT_MS), 7).topics)
+    wait_in_sync(site, count + 1)
+    return replicas[0]
+
+
 def leader_of(site: Site, topic: str) -> int:
     return int(partitions_of(site)[topic, 0].leader_id)
 
