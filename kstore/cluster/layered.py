@@ -20,12 +20,13 @@ class Removed(Enum):
 
 
 class Layered(MutableMapping[Key, Value], Generic[Key, Value]):
-    __slots__ = ("base", "layer", "size")
+    __slots__ = ("base", "layer", "merged_layer", "size")
 
     def __init__(self, base: Mapping[Key, Value], layer: dict[Key, Value | Removed], size: int) -> None:
         self.base = base
         self.layer = layer
         self.size = size
+        self.merged_layer: object = None  # the layer of the original, if this copy has merged it into a new base
 
     def __getitem__(self, key: Key) -> Value:
         if key not in self.layer:
@@ -71,11 +72,14 @@ class Layered(MutableMapping[Key, Value], Generic[Key, Value]):
 
 def copy_of(mapping: Mapping[Key, Value]) -> MutableMapping[Key, Value]:
     """A copy that may be changed. `mapping` must not change afterwards."""
-    if isinstance(mapping, Layered):
-        if len(mapping.layer) < MAX_LAYER:
-            return Layered(mapping.base, dict(mapping.layer), len(mapping))
-        mapping = mapping.merged()
-    return dict(mapping) if len(mapping) < MIN_SHARED else Layered(mapping, {}, len(mapping))
+    if not isinstance(mapping, Layered):
+        return dict(mapping) if len(mapping) < MIN_SHARED else Layered(mapping, {}, len(mapping))
+    if len(mapping.layer) < MAX_LAYER:
+        return Layered(mapping.base, dict(mapping.layer), len(mapping))
+    copy = copy_of(mapping.merged())
+    if isinstance(copy, Layered):
+        copy.merged_layer = mapping.layer
+    return copy
 
 
 def changed_keys(before: Mapping[Key, Value], after: Mapping[Key, Value]) -> list[Key]:
@@ -84,8 +88,11 @@ def changed_keys(before: Mapping[Key, Value], after: Mapping[Key, Value]) -> lis
         return []
     if isinstance(after, Layered) and after.base is (before.base if isinstance(before, Layered) else before):
         keys = _different_keys(before.layer if isinstance(before, Layered) else {}, after.layer)
-        return [key for key in keys if before.get(key) is not after.get(key)]
-    return _different_keys(_flat(before), _flat(after))
+    elif isinstance(after, Layered) and isinstance(before, Layered) and after.merged_layer is before.layer:
+        keys = list(after.layer)
+    else:
+        return _different_keys(_flat(before), _flat(after))
+    return [key for key in keys if before.get(key) is not after.get(key)]
 
 
 def _flat(mapping: Mapping[Key, Value]) -> Mapping[Key, Value]:

@@ -52,3 +52,13 @@ def test_changed_keys_does_not_visit_shared_entries() -> None:
     with executed_lines() as lines:
         assert changed_keys(before, after) == [0]
     assert lines.count < 30
+
+
+def test_changed_keys_does_not_visit_entries_that_a_copy_has_merged() -> None:
+    before = copy_of({key: object() for key in range(MIN_SHARED)})
+    before.update({key: object() for key in range(MAX_LAYER)})
+    after = copy_of(before)
+    after[0] = object()
+    with executed_lines() as lines:
+        assert changed_keys(before, after) == [0]
+    assert lines.count < 30
