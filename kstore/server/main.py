@@ -147,7 +147,7 @@ def run_broker(options: argparse.Namespace) -> int:
     # Imported after the options are checked, so that a mistyped option gets its error at once.
     from kstore.server.app import run
 
-    gc.freeze()
+    gc.freeze()  # until the logs are loaded
     gc.enable()
     try:
         run(config, options.metrics_port, dict(options.create_topic))
