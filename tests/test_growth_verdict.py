@@ -1,6 +1,6 @@
 """The rules by which `make bench-growth` passes."""
 
-from benchmarks.growth.verdict import Cost, Round, faults, medians, run_rounds, silence_s
+from benchmarks.growth.verdict import Cost, Round, faults, means, medians, run_rounds, silence_s
 
 
 def round_with(ratio: float) -> Round:
@@ -18,3 +18,7 @@ def test_silence_is_work_or_blocking_but_no_wait_for_a_core() -> None:
     assert silence_s(5, loop_cpu_s=0, queued_s=5) == 0
     assert silence_s(5, loop_cpu_s=0, queued_s=1) == 4
     assert silence_s(5, loop_cpu_s=2, queued_s=50) == 2
+
+
+def test_a_slow_one_of_several_short_runs_counts() -> None:
+    assert means([{"read": Cost(cpu_s, 2, 0)} for cpu_s in (1, 1, 7)]) == {"read": Cost(3, 2, 0)}

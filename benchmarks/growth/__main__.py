@@ -10,7 +10,7 @@ from pathlib import Path
 
 from benchmarks.growth import clients, library, logs, shares, topics
 from benchmarks.growth.site import BACK_ENDS, started
-from benchmarks.growth.verdict import FACTOR, Cost, faults, medians, run_rounds
+from benchmarks.growth.verdict import FACTOR, Cost, Round, faults, means, medians, run_rounds
 from benchmarks.side_by_side.brokers import CHECKOUT
 
 SCENARIOS = topics.SCENARIOS | logs.SCENARIOS | clients.SCENARIOS | shares.SCENARIOS
@@ -38,11 +38,22 @@ def run_in_new_directory(run: Run, size: int) -> dict[str, Cost]:
         return run(Path(directory), size)
 
 
-def compare(title: str, run: Run, usual_size: int, rounds: int | None) -> list[str]:
+def run_pair(run: Run, usual_size: int) -> Round:
+    return [run_in_new_directory(run, size) for size in (usual_size, FACTOR * usual_size)]
+
+
+def run_for_equal_times(run: Run, usual_size: int) -> Round:
+    """Repeats the usual size around the large one, because a run of milliseconds misses the slow phases of a host."""
+    before = [run_in_new_directory(run, usual_size) for _ in range(FACTOR // 2)]
+    large = run_in_new_directory(run, FACTOR * usual_size)
+    after = [run_in_new_directory(run, usual_size) for _ in range(FACTOR // 2)]
+    return [means(before + after), large]
+
+
+def compare(title: str, run_round: Callable[[int], Round], usual_size: int, rounds: int | None) -> list[str]:
     """Prints the medians of both sizes, which take turns. Returns the operations that exceed a limit."""
-    sizes = (usual_size, FACTOR * usual_size)
-    results = run_rounds(lambda: [run_in_new_directory(run, size) for size in sizes], rounds)
-    print(f"\n{title}: {sizes[0]:,} and {sizes[1]:,}, {len(results)} round(s)\n{HEADER}")
+    results = run_rounds(partial(run_round, usual_size), rounds)
+    print(f"\n{title}: {usual_size:,} and {FACTOR * usual_size:,}, {len(results)} round(s)\n{HEADER}")
     failed = []
     for operation, (usual, large) in medians(results).items():
         exceeded = ", ".join(faults(usual, large))
@@ -77,7 +88,8 @@ def main() -> int:
         scenarios = library.SCENARIOS if place == LIBRARY else SCENARIOS
         for name in [name for name in options.only if name in scenarios]:
             run = partial(run_library, name) if place == LIBRARY else partial(run_brokers, place, version, name)
-            failed += compare(f"{place}, {name}", run, scenarios[name].usual_size, options.rounds)
+            run_round = partial(run_for_equal_times if place == LIBRARY else run_pair, run)
+            failed += compare(f"{place}, {name}", run_round, scenarios[name].usual_size, options.rounds)
     print(f"\n{len(failed)} operations exceed a limit", *failed, sep="\n  ")
     return bool(failed)
 

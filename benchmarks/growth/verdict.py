@@ -1,7 +1,7 @@
 """The cost of an operation, and the limits for its growth."""
 
 from collections.abc import Callable, Mapping, Sequence
-from statistics import median
+from statistics import mean, median
 from typing import NamedTuple
 
 FACTOR = 10
@@ -24,6 +24,10 @@ Round = Sequence[Mapping[str, Cost]]
 
 def median_cost(rounds: Sequence[Cost]) -> Cost:
     return Cost(*map(median, zip(*rounds, strict=True)))
+
+
+def means(runs: Sequence[Mapping[str, Cost]]) -> dict[str, Cost]:
+    return {name: Cost(*map(mean, zip(*(run[name] for run in runs), strict=True))) for name in runs[0]}
 
 
 def medians(rounds: Sequence[Round]) -> dict[str, list[Cost]]:
