@@ -22,8 +22,9 @@ from setuptools.command.build_ext import build_ext
 ROOT = Path(__file__).parent
 NATIVE = Path("kstore/_native")
 
-NEXT_RELEASE = "0.1.1"
-ARCHIVED_COMMIT = "$Format:%H %ct$"  # `git archive` writes the commit here (.gitattributes)
+RELEASE = "0.2.0"  # the latest one; CONTRIBUTING.md says how to make the next
+UNKNOWN_COMMIT = f"{RELEASE}+unknown"
+ARCHIVED_COMMIT = "$Format:%H %ct %f$"  # `git archive` writes the commit here (.gitattributes)
 PACKAGED = ("kstore", "src", "setup.py", "pyproject.toml")
 VERSION_FILE = ROOT / "kstore/_version.py"
 
@@ -58,23 +59,25 @@ def git(*arguments: str) -> str:
     return subprocess.run(["git", *arguments], cwd=ROOT, stdout=subprocess.PIPE, text=True, check=True).stdout
 
 
-def development_version(commit: str, seconds: float, suffix: str = "") -> str:
-    """For example 0.1.1.dev20261224180500+g1a2b3c4d5e.
+def version_of(commit: str, changed_at: float | None = None) -> str:
+    """0.2.0 for the commit "Release 0.2.0", and for example 0.2.0.post20261228180500+g1a2b3c4d5e for a later one.
 
-    The time of the commit makes later builds newer for pip. Unlike a number of commits, it is also right in a clone
-    without history.
+    The subject and the time of a commit are also known in a clone without history, unlike tags and a number of commits.
+    A development version of the next release would do for pip, but the playbooks would sort it above that release.
     """
-    return f"{NEXT_RELEASE}.dev{datetime.fromtimestamp(seconds, UTC):%Y%m%d%H%M%S}+g{commit[:10]}{suffix}"
+    commit_id, seconds, subject = commit.split(" ")
+    if changed_at is None and subject == f"Release-{RELEASE}":
+        return RELEASE
+    time = datetime.fromtimestamp(max(int(seconds), changed_at or 0), UTC)
+    return f"{RELEASE}.post{time:%Y%m%d%H%M%S}+g{commit_id[:10]}{'' if changed_at is None else '.changed'}"
 
 
 def version_from_git() -> str:
-    commit, seconds = git("log", "-1", "--no-show-signature", "--format=%H %ct").split()
+    commit = git("log", "-1", "--no-show-signature", "--format=format:%H %ct %f")
     changed = git("diff", "--name-only", "HEAD", "--", *PACKAGED).splitlines()
     changed += git("ls-files", "--others", "--exclude-standard", "--", *PACKAGED).splitlines()
-    if not changed:
-        return development_version(commit, int(seconds))
-    times = [(ROOT / name).stat().st_mtime for name in changed if (ROOT / name).exists()]
-    return development_version(commit, max([int(seconds), *times]), ".changed")
+    times = [(ROOT / name).stat().st_mtime if (ROOT / name).exists() else 0 for name in changed]
+    return version_of(commit, max(times, default=None))
 
 
 def find_version() -> str:
@@ -84,12 +87,11 @@ def find_version() -> str:
             return version_from_git()
         except (OSError, subprocess.CalledProcessError) as error:
             print(f"the version does not name the commit: {error}", file=sys.stderr)
-            return f"{NEXT_RELEASE}.dev0"  # the file may be of an earlier commit
+            return UNKNOWN_COMMIT  # the file may be of an earlier commit
     if not ARCHIVED_COMMIT.startswith("$"):
-        commit, seconds = ARCHIVED_COMMIT.split()
-        return development_version(commit, int(seconds))
+        return version_of(ARCHIVED_COMMIT)
     written = re.search(r'"(.+)"$', VERSION_FILE.read_text()) if VERSION_FILE.exists() else None
-    return written[1] if written else f"{NEXT_RELEASE}.dev0"
+    return written[1] if written else UNKNOWN_COMMIT
 
 
 def write_version(version: str) -> None:

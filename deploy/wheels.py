@@ -100,7 +100,7 @@ def call_backend(python: Path, source: Path, hook: str, target_directory: Path, 
 
 
 def names_commit(version: str) -> bool:
-    """False in a directory that git does not know: there, different sources have the same version."""
+    """False without git, and for a release, whose commit may be amended: different sources have that version."""
     return "+g" in version
 
 
@@ -178,7 +178,7 @@ def build(options: argparse.Namespace) -> list[Path]:
     for interpreter in interpreters:
         prepare_python(interpreter)
     source = unpack_source(python_of(WORK / interpreters[0].tag))
-    if not names_commit(source.name):
+    if source.name.endswith("+unknown"):
         say("git does not know this directory, so pip cannot tell these wheels from later ones")
     wheels = []
     for interpreter in interpreters:

@@ -1,6 +1,6 @@
 """Writes the directories of format 4 with the version of kstore that defines it.
 
-    git clone . OLD && git -C OLD checkout ':/^Release 0.2.0' && make -C OLD build
+    git clone . OLD && git -C OLD checkout v0.2.0 && make -C OLD build
     .venv/bin/python -m tests.promises.write_format_4 OLD
 
 A new run replaces `format-4`; there is no reason for one as long as the files are there.

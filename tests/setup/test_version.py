@@ -1,6 +1,7 @@
 """The version that setup.py gives to packages."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -11,6 +12,7 @@ from packaging.version import Version
 
 ROOT = Path(__file__).resolve().parents[2]
 FILES = ("setup.py", "pyproject.toml", "README.md", "LICENSE", ".gitattributes", ".gitignore")
+RELEASE = re.findall(r"^## ([\d.]+) ", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)[0]
 CLEAN = {"GIT_CONFIG_GLOBAL": "/dev/null", "GIT_CONFIG_SYSTEM": "/dev/null"}
 
 
@@ -44,9 +46,24 @@ def clone(tmp_path: Path) -> Path:
 
 def test_version_has_time_and_id_of_the_commit(clone: Path) -> None:
     first = version(clone)
-    assert first.startswith("0.1.1.dev20270115080000+g")
+    assert first.startswith(f"{RELEASE}.post20270115080000+g")
     git(clone, "commit", "-q", "--allow-empty", "-m", "second", at=1_800_000_001)
-    assert Version(version(clone)) > Version(first) > Version("0.1.0")
+    assert Version(version(clone)) > Version(first) > Version(RELEASE)
+
+
+def test_only_the_unchanged_commit_of_a_release_has_its_version(clone: Path) -> None:
+    git(clone, "commit", "-q", "--allow-empty", "-m", f"Release {RELEASE}")
+    assert version(clone) == RELEASE
+    (clone / "kstore/__init__.py").unlink()
+    assert Version(version(clone)) > Version(RELEASE)
+
+
+def test_playbooks_list_bundles_in_the_order_of_pip(tmp_path: Path) -> None:
+    versions = ["0.1.1.dev20261224180500+g1a", "0.2.0", "0.2.0.post20261228180500+gff", "0.2.0.post20270101000000+g00"]
+    names = [f"kstore-{each}-cp311-x86_64" for each in sorted([*versions, "0.2.1", "0.10.0"], key=Version)]
+    for name in names:
+        (tmp_path / name).mkdir()
+    assert subprocess.check_output(["ls", "-v", tmp_path], text=True).split() == names
 
 
 def test_changed_source_is_newer_than_its_commit(clone: Path) -> None:
@@ -59,8 +76,9 @@ def test_changed_source_is_newer_than_its_commit(clone: Path) -> None:
 
 
 @pytest.mark.slow
-def test_version_is_the_same_without_history(clone: Path, tmp_path: Path) -> None:
-    git(clone, "commit", "-q", "--allow-empty", "-m", "second", at=1_800_000_001)
+@pytest.mark.parametrize("subject", ['a "second" one', f"Release {RELEASE}"])
+def test_version_is_the_same_without_history(clone: Path, tmp_path: Path, subject: str) -> None:
+    git(clone, "commit", "-q", "--allow-empty", "-m", subject, at=1_800_000_001)
     git(tmp_path, "clone", "-q", "--depth=1", clone.as_uri(), "shallow")
     git(clone, "archive", "--prefix=archive/", "--output=../archive.tar", "HEAD")
     shutil.unpack_archive(tmp_path / "archive.tar", tmp_path)
@@ -74,9 +92,9 @@ def test_version_is_the_same_without_history(clone: Path, tmp_path: Path) -> Non
 def test_unreadable_repository_gives_no_earlier_commit(clone: Path) -> None:
     version(clone)
     (clone / ".git/HEAD").unlink()
-    assert version(clone) == "0.1.1.dev0"
+    assert version(clone) == f"{RELEASE}+unknown"
 
 
 def test_source_without_git_has_a_version(clone: Path) -> None:
     shutil.rmtree(clone / ".git")
-    assert version(clone) == "0.1.1.dev0"
+    assert version(clone) == f"{RELEASE}+unknown"
