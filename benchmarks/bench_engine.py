@@ -15,8 +15,9 @@ from typing import Any
 
 import pytest
 
-from kstore._native.batches.batch import COMPRESSION_NAMES, RecordBatch
+from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.builder import BatchBuilder
+from kstore._native.compression_types import COMPRESSION_NAMES
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.index import OffsetIndex, TimeIndex
 

@@ -23,6 +23,10 @@ NO_TIMESTAMP = -1
 # The leader of a partition that has none (LeaderConstants.java).
 NO_LEADER = -1
 
+# Isolation levels of Fetch and ListOffsets (IsolationLevel.java).
+READ_UNCOMMITTED = 0
+READ_COMMITTED = 1
+
 # Special timestamps of ListOffsets (ListOffsetsRequest.java; KIP-734, KIP-1005).
 LATEST_TIMESTAMP = -1
 EARLIEST_TIMESTAMP = -2

@@ -14,6 +14,7 @@ from benchmarks.growth.requests import (
 )
 from benchmarks.growth.site import Scenario, Site, wait_for
 from benchmarks.growth.topics import delete_records_request, list_offsets_request
+from kstore.model import READ_COMMITTED
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
 from kstore.protocol.messages.describe_log_dirs import DescribeLogDirsRequest
 from kstore.protocol.messages.describe_producers import DescribeProducersRequest
@@ -28,7 +29,6 @@ KEY = (TOPIC, 0)
 SEGMENT_MS = 3_600_000
 ROLLING = {"segment.ms": str(SEGMENT_MS), "retention.ms": "-1"}
 TRANSACTIONAL_IDS = 100
-READ_COMMITTED = 1
 
 
 def produce_all(client: Client, batches: list[bytes]) -> None:

@@ -14,14 +14,13 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from kstore._native.compression_types import GZIP, LZ4, NONE, SNAPPY, ZSTD
 from kstore.errors import DecompressionError, DecompressionLimitError, UnsupportedCompressionTypeError
 
 if TYPE_CHECKING:
     import zstandard
 
 Buffer = bytes | bytearray | memoryview
-
-NONE, GZIP, SNAPPY, LZ4, ZSTD = range(5)
 
 # Kafka's levels when none is configured (CompressionType.java). lz4's "9" means its fast compressor there.
 DEFAULT_LEVELS = {GZIP: -1, LZ4: 9, ZSTD: 3}

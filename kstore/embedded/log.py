@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Literal, NoReturn, cast, overload
 from weakref import ref
 
 from kstore._native.batches.record import Record
+from kstore._native.compression_types import PRODUCER_COMPRESSION
 from kstore._native.library.encoder import Encoder
 from kstore._native.library.log_calls import LogCallsCore
 from kstore._native.monitor import Monitor
@@ -34,7 +35,6 @@ from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationW
 from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
 from kstore.embedded.single import open_single
 from kstore.errors import ClosedError, MessageTooLargeError, NotCachedError, RecordListTooLargeError
-from kstore.log.config import PRODUCER_COMPRESSION
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import LONG_MAX
 from kstore.replica.partition import Partition

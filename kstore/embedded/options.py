@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from typing import TypedDict
 
-from kstore._native.batches.batch import COMPRESSION_NAMES
+from kstore._native.compression_types import COMPRESSION_NAMES
 from kstore.errors import InvalidConfigError
 from kstore.log.config import LogConfig
 from kstore.log.topic_keys import TOPIC_KEYS, validate

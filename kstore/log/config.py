@@ -8,7 +8,8 @@ A `LogConfig` is a value: a change makes a new one, and `PartitionLog.update_con
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from kstore._native.batches.batch import COMPRESSION_NAMES, CREATE_TIME, LOG_APPEND_TIME
+from kstore._native.batches.batch import CREATE_TIME, LOG_APPEND_TIME
+from kstore._native.compression_types import COMPRESSION_NAMES, NONE, PRODUCER_COMPRESSION
 from kstore.log.topic_keys import TOPIC_KEYS
 from kstore.model import LONG_MAX
 
@@ -16,11 +17,9 @@ if TYPE_CHECKING:
     from kstore.config_def import ConfigValue
 
 
-# Ids as in a batch's attributes; -1 keeps the compression of the producer (BrokerCompressionType.java).
-PRODUCER_COMPRESSION = -1
 COMPRESSION_IDS = {
     "producer": PRODUCER_COMPRESSION,
-    "uncompressed": 0,
+    "uncompressed": NONE,
     **{name: codec for codec, name in enumerate(COMPRESSION_NAMES) if codec},
 }
 

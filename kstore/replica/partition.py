@@ -19,7 +19,14 @@ from kstore.log.partition.partition_log import (
     PartitionLog,
     TimestampAndOffset,
 )
-from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, NO_LEADER, ZERO_UUID, TopicPartition
+from kstore.model import (
+    EARLIEST_TIMESTAMP,
+    LATEST_TIMESTAMP,
+    NO_LEADER,
+    READ_COMMITTED,
+    ZERO_UUID,
+    TopicPartition,
+)
 from kstore.replica.effects import (
     NO_EFFECTS,
     Effect,
@@ -46,9 +53,6 @@ BEYOND_LOG_END = 2**62
 
 # Besides its batch, an append may write a leader epoch and an entry of the transaction index.
 COORDINATOR_LOAN_BYTES = 16 * 1024
-
-READ_UNCOMMITTED = 0
-READ_COMMITTED = 1
 
 
 class Partition(PartitionCore):

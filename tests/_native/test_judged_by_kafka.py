@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from kstore._native.batches.batch import COMPRESSION_NAMES, RecordBatch
+from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.builder import BatchBuilder, control_batch, empty_batch
 from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
+from kstore._native.compression_types import COMPRESSION_NAMES
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.index import OffsetIndex, TimeIndex
 from tests.judge.home import KAFKA_4

@@ -17,7 +17,14 @@ from kstore.errors import (
 )
 from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import HIGH_WATERMARK, TXN_COMMITTED, PartitionLog
-from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, MAX_TIMESTAMP, TopicPartition
+from kstore.model import (
+    EARLIEST_TIMESTAMP,
+    LATEST_TIMESTAMP,
+    MAX_TIMESTAMP,
+    READ_COMMITTED,
+    READ_UNCOMMITTED,
+    TopicPartition,
+)
 from kstore.replica.effects import (
     HighWatermarkAdvanced,
     LeadershipBegan,
@@ -28,7 +35,7 @@ from kstore.replica.effects import (
     RecordsAppended,
 )
 from kstore.replica.leader import Leader
-from kstore.replica.partition import READ_COMMITTED, READ_UNCOMMITTED, Partition
+from kstore.replica.partition import Partition
 
 NOW = 1_700_000_000_000
 ME = 1

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from kstore._native.batches.builder import BatchBuilder
 from kstore.client.broker_client import BrokerClient
 from kstore.errors import BrokerUnreachableError, InvalidRequestError
-from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
+from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, READ_COMMITTED, READ_UNCOMMITTED, TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from tests.sim.world import World
 
 METADATA_VERSION, PRODUCE_VERSION, FETCH_VERSION, INIT_VERSION, LIST_VERSION = 9, 9, 12, 4, 7
-READ_UNCOMMITTED, READ_COMMITTED = 0, 1
 TIMEOUT_MS = 5000
 BACKOFF_S = 0.25
 OFFSET_OUT_OF_RANGE, OUT_OF_ORDER = 1, 45

@@ -10,11 +10,11 @@ from typing import Any, NamedTuple
 
 from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.model import TopicPartition
+from kstore.model import READ_COMMITTED, TopicPartition
 from tests.sim import surroundings
 from tests.sim.admin import Admin
 from tests.sim.broker import TIMEOUT_CHECK_MS, SimBroker
-from tests.sim.clients import READ_COMMITTED, Consumer, Producer
+from tests.sim.clients import Consumer, Producer
 from tests.sim.disk import Disks
 from tests.sim.faults import Faults
 from tests.sim.invariants import Judge, Violation, batches

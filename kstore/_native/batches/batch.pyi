@@ -7,12 +7,6 @@ from kstore._native.batches.record import Record
 
 HEADER_SIZE: Final = 61
 LOG_OVERHEAD: Final = 12
-NONE: Final = 0
-GZIP: Final = 1
-SNAPPY: Final = 2
-LZ4: Final = 3
-ZSTD: Final = 4
-COMPRESSION_NAMES: Final[tuple[str, ...]]
 CREATE_TIME: Final = 0
 LOG_APPEND_TIME: Final = 1
 

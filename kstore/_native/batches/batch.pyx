@@ -63,8 +63,6 @@ from kstore._native.batches.record cimport RecordIterator, bad_record, placed
 
 HEADER_SIZE = KS_BATCH_HEADER_SIZE
 LOG_OVERHEAD = KS_LOG_OVERHEAD
-NONE, GZIP, SNAPPY, LZ4, ZSTD = range(5)
-COMPRESSION_NAMES = ("none", "gzip", "snappy", "lz4", "zstd")
 CREATE_TIME, LOG_APPEND_TIME = range(2)
 
 # The GIL is kept for fewer bytes than this, because the work ends before another thread could use it.

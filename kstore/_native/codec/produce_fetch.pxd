@@ -6,6 +6,12 @@ cdef enum:
     # Records are no longer copied into a response of this size, because it may wait in memory for a slow client.
     COPIED_RESPONSE = 512 * 1024
 
+# Special values of a session's id and epoch. A request with either epoch is a full one (FetchMetadata.java).
+cpdef enum:
+    NO_SESSION = 0
+    INITIAL_EPOCH = 0
+    FINAL_EPOCH = -1
+
 
 cdef class RequestHeader:
     cdef readonly int api_key

@@ -3,6 +3,10 @@ from typing import Any, Protocol, TypeAlias
 
 from typing_extensions import Buffer
 
+NO_SESSION: int
+INITIAL_EPOCH: int
+FINAL_EPOCH: int
+
 class SizedRecords(Protocol):
     """Records that are sent without a copy, such as a slice of a file."""
 

@@ -27,6 +27,7 @@ from kstore._native.libkstore cimport (
 )
 
 from kstore._native.batches.batch import CREATE_TIME, LOG_APPEND_TIME
+from kstore._native.compression_types import PRODUCER_COMPRESSION
 from kstore.errors import (
     CorruptRecordError,
     DecompressionLimitError,
@@ -41,7 +42,6 @@ CLIENT = "client"
 COORDINATOR = "coordinator"
 
 cdef enum:
-    PRODUCER_COMPRESSION = -1
     # Minimum value of the length field, in any record format. A smaller one is damage (LegacyRecord.java).
     MIN_LENGTH = 14
     # Limits for a check on the event loop, about 2 ms each. Elsewhere a batch may decompress to any size, because

@@ -14,6 +14,7 @@ from kstore._native.codec.follower_fetch cimport (
     FollowerFetchResponse,
     RequestedPartition,
 )
+from kstore._native.codec.produce_fetch cimport INITIAL_EPOCH, NO_SESSION
 from kstore._native.log.log cimport LogCore
 from kstore._native.replica.partition cimport PartitionCore
 
@@ -27,10 +28,6 @@ cpdef enum:
     # The longest wait of a request while a partition waits for the disk or partitions are being added, because only the
     # next request can fetch them.
     DISK_WAIT_MS = 20
-
-cdef enum:
-    NO_SESSION = 0
-    FULL = 0
 
 
 @cython.final
@@ -80,8 +77,8 @@ cdef class FetchSession:
     cpdef void on_response(self, int32_t session_id):
         """Advances the session after a successful response, which had `session_id`."""
         if session_id == NO_SESSION:
-            self.id, self.epoch = NO_SESSION, FULL
-        elif self.epoch == FULL:
+            self.id, self.epoch = NO_SESSION, INITIAL_EPOCH
+        elif self.epoch == INITIAL_EPOCH:
             self.id, self.epoch = session_id, 1
         else:
             self.epoch = 1 if self.epoch == INT32_MAX else self.epoch + 1
@@ -90,7 +87,7 @@ cdef class FetchSession:
         """Resets the session after a failed or cancelled request, or when no partition is left to fetch."""
         if error_code == FetchSessionIdNotFoundError.code:
             self.id = NO_SESSION
-        self.epoch = FULL
+        self.epoch = INITIAL_EPOCH
 
 
 @cython.final
@@ -159,7 +156,7 @@ cdef class FetcherCore:
         cdef PartitionFetchState state
         cdef FetchSession session = self._session
         cdef FollowerFetchRequest request = self.new_request(broker_epoch, monotonic_ms)
-        if session.epoch == FULL:
+        if session.epoch == INITIAL_EPOCH:
             session.clear()
             self.changed = list(self.fetch_states.values())
             for state in self.changed:
@@ -271,7 +268,7 @@ cdef class FetcherCore:
                 continue
             for effect in self.apply(partition, state, data, now_ms, monotonic_ms):
                 effects.append(effect)
-            if self._session.epoch == FULL and data.size and key in self.fetch_states:
+            if self._session.epoch == INITIAL_EPOCH and data.size and key in self.fetch_states:
                 # Fetch it last next time, so that the size limit of a response starves no partition. Within a session
                 # the leader does this.
                 self.fetch_states[key] = self.fetch_states.pop(key)

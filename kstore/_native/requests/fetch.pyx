@@ -11,6 +11,7 @@ from libc.stdint cimport int32_t, int64_t, uint8_t
 
 from kstore._native.codec.produce_fetch cimport (
     COPIED_RESPONSE,
+    NO_SESSION,
     FetchPayload,
     FetchResult,
     encode_fetch_response,
@@ -25,10 +26,10 @@ from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.requests.fetch_session cimport FetchContext, FetchPartition
 from kstore._native.requests.quotas cimport ByteCounter
 
-from kstore._native.batches.batch import ZSTD
+from kstore._native.compression_types import ZSTD
 from kstore._native.log.log import HIGH_WATERMARK, LOG_END, TXN_COMMITTED
 from kstore._native.network.connection import PENDING
-from kstore._native.requests.fetch_session import NO_SESSION, TOPIC_IDS_FROM
+from kstore._native.requests.fetch_session import TOPIC_IDS_FROM
 from kstore.errors import (
     InconsistentTopicIdError,
     KafkaError,
@@ -36,9 +37,9 @@ from kstore.errors import (
     OffsetOutOfRangeError,
     UnsupportedCompressionTypeError,
 )
+from kstore.model import READ_COMMITTED
 
 cdef enum:
-    READ_COMMITTED = 1
     ZSTD_FROM = 10
     # From this version on every replica may respond to a consumer, and the request has the consumer's rack.
     ANY_REPLICA_FROM = 11

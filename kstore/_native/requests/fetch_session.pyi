@@ -1,8 +1,4 @@
 TOPIC_IDS_FROM: int
-
-NO_SESSION: int
-INITIAL_EPOCH: int
-FINAL_EPOCH: int
 MAX_INT32: int
 FULL_CHECK_MS: int
 

@@ -19,7 +19,15 @@ from cpython.sequence cimport PySequence_Fast_ITEMS
 from libc.stdint cimport int32_t, int64_t
 from libc.stdlib cimport qsort
 
-from kstore._native.codec.produce_fetch cimport FetchFields, FetchPayload, FetchResult, encode_fetch_response
+from kstore._native.codec.produce_fetch cimport (
+    FINAL_EPOCH,
+    INITIAL_EPOCH,
+    NO_SESSION,
+    FetchFields,
+    FetchPayload,
+    FetchResult,
+    encode_fetch_response,
+)
 
 from kstore.errors import (
     FetchSessionIdNotFoundError,
@@ -32,9 +40,6 @@ from kstore.errors import (
 cpdef enum:
     # From this version on requests name topics by their ids.
     TOPIC_IDS_FROM = 13
-    NO_SESSION = 0
-    INITIAL_EPOCH = 0
-    FINAL_EPOCH = -1
     NOT_COMPARED = -2
     MAX_INT32 = 0x7FFFFFFF
     # The default of replica.fetch.wait.max.ms. So a change without an event reaches a client as fast as it would if

@@ -23,7 +23,7 @@ from kstore._native.log.log cimport LogAppendInfo, LogCore
 from kstore._native.network.connection cimport Request
 from kstore._native.replica.partition cimport PartitionCore
 
-from kstore._native.batches.batch import ZSTD
+from kstore._native.compression_types import ZSTD
 from kstore._native.network.connection import PENDING
 from kstore.errors import (
     InvalidTopicError,

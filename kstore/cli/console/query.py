@@ -4,10 +4,9 @@ from typing import TYPE_CHECKING
 
 from kstore._native.batches.record import Record
 from kstore.cli.console import arguments
-from kstore.cli.figures.offsets import READ_COMMITTED, READ_UNCOMMITTED
 from kstore.cli.values.decoder import FORMS, PARTS, Content, Decoder, undecoded
 from kstore.cli.values.filters import RecordFilter, in_any_case, parse_hex
-from kstore.model import JsonObject
+from kstore.model import READ_COMMITTED, READ_UNCOMMITTED, JsonObject
 
 if TYPE_CHECKING:
     from kstore.cli.values.registry import Registry

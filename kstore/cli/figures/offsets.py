@@ -4,12 +4,11 @@ from collections.abc import Collection, Iterable
 
 from kstore.cli.clients.survey import Survey
 from kstore.cli.terminal.places import Bounds, ByTopic, Key
-from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
+from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, READ_UNCOMMITTED
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 
 VERSIONS = range(2, 6)
 CONSUMER = -1
-READ_UNCOMMITTED, READ_COMMITTED = 0, 1
 
 
 def offsets_at(

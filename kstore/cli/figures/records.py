@@ -9,11 +9,12 @@ from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.record import ABORT_MARKER, Record
 from kstore.cli.clients.last_records import offsets_of_last
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.offsets import READ_COMMITTED, offsets_at, read_bounds
+from kstore.cli.figures.offsets import offsets_at, read_bounds
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Bounds, ByTopic, Key, RequestedOffset, resolve
 from kstore.error_names import error_codes, error_name
 from kstore.errors import KstoreError, OffsetOutOfRangeError
+from kstore.model import READ_COMMITTED
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 
 VERSIONS = range(4, 12)

@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.offsets import READ_COMMITTED, offsets_at
+from kstore.cli.figures.offsets import offsets_at
 from kstore.cli.terminal.places import Bounds, ByTopic, Key
-from kstore.model import LATEST_TIMESTAMP, JsonObject
+from kstore.model import LATEST_TIMESTAMP, READ_COMMITTED, JsonObject
 from kstore.protocol.messages.describe_producers import DescribeProducersRequest
 from kstore.protocol.messages.describe_transactions import DescribeTransactionsRequest
 from kstore.protocol.messages.list_transactions import ListTransactionsRequest

@@ -6,8 +6,9 @@ Keys, values and header values are strings if they are UTF-8. Otherwise they are
 
 import sys
 
-from kstore._native.batches.batch import COMPRESSION_NAMES, RecordBatch
+from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import Record
+from kstore._native.compression_types import COMPRESSION_NAMES
 from kstore.cli.logs.batches import Damage, OldMessage
 from kstore.cli.terminal.output import one_line, terminal_text, timestamp_text
 from kstore.cli.values.internal_topics import Decoded

@@ -7,8 +7,9 @@ stamp-in-place).
 from collections.abc import Callable
 from typing import NamedTuple
 
-from kstore._native.batches.batch import COMPRESSION_NAMES, HEADER_SIZE, LOG_APPEND_TIME, RecordBatch
+from kstore._native.batches.batch import HEADER_SIZE, LOG_APPEND_TIME, RecordBatch
 from kstore._native.batches.builder import finish_packed
+from kstore._native.compression_types import COMPRESSION_NAMES
 from kstore._native.log.append_rules import CLIENT, COORDINATOR, AppendRulesCore, single_batch
 from kstore._native.log.log import LogAppendInfo
 from kstore.errors import InvalidRecordError, InvalidTimestampError, KstoreError, MessageTooLargeError

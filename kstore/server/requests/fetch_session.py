@@ -3,14 +3,8 @@
 import os
 from typing import TYPE_CHECKING
 
-from kstore._native.requests.fetch_session import (
-    MAX_INT32,
-    NO_REPLICA,
-    NO_SESSION,
-    FetchPartition,
-    FetchSessionCacheCore,
-    Session,
-)
+from kstore._native.codec.produce_fetch import NO_SESSION
+from kstore._native.requests.fetch_session import MAX_INT32, NO_REPLICA, FetchPartition, FetchSessionCacheCore, Session
 
 if TYPE_CHECKING:
     from kstore._native.requests.fetch_session import PartitionKey, Replica

@@ -1,8 +1,7 @@
 """Errors in Fetch responses."""
 
-from kstore._native.codec.produce_fetch import FetchPayload, FetchResult, encode_fetch_response
+from kstore._native.codec.produce_fetch import NO_SESSION, FetchPayload, FetchResult, encode_fetch_response
 from kstore._native.network.connection import Request
-from kstore._native.requests.fetch_session import NO_SESSION
 from kstore.errors import (
     NONE,
     FetchSessionIdNotFoundError,

@@ -7,21 +7,11 @@ from dataclasses import replace
 
 import pytest
 
-from kstore._native.batches.batch import (
-    COMPRESSION_NAMES,
-    GZIP,
-    HEADER_SIZE,
-    LOG_APPEND_TIME,
-    LZ4,
-    NONE,
-    SNAPPY,
-    ZSTD,
-    RecordBatch,
-    iter_batches,
-)
+from kstore._native.batches.batch import HEADER_SIZE, LOG_APPEND_TIME, RecordBatch, iter_batches
 from kstore._native.batches.builder import BatchBuilder, control_batch, empty_batch
 from kstore._native.batches.record import COMMIT_MARKER, Record
 from kstore._native.compression import PIECE_SIZE, compress
+from kstore._native.compression_types import COMPRESSION_NAMES, GZIP, LZ4, NONE, SNAPPY, ZSTD
 from kstore.errors import (
     CorruptRecordError,
     InvalidRecordError,

@@ -4,9 +4,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from kstore._native.batches.batch import LZ4, NONE, RecordBatch
+from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.builder import BatchBuilder, empty_batch
 from kstore._native.batches.record import Record
+from kstore._native.compression_types import LZ4, NONE
 
 
 def test_offsets_follow_each_other() -> None:

@@ -10,10 +10,11 @@ from unittest.mock import Mock
 
 import pytest
 
+from kstore._native.codec.produce_fetch import FINAL_EPOCH, NO_SESSION
 from kstore._native.network.connection import PENDING, Connection, Request, Turns
 from kstore._native.network.memory_budget import MemoryBudget
 from kstore._native.requests.fetch import has_nothing_new
-from kstore._native.requests.fetch_session import FINAL_EPOCH, FULL_CHECK_MS, NO_SESSION, NOT_COMPARED
+from kstore._native.requests.fetch_session import FULL_CHECK_MS, NOT_COMPARED
 from kstore.clock import ManualClock
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage
 from kstore.errors import TopicAuthorizationError

@@ -1,14 +1,7 @@
 import pytest
 
-from kstore._native.codec.produce_fetch import FetchFields, FetchResult
-from kstore._native.requests.fetch_session import (
-    FINAL_EPOCH,
-    INITIAL_EPOCH,
-    MAX_INT32,
-    NO_REPLICA,
-    NO_SESSION,
-    next_epoch,
-)
+from kstore._native.codec.produce_fetch import FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION, FetchFields, FetchResult
+from kstore._native.requests.fetch_session import MAX_INT32, NO_REPLICA, next_epoch
 from kstore.errors import (
     FetchSessionIdNotFoundError,
     FetchSessionTopicIdError,

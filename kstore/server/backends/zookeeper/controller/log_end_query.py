@@ -21,7 +21,7 @@ from kstore.errors import (
     OffsetOutOfRangeError,
     TopicAuthorizationError,
 )
-from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
+from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, READ_UNCOMMITTED, TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 from kstore.replica.partition import BEYOND_LOG_END, DEBUGGING_CONSUMER
@@ -156,7 +156,7 @@ async def _list_offsets(
         )
     request = ListOffsetsRequest(
         replica_id=DEBUGGING_CONSUMER,
-        isolation_level=0,
+        isolation_level=READ_UNCOMMITTED,
         topics=[ListOffsetsRequest.ListOffsetsTopic(name=name, partitions=parts) for name, parts in topics.items()],
     )
     response = await client.ask(request, LIST_OFFSETS_VERSION, timeout_ms=timeout_ms)
