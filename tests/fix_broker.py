@@ -15,8 +15,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from pathlib import Path
-from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, TypeVar
 
 import pytest
 import uvloop
@@ -32,19 +31,18 @@ from kstore.protocol.messages.fetch import FetchRequest
 from kstore.protocol.messages.produce import ProduceRequest
 from kstore.server.app import App
 from kstore.server.config.server_config import ServerConfig
+from tests.judge.frames import FramedConnection
 
 Result = TypeVar("Result")
 
 TIMEOUT_S = 30
 
 
-class Client:
-    """One connection, blocking."""
+class Client(FramedConnection):
+    """One connection, with kstore's own messages."""
 
     def __init__(self, port: int, *, client_id: str | None = "test", source: str | None = None) -> None:
-        """`source` is the client's own address."""
-        self.socket = socket.create_connection(("127.0.0.1", port), TIMEOUT_S, (source, 0) if source else None)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        super().__init__(port, TIMEOUT_S, source)
         self.client_id = client_id
         self._sent = 0
         self._waiting: list[tuple[int, int, int]] = []  # API key, version, correlation id
@@ -68,19 +66,6 @@ class Client:
         assert struct.unpack_from(">i", body)[0] == correlation_id
         position = 5 if has_tagged_response_header(api_key, version) else 4
         return schema(api_key)[1].decode(body, position, len(body), version)
-
-    def receive_frame(self) -> bytes:
-        (size,) = struct.unpack(">i", self._receive(4))
-        return self._receive(size)
-
-    def _receive(self, size: int) -> bytes:
-        data = bytearray()
-        while len(data) < size:
-            part = self.socket.recv(size - len(data))
-            if not part:
-                raise ConnectionError(f"closed after {len(data)} of {size} bytes")
-            data += part
-        return bytes(data)
 
     def is_closed_by_the_broker(self) -> bool:
         """Waits until the broker has closed the connection; False if it answers instead."""
@@ -125,20 +110,9 @@ class Client:
         records = self.fetch(topic, offset, partition=partition).records
         return [record.value for record in records_in(records) if record.offset >= offset]
 
-    def close(self) -> None:
-        self.socket.close()
-
     def reset(self) -> None:
         """Closes with a reset. After a plain close the broker cannot know that the client reads no more."""
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        self.close()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
         self.close()
 
 

@@ -155,7 +155,7 @@ class Pair:
     # Waiting
 
     def readable(self, process: Process) -> list[bool]:
-        sockets = [side.connections[process.name]._socket for side in self.sides]
+        sockets = [side.connections[process.name].socket for side in self.sides]
         ready, _, _ = select.select(sockets, [], [], 0)
         return [one in ready for one in sockets]
 

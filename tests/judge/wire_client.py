@@ -5,23 +5,21 @@ its schema ends.
 """
 
 import io
-import socket
-import struct
-from types import TracebackType
-from typing import Any, Self
+from typing import Any
 
 from kafka.record.default_records import DefaultRecordBatchBuilder
+
+from tests.judge.frames import FramedConnection
 
 CODECS = {"none": 0, "gzip": 1, "snappy": 2, "lz4": 3, "zstd": 4}
 NO_HEADERS: tuple[tuple[str, bytes | None], ...] = ()
 
 
-class WireClient:
+class WireClient(FramedConnection):
     """One connection. `ask` gives the answer as a dictionary; ConnectionError where the server closes."""
 
     def __init__(self, port: int, timeout: float = 30) -> None:
-        self._socket = socket.create_connection(("127.0.0.1", port), timeout=timeout)
-        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        super().__init__(port, timeout)
         self._correlation_id = 0
 
     def ask(self, request: Any, version: int, **options: Any) -> dict[str, Any]:
@@ -36,10 +34,10 @@ class WireClient:
         self._correlation_id += 1
         request.API_VERSION = version
         request.with_header(correlation_id=self._correlation_id, client_id="judge")
-        self._socket.sendall(request.encode(framed=True, header=True))
+        self.socket.sendall(request.encode(framed=True, header=True))
 
     def send_bytes(self, data: bytes) -> None:
-        self._socket.sendall(data)
+        self.socket.sendall(data)
 
     def receive(self, answer_class: Any, version: int) -> Any:
         data = self.receive_frame()
@@ -53,30 +51,6 @@ class WireClient:
         answer, end = decode(memoryview(data), header_data.tell())
         assert end == len(data), f"{len(data) - end} bytes after {answer}"
         return answer
-
-    def receive_frame(self) -> bytes:
-        (size,) = struct.unpack(">i", self._receive(4))
-        return self._receive(size)
-
-    def _receive(self, size: int) -> bytes:
-        data = bytearray()
-        while len(data) < size:
-            part = self._socket.recv(size - len(data))
-            if not part:
-                raise ConnectionError(f"the server closed the connection after {len(data)} of {size} bytes")
-            data += part
-        return bytes(data)
-
-    def close(self) -> None:
-        self._socket.close()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()
 
 
 def message(kind: Any, **fields: Any) -> Any:
