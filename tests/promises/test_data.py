@@ -1,7 +1,5 @@
 """Directories that version 0.1 left, after an orderly stop and after a kill, open with all that was in them."""
 
-import base64
-import json
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -9,7 +7,6 @@ from pathlib import Path
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
-from kazoo.client import KazooClient
 
 import kstore
 from kstore.cli.main import main
@@ -30,6 +27,7 @@ from tests.promises.content import (
     Topic,
     Written,
 )
+from tests.promises.znodes import restore_znodes
 from tests.zk.zk_brokers import kstore_member, wait_for_isr
 
 FORMAT_1 = Path(__file__).resolve().parent / "format-1"
@@ -156,9 +154,5 @@ def assert_appends(server: KstoreServer, topic: str, offset: int) -> None:
 @pytest.fixture
 def zookeeper_with_znodes(tmp_path: Path) -> Iterator[ZooKeeper]:
     with ZooKeeper(tmp_path / "zookeeper") as zookeeper:
-        client = KazooClient(zookeeper.connect)
-        client.start(30)
-        for path, data in json.loads((FORMAT_1 / "znodes.json").read_text()).items():
-            client.create(path, base64.b64decode(data), makepath=True)
-        client.stop()
+        restore_znodes(zookeeper, FORMAT_1)
         yield zookeeper

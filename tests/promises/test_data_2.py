@@ -1,14 +1,11 @@
 """Directories and znodes of format 2 open with their transactions, users and ACLs."""
 
-import base64
-import json
 import shutil
 from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
-from kazoo.client import KazooClient
 
 import kstore
 from kstore.cli.main import main
@@ -17,6 +14,7 @@ from tests.judge.java import free_port
 from tests.judge.kstore import KstoreServer
 from tests.promises.content_2 import ACLS, GROUP, TOPIC, TRANSACTIONS, USERS, settings, values_of
 from tests.promises.test_data import committed
+from tests.promises.znodes import restore_znodes
 from tests.server.access.scene import stored_acls
 from tests.zk.zk_brokers import kstore_member, wait_for_isr
 
@@ -80,11 +78,7 @@ def test_library_and_commands_read_transactions(name, tmp_path, capsys):
 
 @pytest.mark.kafka
 def test_cluster_serves_transactions_users_and_acls(zookeeper, tmp_path):
-    client = KazooClient(zookeeper.connect)
-    client.start(30)
-    for path, data in json.loads((FORMAT_2 / "znodes.json").read_text()).items():
-        client.create(f"/format-2{path}", base64.b64decode(data), makepath=True)
-    client.stop()
+    restore_znodes(zookeeper, FORMAT_2, "/format-2")
     members, login_ports = [], [free_port(), free_port()]
     for number, login_port in enumerate(login_ports, 1):
         member = kstore_member(tmp_path, number, zookeeper, {"zookeeper.connect": f"{zookeeper.connect}/format-2"})

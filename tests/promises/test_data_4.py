@@ -1,19 +1,17 @@
 """Directories of format 4 open with their share group and their queue."""
 
-import base64
-import json
 import shutil
 from contextlib import closing
 from pathlib import Path
 
 import pytest
-from kazoo.client import KazooClient
 
 import kstore
 from tests.fix_broker import Client
 from tests.judge.kstore import KstoreServer
 from tests.promises import content_4 as content
 from tests.promises.content_4 import DEAD_LETTERS, NAME
+from tests.promises.znodes import restore_znodes
 from tests.server.access.requests import ask
 from tests.server.shares.share_clients import REJECT, Queue, letters, wait
 from tests.zk.zk_brokers import wait_for_leader
@@ -50,11 +48,7 @@ def test_queue_goes_on(tmp_path):
 
 @pytest.mark.kafka
 def test_share_group_goes_on_with_zookeeper(zookeeper, tmp_path):
-    client = KazooClient(zookeeper.connect)
-    client.start(30)
-    for path, data in json.loads((FORMAT_4 / "znodes.json").read_text()).items():
-        client.create(f"/format-4{path}", base64.b64decode(data), makepath=True)
-    client.stop()
+    restore_znodes(zookeeper, FORMAT_4, "/format-4")
     settings = content.WITH_ZOOKEEPER | {"broker.id": "1", "zookeeper.connect": f"{zookeeper.connect}/format-4"}
     with KstoreServer(copy_of("member-1", tmp_path), overrides=settings) as server:
         wait_for_leader([server], NAME, 1)

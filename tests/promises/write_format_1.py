@@ -6,22 +6,13 @@
 A new run replaces `format-1`; there is no reason for one as long as the files are there.
 """
 
-import base64
-import json
-import shutil
-import sys
-import tempfile
-import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from kazoo.client import KazooClient
 
 from tests.judge.kafka import ZooKeeper
-from tests.judge.kstore import KstoreServer
 from tests.promises.content import (
     CLUSTER_GROUP,
     CLUSTER_RECORDS,
@@ -33,27 +24,11 @@ from tests.promises.content import (
     Topic,
     Written,
 )
+from tests.promises.writing import create, old_server, wait_for, write_format
+from tests.promises.znodes import save_znodes
 
 FORMAT_1 = Path(__file__).resolve().parent / "format-1"
 QUICK = {"offsets.topic.num.partitions": "2", "group.initial.rebalance.delay.ms": "0", "log.cleaner.backoff.ms": "100"}
-
-
-def wait_for(condition: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline, f"waited in vain: {what}"
-        time.sleep(0.1)
-
-
-def old_server(checkout: Path, directory: Path, overrides: dict[str, str]) -> KstoreServer:
-    """A broker of the other checkout, whose modules are found first in its own directory."""
-    found = {"PYTHONPATH": str(checkout)}
-    return KstoreServer(directory, overrides=overrides, environment=found, wrapper=("env", "-C", str(checkout)))
-
-
-def create(bootstrap: str, topic: NewTopic) -> None:
-    admin = AdminClient({"bootstrap.servers": bootstrap})
-    admin.create_topics([topic])[topic.topic].result(30)
 
 
 def produce(bootstrap: str, name: str, records: list[Written], **config: Any) -> None:
@@ -121,37 +96,8 @@ def write_cluster(checkout: Path, directory: Path) -> None:
             commit(first.bootstrap, *CLUSTER_GROUP).close()
             second.stop()
             first.stop()
-        client = KazooClient(zookeeper.connect)
-        client.start(30)
-        (directory / "znodes.json").write_text(json.dumps(dump(client, "/"), indent=1) + "\n")
-        client.stop()
-
-
-def dump(client: KazooClient, path: str) -> dict[str, str]:
-    """Path -> data in base64 of the persistent znodes below."""
-    found = {}
-    for name in sorted(client.get_children(path)):
-        child = f"{path.rstrip('/')}/{name}"
-        data, state = client.get(child)
-        if child != "/zookeeper" and not state.ephemeralOwner:
-            found[child] = base64.b64encode(data or b"").decode()
-            found |= dump(client, child)
-    return found
-
-
-def main() -> None:
-    checkout = Path(sys.argv[1]).resolve()
-    with tempfile.TemporaryDirectory() as name:
-        directory = Path(name)
-        for how in ("closed", "killed"):
-            write_alone(checkout, directory / how, is_killed=how == "killed")
-        write_cluster(checkout, directory)
-        shutil.rmtree(FORMAT_1, ignore_errors=True)
-        FORMAT_1.mkdir()
-        for part in ("closed", "killed", "member-1", "member-2"):
-            shutil.copytree(directory / part, FORMAT_1 / part)
-        shutil.copy(directory / "znodes.json", FORMAT_1)
+        save_znodes(zookeeper, directory)
 
 
 if __name__ == "__main__":
-    main()
+    write_format(FORMAT_1, write_alone, write_cluster)

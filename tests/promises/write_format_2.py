@@ -6,15 +6,10 @@
 A new run replaces `format-2`; there is no reason for one as long as the files are there.
 """
 
-import json
-import shutil
-import sys
-import tempfile
 from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from kazoo.client import KazooClient
 
 from tests.fix_broker import Client
 from tests.judge.java import free_port
@@ -22,7 +17,8 @@ from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
 from tests.promises.content_2 import ACLS, GROUP, TOPIC, TRANSACTIONS, USERS, settings, values_of
 from tests.promises.surface import run
-from tests.promises.write_format_1 import create, dump, old_server, wait_for
+from tests.promises.writing import create, old_server, wait_for, write_format
+from tests.promises.znodes import save_znodes
 from tests.server.access.requests import ask
 from tests.server.access.scene import create_acls
 
@@ -86,25 +82,8 @@ def write_cluster(checkout: Path, directory: Path) -> None:
             fill(checkout, first, [1, 2])
             second.stop()
             first.stop()
-        client = KazooClient(zookeeper.connect)
-        client.start(30)
-        (directory / "znodes.json").write_text(json.dumps(dump(client, "/"), indent=1) + "\n")
-        client.stop()
-
-
-def main() -> None:
-    checkout = Path(sys.argv[1]).resolve()
-    with tempfile.TemporaryDirectory() as name:
-        directory = Path(name)
-        for how in ("closed", "killed"):
-            write_alone(checkout, directory / how, is_killed=how == "killed")
-        write_cluster(checkout, directory)
-        shutil.rmtree(FORMAT_2, ignore_errors=True)
-        FORMAT_2.mkdir()
-        for part in ("closed", "killed", "member-1", "member-2"):
-            shutil.copytree(directory / part, FORMAT_2 / part)
-        shutil.copy(directory / "znodes.json", FORMAT_2)
+        save_znodes(zookeeper, directory)
 
 
 if __name__ == "__main__":
-    main()
+    write_format(FORMAT_2, write_alone, write_cluster)

@@ -18,7 +18,7 @@ from tests.judge.kstore import KstoreServer
 from tests.promises import content_3 as content
 from tests.promises.content_3 import TOPIC
 from tests.promises.surface import run
-from tests.promises.write_format_1 import create, old_server
+from tests.promises.writing import create, old_server
 
 FORMAT_3 = Path(__file__).resolve().parent / "format-3"
 COMMIT_CURSOR = f"""

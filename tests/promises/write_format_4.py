@@ -6,14 +6,8 @@
 A new run replaces `format-4`; there is no reason for one as long as the files are there.
 """
 
-import json
-import shutil
-import sys
-import tempfile
 from contextlib import closing
 from pathlib import Path
-
-from kazoo.client import KazooClient
 
 from tests.fix_broker import Client
 from tests.judge.kafka import ZooKeeper
@@ -21,7 +15,8 @@ from tests.judge.kstore import KstoreServer
 from tests.promises import content_4 as content
 from tests.promises.content_4 import DEAD_LETTERS, NAME, RECORDS
 from tests.promises.surface import run
-from tests.promises.write_format_1 import dump, old_server
+from tests.promises.writing import old_server, write_format
+from tests.promises.znodes import save_znodes
 from tests.server.shares.share_clients import ACCEPT, REJECT, RELEASE, Queue, wait
 
 FORMAT_4 = Path(__file__).resolve().parent / "format-4"
@@ -58,24 +53,8 @@ def write_cluster(checkout: Path, directory: Path) -> None:
         with old_server(checkout, directory / "member-1", settings) as server:
             fill(server)
             server.stop()
-        client = KazooClient(zookeeper.connect)
-        client.start(30)
-        (directory / "znodes.json").write_text(json.dumps(dump(client, "/"), indent=1) + "\n")
-        client.stop()
-
-
-def main() -> None:
-    checkout = Path(sys.argv[1]).resolve()
-    with tempfile.TemporaryDirectory() as name:
-        directory = Path(name)
-        for how in ("closed", "killed"):
-            write_alone(checkout, directory / how, is_killed=how == "killed")
-        write_cluster(checkout, directory)
-        shutil.rmtree(FORMAT_4, ignore_errors=True)
-        for part in ("closed", "killed", "member-1"):
-            shutil.copytree(directory / part, FORMAT_4 / part, ignore=shutil.ignore_patterns(".kstore_reserve"))
-        shutil.copy(directory / "znodes.json", FORMAT_4)
+        save_znodes(zookeeper, directory)
 
 
 if __name__ == "__main__":
-    main()
+    write_format(FORMAT_4, write_alone, write_cluster)
