@@ -26,6 +26,7 @@ JUDGES = {
     "kafka": ("Kafka", home.why_kafka_cannot_run),
     "kcat": ("kcat", home.why_kcat_cannot_run),
     "browser": ("Chromium", home.why_chromium_cannot_run),
+    "postgres": ("Debezium", home.why_postgres_cannot_run),
     "fuse": ("FUSE", home.why_fuse_cannot_run),
 }
 NOT_RUN = pytest.StashKey[Counter[str]]()

@@ -1,4 +1,4 @@
-"""Kafka Connect and MirrorMaker 2 lose and double nothing when they and a broker are killed."""
+"""Kafka Connect, Debezium and MirrorMaker 2 lose and double nothing when they and a broker are killed."""
 
 import re
 import signal
@@ -13,7 +13,8 @@ from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import ConfigResource
 
 from tests.fix_kafka import StartKafka
-from tests.judge.connect import MIRROR_MAKER, QUICK, WORKER, Connect
+from tests.judge import postgres
+from tests.judge.connect import MIRROR_MAKER, QUICK, WORKER, Connect, debezium_plugin_path
 from tests.judge.home import KAFKA_4, REPOSITORY
 from tests.judge.java import free_port, wait_until
 from tests.judge.kraft import Quorum
@@ -31,6 +32,7 @@ REPLICATED = {
     "transaction.state.log.replication.factor": "3",
     "transaction.state.log.min.isr": "2",
 }
+EXACTLY_ONCE = {"exactly.once.support": "required", "transaction.boundary": "interval"}
 STRINGS = "org.apache.kafka.connect.storage.StringConverter"
 
 
@@ -105,8 +107,7 @@ def assert_copied_once(brokers: list[Member], sent: list[bytes]) -> None:
     assert not [each.log_tail() for each in brokers if "Traceback" in each.log_text()]
 
 
-def test_connect_copies_a_file_exactly_once(brokers: list[Member], tmp_path: Path) -> None:
-    source, sink = tmp_path / "source.txt", tmp_path / "sink.txt"
+def exactly_once_worker(brokers: list[Member]) -> dict[str, str]:
     properties = {
         "bootstrap.servers": bootstrap(brokers),
         "group.id": "connect",
@@ -119,12 +120,16 @@ def test_connect_copies_a_file_exactly_once(brokers: list[Member], tmp_path: Pat
     }
     for kind in ("config", "offset", "status"):
         properties |= {f"{kind}.storage.topic": kind, f"{kind}.storage.replication.factor": str(len(brokers))}
-    reader = {"connector.class": "FileStreamSource", "file": str(source), "topic": TOPIC}
-    reader |= {"exactly.once.support": "required", "transaction.boundary": "interval"}
+    return QUICK | properties
+
+
+def test_connect_copies_a_file_exactly_once(brokers: list[Member], tmp_path: Path) -> None:
+    source, sink = tmp_path / "source.txt", tmp_path / "sink.txt"
+    reader = {"connector.class": "FileStreamSource", "file": str(source), "topic": TOPIC} | EXACTLY_ONCE
     writer = {"connector.class": "FileStreamSink", "file": str(sink), "topics": TOPIC}
     create_topic(brokers, TOPIC, [list(range(1, len(brokers) + 1))])
 
-    with source.open("wb", buffering=0) as file, Connect(WORKER, tmp_path, QUICK | properties) as worker:
+    with source.open("wb", buffering=0) as file, Connect(WORKER, tmp_path, exactly_once_worker(brokers)) as worker:
         wait(lambda: worker.put_connector("reader", reader), "the worker takes the source")
         with load(lambda values: file.writelines(value + b"\n" for value in values)) as sent:
             kill_both_during_the_copy(worker, brokers)
@@ -132,6 +137,47 @@ def test_connect_copies_a_file_exactly_once(brokers: list[Member], tmp_path: Pat
         wait(lambda: worker.put_connector("writer", writer), "the worker takes the sink")
         wait(lambda: sink.exists() and sink.stat().st_size >= source.stat().st_size, "the sink has all lines")
     assert sink.read_bytes() == source.read_bytes()
+
+
+def debezium_source(database: postgres.Postgres) -> dict[str, str]:
+    """Writes the id of each new row to the topic with the name of its table."""
+    transforms = "org.apache.kafka.connect.transforms"
+    return EXACTLY_ONCE | {
+        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
+        "database.hostname": "127.0.0.1",
+        "database.port": str(database.port),
+        "database.user": postgres.NAME,
+        "database.dbname": postgres.NAME,
+        "plugin.name": "pgoutput",
+        "topic.prefix": "shop",
+        "transforms": "id,table",
+        "transforms.id.type": f"{transforms}.ExtractField$Value",
+        "transforms.id.field": "after.id",
+        "transforms.id.field.syntax.version": "V2",
+        "transforms.table.type": f"{transforms}.RegexRouter",
+        "transforms.table.regex": "shop.public.(.*)",
+        "transforms.table.replacement": "$1",
+    }
+
+
+@pytest.mark.postgres
+def test_debezium_copies_a_table_exactly_once(brokers: list[Member], tmp_path: Path) -> None:
+    database = postgres.Postgres(tmp_path / "postgres.log")
+    worker = Connect(WORKER, tmp_path, exactly_once_worker(brokers) | {"plugin.path": str(debezium_plugin_path())})
+    snapshot = [b"old-%d" % number for number in range(100)]
+    create_topic(brokers, TOPIC, [list(range(1, len(brokers) + 1))])
+
+    def insert(ids: list[bytes]) -> None:
+        database.execute(f"INSERT INTO {TOPIC} VALUES " + ",".join(f"('{each.decode()}')" for each in ids))
+
+    with database, worker:
+        database.execute(f"CREATE TABLE {TOPIC} (id text PRIMARY KEY)")
+        insert(snapshot)
+        wait(lambda: worker.put_connector("shop", debezium_source(database)), "the worker takes the source")
+        assert_copied_once(brokers, snapshot)
+        with load(insert) as sent:
+            kill_both_during_the_copy(worker, brokers)
+        assert_copied_once(brokers, snapshot + sent)
 
 
 def properties_of_the_manual(kafka: Member, brokers: list[Member]) -> dict[str, str]:

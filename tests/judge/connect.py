@@ -1,5 +1,6 @@
-"""Kafka Connect's worker and MirrorMaker 2 as processes."""
+"""Kafka Connect's worker and MirrorMaker 2 as processes, and the jars of their connectors."""
 
+import fcntl
 import json
 import subprocess
 import tempfile
@@ -15,6 +16,7 @@ WORKER = "org.apache.kafka.connect.cli.ConnectDistributed"
 MIRROR_MAKER = "org.apache.kafka.connect.mirror.MirrorMaker"
 # Not in pom.xml, because only slow tests need them.
 CONNECTORS = ("connect-file", "connect-mirror", "connect-mirror-client")
+DEBEZIUM = "3.7.1.Final"
 QUICK = {
     "plugin.discovery": "service_load",
     "scheduled.rebalance.max.delay.ms": "0",
@@ -32,6 +34,21 @@ def connector_jar(artifact: str) -> Path:
             subprocess.run(["mvn", "-q", "-B", "dependency:copy", *options], cwd=staging, check=True)
             Path(staging, jar.name).replace(jar)
     return jar
+
+
+def debezium_plugin_path() -> Path:
+    """A value of `plugin.path` with Debezium's connector for PostgreSQL."""
+    path = home.cache_directory() / f"debezium-{DEBEZIUM}"
+    # Several test processes may ask at once.
+    with (home.cache_directory() / "debezium.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (path / ".complete").exists():
+            command = ["mvn", "-q", "-B", "-f", str(home.JUDGE / "debezium.xml"), "dependency:copy-dependencies"]
+            subprocess.run(
+                [*command, f"-Ddebezium.version={DEBEZIUM}", f"-DoutputDirectory={path}/postgres"], check=True
+            )
+            (path / ".complete").touch()
+    return path
 
 
 class Connect(ServerProcess):

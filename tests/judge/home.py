@@ -32,6 +32,12 @@ def has_jars(version: str) -> bool:
     return all((jars / name).exists() for name in (".complete", *(f"{each}-{version}.jar" for each in ARTIFACTS)))
 
 
+def postgres_directory() -> Path | None:
+    """The directory of PostgreSQL's programs. Debian keeps it out of PATH."""
+    initdb = shutil.which("initdb") or max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None)
+    return Path(initdb).resolve().parent if initdb else None
+
+
 def why_kafka_cannot_run() -> str | None:
     """The reason why tests that Kafka judges cannot run here, or None."""
     if shutil.which("java") is None:
@@ -61,3 +67,7 @@ def why_fuse_cannot_run() -> str | None:
     if os.geteuid() != 0:
         return "only root mounts file systems"
     return None if os.access("/dev/fuse", os.R_OK | os.W_OK) else "no /dev/fuse"
+
+
+def why_postgres_cannot_run() -> str | None:
+    return None if postgres_directory() else "no PostgreSQL (apt-get install postgresql)"
