@@ -25,6 +25,7 @@ from kstore.log.storage.directory import DiskDirectory
 from kstore.model import MAX_TIMESTAMP, TopicPartition
 from tests.fix_cold import bytes_read_in_thread, evict, nothing_read_by_this_thread, read_one_more_page
 from tests.log.build import NOW, TP, append, batch, content, fill, marker, offsets_of, open_log
+from tests.log.held_files import held
 from tests.log.memory_log import MemoryLog
 
 Answer = TypeVar("Answer")
@@ -298,10 +299,6 @@ def test_failed_attempts_leave_nothing_half_done(cold_path: Path) -> None:
     assert offsets_of(batches_by_waiting(log, 137)) == expected
 
 
-def open_files() -> int:
-    return len(os.listdir("/proc/self/fd"))
-
-
 QUESTIONS = [
     lambda log: log.read(137, max_bytes=1, wait=False),
     lambda log: log.read(137, max_bytes=1, upper_bound=TXN_COMMITTED, wait=False),
@@ -318,9 +315,9 @@ def test_look_up_that_is_still_held_has_no_file_open(cold_path: Path, ask: Calla
     with pytest.raises(NotCachedError) as raised:
         ask(log)
     warmup = raised.value.warmup
-    before = open_files()
+    before = held(cold_path)
     assert bytes_read_in_thread(lambda: warm_page_cache(warmup)) > 0
-    assert open_files() == before
+    assert held(cold_path) == before
 
 
 @pytest.mark.parametrize("ask", QUESTIONS)

@@ -1,6 +1,7 @@
 """File descriptors: a partition holds one, and running out of them takes nothing offline."""
 
 import errno
+import gc
 import os
 import resource
 import shutil
@@ -18,6 +19,7 @@ from kstore.log.storage.directory import DiskDirectory
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import TopicPartition
 from tests.log.build import NOW, append, batch, batches_of, fill, offsets_of
+from tests.log.held_files import held
 
 MINUTE = 60_000
 SIZE = len(batch())
@@ -35,13 +37,6 @@ def manager(tmp_path: Path) -> Iterator[LogManager]:
 def create(manager: LogManager, partition: int = 0, **config: object) -> PartitionLog:
     topic_partition = TopicPartition("topic", partition)
     return manager.get_or_create(topic_partition, topic_id=bytes(16), config=LogConfig(**config), now_ms=NOW)  # type: ignore[arg-type]
-
-
-def held(directory: Path) -> list[str]:
-    """The files below a directory that this process has open, without those of locks."""
-    links = (f"/proc/self/fd/{number}" for number in os.listdir("/proc/self/fd"))
-    names = [os.readlink(link) for link in links if os.path.lexists(link)]
-    return sorted(name for name in names if name.startswith(f"{directory}/") and not name.endswith(".lock"))
 
 
 @contextmanager
@@ -65,6 +60,8 @@ def failing(monkeypatch: pytest.MonkeyPatch, name: str, times: int = 1) -> Itera
 @contextmanager
 def no_descriptors(free: int = 0) -> Iterator[None]:
     """Lowers the descriptor limit, so that the process can open only `free` more."""
+    # A garbage collection would close files of earlier tests, and so free more.
+    gc.disable()
     used = set(map(int, os.listdir("/proc/self/fd")))
     limit = [number for number in range(len(used) + free + 1) if number not in used][free]
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -73,6 +70,7 @@ def no_descriptors(free: int = 0) -> Iterator[None]:
         yield
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+        gc.enable()
 
 
 def test_partition_holds_one_descriptor(manager: LogManager, tmp_path: Path) -> None:
