@@ -12,7 +12,6 @@ import asyncio
 import socket
 import struct
 import threading
-import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, TypeVar
@@ -32,6 +31,7 @@ from kstore.protocol.messages.produce import ProduceRequest
 from kstore.server.app import App
 from kstore.server.config.server_config import ServerConfig
 from tests.judge.frames import FramedConnection
+from tests.judge.java import wait_until
 
 Result = TypeVar("Result")
 
@@ -263,9 +263,7 @@ class Broker:
 
     def wait_for(self, condition: Callable[[App], bool]) -> None:
         """Returns when `condition` holds on the broker's loop."""
-        deadline = time.monotonic() + TIMEOUT_S
-        while not self.call(condition):
-            assert time.monotonic() < deadline
+        wait_until(lambda: self.call(condition), timeout=TIMEOUT_S, what="the broker", interval=0.002)
 
     def stop(self) -> None:
         """Closes cleanly. Safe to call twice."""

@@ -53,7 +53,7 @@ class Console:
             found[:] = [self.request(f"pages/{page}")[1].get("data")]
             return found[0] is not None and bool(wanted(found[0]))
 
-        wait_until(is_there, timeout=TIMEOUT_S, what=f"the page {page}")
+        wait_until(is_there, timeout=TIMEOUT_S, what=f"the page {page}", interval=0.1)
         return found[0]
 
 
@@ -79,7 +79,7 @@ class Browser(webdriver.Chrome):
         super().__init__(options, webdriver.ChromeService(shutil.which("chromedriver")))
 
     def _until(self, condition, what: str) -> Any:
-        wait = WebDriverWait(self, TIMEOUT_S, 0.02, [StaleElementReferenceException])
+        wait = WebDriverWait(self, TIMEOUT_S, 0.1, [StaleElementReferenceException])
         try:
             return wait.until(lambda _: condition())
         except Exception:
