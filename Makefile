@@ -63,9 +63,7 @@ judges: $(VENV)/.test
 # Four workers keep two cores busy, because many tests wait for other processes. Without bytecode each of them would
 # compile all tests. The faulthandler ends a worker that hangs within a client library, where pytest-timeout cannot.
 PARALLEL_PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -n 4 --dist worksteal
-# A test that passes removes its files at once. Otherwise 100,000 of them reach the disk, and a later run deletes them.
-QUICK_TESTS := -m "not slow" -o faulthandler_timeout=360 -o faulthandler_exit_on_timeout=true \
-    -o tmp_path_retention_policy=failed
+QUICK_TESTS := -m "not slow" -o faulthandler_timeout=360 -o faulthandler_exit_on_timeout=true
 
 test: judges ## all tests but the slow ones
 	$(PARALLEL_PYTEST) $(QUICK_TESTS)

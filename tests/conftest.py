@@ -6,8 +6,10 @@ how many and why. With CI=true that is a failure: nothing is skipped silently.
 
 import gc
 import os
+import shutil
 import signal
 from collections import Counter
+from collections.abc import Generator
 
 import pytest
 
@@ -30,6 +32,7 @@ JUDGES = {
     "fuse": ("FUSE", home.why_fuse_cannot_run),
 }
 NOT_RUN = pytest.StashKey[Counter[str]]()
+HAS_FAILED = pytest.StashKey[bool]()
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -68,6 +71,22 @@ def pytest_runtestloop() -> None:
     gc.collect()
     gc.freeze()
     gc.enable()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Function) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Empties `tmp_path` after a test has passed, because a whole run would leave gigabytes.
+
+    pytest's `tmp_path_retention_policy` does not fit. It also removes the logs of a failed set-up, and gives the name
+    to the next test, which may use it as its chroot.
+    """
+    report = yield
+    if report.failed:
+        item.stash[HAS_FAILED] = True
+    if report.when == "teardown" and HAS_FAILED not in item.stash and (path := item.funcargs.get("tmp_path")):
+        shutil.rmtree(path, ignore_errors=True)
+        os.makedirs(path, exist_ok=True)
+    return report
 
 
 @pytest.hookimpl(trylast=True)
