@@ -263,7 +263,7 @@ class Broker:
 
     def wait_for(self, condition: Callable[[App], bool]) -> None:
         """Returns when `condition` holds on the broker's loop."""
-        wait_until(lambda: self.call(condition), timeout=TIMEOUT_S, what="the broker", interval=0.002)
+        wait_until(lambda: self.call(condition), timeout=TIMEOUT_S, what=repr(condition), interval=0.002)
 
     def stop(self) -> None:
         """Closes cleanly. Safe to call twice."""

@@ -30,6 +30,14 @@ class Postgres(ServerProcess):
     def start(self, timeout: float = 90) -> None:
         # PostgreSQL refuses to run as root, and another user cannot enter the directories of pytest.
         self._data = tempfile.mkdtemp(prefix="kstore-postgres-")
+        try:
+            self._create_and_spawn()
+            wait_until(self._is_ready, timeout=timeout, what=f"the start, see {self.log_file}")
+        except BaseException:
+            self.kill()
+            raise
+
+    def _create_and_spawn(self) -> None:
         prefix = ["env", "-C", self._data, f"PGDATA={self._data}"]
         if os.geteuid() == 0:
             os.chown(self._data, UNPRIVILEGED_ID, UNPRIVILEGED_ID)
@@ -38,8 +46,11 @@ class Postgres(ServerProcess):
         subprocess.run([*prefix, f"{self._programs}/initdb", *options], stdout=subprocess.DEVNULL, check=True)
         settings = ["--listen_addresses=127.0.0.1", "--unix_socket_directories=", "--wal_level=logical", "--fsync=off"]
         self.spawn([*prefix, f"{self._programs}/postgres", f"--port={self.port}", *settings])
-        probe = [f"{self._programs}/pg_isready", *self._login]
-        wait_until(lambda: subprocess.call(probe) == 0, timeout=timeout, what=f"the start, see {self.log_file}")
+
+    def _is_ready(self) -> bool:
+        if not self.is_running:
+            raise JudgeError(f"{self.name} ended while starting\n{self.log_tail()}")
+        return subprocess.call([f"{self._programs}/pg_isready", *self._login]) == 0
 
     def execute(self, statement: str) -> None:
         subprocess.run([f"{self._programs}/psql", *self._login, "--no-psqlrc", "--command", statement], check=True)
