@@ -14,7 +14,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from kstore._native.compression_types import GZIP, LZ4, NONE, SNAPPY, ZSTD
+from kstore._native.compression_types import COMPRESSION_NAMES, GZIP, LZ4, NONE, SNAPPY, ZSTD
 from kstore.errors import DecompressionError, DecompressionLimitError, UnsupportedCompressionTypeError
 
 if TYPE_CHECKING:
@@ -81,10 +81,7 @@ def decompress_pieces(codec: int, data: Buffer, max_bytes: int | None = None) ->
     try:
         yield from pieces
     except _Damaged as fault:
-        raise DecompressionError(f"{_NAMES[codec]} data: {fault}") from fault.__cause__
-
-
-_NAMES = ("uncompressed", "gzip", "snappy", "lz4", "zstd")
+        raise DecompressionError(f"{COMPRESSION_NAMES[codec]} data: {fault}") from fault.__cause__
 
 
 class _Codec(NamedTuple):

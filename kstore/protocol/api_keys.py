@@ -7,7 +7,13 @@ errors can name them (ApiKeys.java; header versions: KIP-482).
 from enum import IntEnum
 from typing import Final, Self
 
-from kstore._native.codec.produce_fetch import set_flexible_versions
+from kstore._native.codec.produce_fetch import (
+    API_VERSIONS_KEY,
+    CONTROLLED_SHUTDOWN_KEY,
+    FETCH_KEY,
+    SASL_HANDSHAKE_KEY,
+    set_flexible_versions,
+)
 
 NEVER: Final = 32767
 
@@ -25,13 +31,13 @@ class Api(IntEnum):
 
     # The key, and the first flexible version of request and response.
     PRODUCE = 0, 9
-    FETCH = 1, 12
+    FETCH = FETCH_KEY, 12
     LIST_OFFSETS = 2, 6
     METADATA = 3, 9
     LEADER_AND_ISR = 4, 4
     STOP_REPLICA = 5, 2
     UPDATE_METADATA = 6, 6
-    CONTROLLED_SHUTDOWN = 7, 3
+    CONTROLLED_SHUTDOWN = CONTROLLED_SHUTDOWN_KEY, 3
     OFFSET_COMMIT = 8, 8
     OFFSET_FETCH = 9, 6
     FIND_COORDINATOR = 10, 3
@@ -41,8 +47,8 @@ class Api(IntEnum):
     SYNC_GROUP = 14, 4
     DESCRIBE_GROUPS = 15, 5
     LIST_GROUPS = 16, 3
-    SASL_HANDSHAKE = 17, NEVER
-    API_VERSIONS = 18, 3
+    SASL_HANDSHAKE = SASL_HANDSHAKE_KEY, NEVER
+    API_VERSIONS = API_VERSIONS_KEY, 3
     CREATE_TOPICS = 19, 5
     DELETE_TOPICS = 20, 4
     DELETE_RECORDS = 21, 2

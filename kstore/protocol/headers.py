@@ -13,7 +13,7 @@ from kstore._native.codec.produce_fetch import (
     encode_response_header,
     has_tagged_response_header,
 )
-from kstore.protocol.api_keys import is_flexible
+from kstore.protocol.api_keys import Api, is_flexible
 
 __all__ = [
     "RequestHeader",
@@ -30,7 +30,7 @@ def encode_request_header(api_key: int, api_version: int, correlation_id: int, c
         + api_version.to_bytes(2, "big", signed=True)
         + correlation_id.to_bytes(4, "big", signed=True)
     )
-    if api_key == 7 and api_version == 0:  # ControlledShutdown
+    if api_key == Api.CONTROLLED_SHUTDOWN and api_version == 0:
         return header
     if client_id is None:
         header += b"\xff\xff"

@@ -14,6 +14,7 @@ from kstore._native import compression
 from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
+from kstore._native.compression_types import GZIP
 from kstore._native.storage.file_records import FileRecords
 from tests._native.sample_batches import (
     answer,
@@ -118,9 +119,7 @@ def test_compressed_records_are_checked_alike_in_pieces_of_any_size(
     batch = answer(lambda: oracle.read_batch(data))
     if not isinstance(batch, oracle.OracleBatch) or batch.codec != 0:
         return
-    packed = replace(
-        batch, attributes=batch.attributes | compression.GZIP, payload=compression.compress(1, batch.payload)
-    )
+    packed = replace(batch, attributes=batch.attributes | GZIP, payload=compression.compress(GZIP, batch.payload))
     native = RecordBatch(packed.to_bytes())
     with patch.object(compression, "PIECE_SIZE", piece_size):
         found = answer_with_index(lambda: values(native.check_records(NO_LIMIT, consecutive), SUMMARY))
@@ -133,9 +132,7 @@ def test_compressed_records_are_read_alike_in_pieces_of_any_size(data: bytes, pi
     batch = answer(lambda: oracle.read_batch(data))
     if not isinstance(batch, oracle.OracleBatch) or batch.codec != 0:
         return
-    packed = replace(
-        batch, attributes=batch.attributes | compression.GZIP, payload=compression.compress(1, batch.payload)
-    )
+    packed = replace(batch, attributes=batch.attributes | GZIP, payload=compression.compress(GZIP, batch.payload))
     native = RecordBatch(packed.to_bytes())
     with patch.object(compression, "PIECE_SIZE", piece_size):
         found = collected(native.records)

@@ -15,6 +15,7 @@ from libc.string cimport memmove
 
 from kstore._native.buffer cimport load_u32, store_u32
 from kstore._native.codec.follower_fetch cimport FollowerFetchRequest, decode_fetch_response
+from kstore._native.codec.produce_fetch cimport FETCH_KEY
 from kstore._native.receive_buffer cimport ReceiveBuffer
 
 from collections import deque
@@ -30,7 +31,6 @@ cpdef enum:
     BUFFER_SIZE = 64 * 1024
 
 cdef enum:
-    FETCH = 1
     LENGTH_SIZE = 4
     # The correlation id follows API key and version.
     CORRELATION_ID = 4
@@ -122,7 +122,7 @@ cdef class ClientConnectionCore:
         if not self.sent:
             raise InvalidRequestError("a response arrived without a request")
         cdef RequestKind kind = self.sent[0][1]
-        cdef Py_ssize_t max_size = MAX_FETCH if kind.api_key == FETCH else MAX_OTHER
+        cdef Py_ssize_t max_size = MAX_FETCH if kind.api_key == FETCH_KEY else MAX_OTHER
         if not 0 <= size <= max_size:
             self.refuse_frame(self.buffer._data[position : position + LENGTH_SIZE], max_size)
         return size

@@ -12,6 +12,7 @@ from kstore._native.buffer cimport (
     read_size, read_uvarint, refuse, skip_tags, store_u32, uuid_bytes, write_count, write_int8, write_int32,
     write_int64, write_raw, write_uvarint, writer_finish, writer_free, writer_init,
 )
+from kstore._native.codec.produce_fetch cimport FETCH_KEY
 
 cdef enum:
     ID_SIZE = 16
@@ -37,7 +38,7 @@ cdef class RequestedPartition:
 @cython.final
 @cython.freelist(4)
 cdef class FollowerFetchRequest:
-    api_key = 1
+    api_key = FETCH_KEY
 
     def __cinit__(self):
         self.topics = {}

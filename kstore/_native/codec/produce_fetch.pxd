@@ -6,6 +6,13 @@ cdef enum:
     # Records are no longer copied into a response of this size, because it may wait in memory for a slow client.
     COPIED_RESPONSE = 512 * 1024
 
+# The API keys that native code needs. `Api` in `protocol/api_keys.py` takes them from here.
+cpdef enum:
+    FETCH_KEY = 1
+    CONTROLLED_SHUTDOWN_KEY = 7
+    SASL_HANDSHAKE_KEY = 17
+    API_VERSIONS_KEY = 18
+
 # Special values of a session's id and epoch. A request with either epoch is a full one (FetchMetadata.java).
 cpdef enum:
     NO_SESSION = 0

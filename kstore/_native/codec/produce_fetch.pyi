@@ -3,6 +3,11 @@ from typing import Any, Protocol, TypeAlias
 
 from typing_extensions import Buffer
 
+FETCH_KEY: int
+CONTROLLED_SHUTDOWN_KEY: int
+SASL_HANDSHAKE_KEY: int
+API_VERSIONS_KEY: int
+
 NO_SESSION: int
 INITIAL_EPOCH: int
 FINAL_EPOCH: int

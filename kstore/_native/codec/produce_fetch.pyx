@@ -36,8 +36,6 @@ cdef enum:
     FETCH_MIN = 4
     FETCH_MAX = 18
     FETCH_FLEXIBLE = 12
-    CONTROLLED_SHUTDOWN = 7
-    API_VERSIONS = 18
     # Python objects for one topic and one partition, for the allowance: tuples, their ints, the topic's name.
     TOPIC_COST = 256
     PRODUCE_PARTITION_COST = 160
@@ -161,7 +159,7 @@ cdef RequestHeader read_request_header(bytes_ptr data, Py_ssize_t position, Py_s
     if flexible < 0:
         c.field = b"api_key"
         refuse(&c, f"no API has the key {header.api_key}")
-    if header.api_key == CONTROLLED_SHUTDOWN and header.api_version == 0:
+    if header.api_key == CONTROLLED_SHUTDOWN_KEY and header.api_version == 0:
         header.body_position = c.p - c.start
         return header
     c.field = b"client_id"
@@ -195,7 +193,7 @@ def decode_request_header(buffer, Py_ssize_t position, Py_ssize_t limit):
 cpdef bint has_tagged_response_header(int api_key, int api_version) except -1:
     if not 0 <= api_key < known_keys or flexible_from[api_key] < 0:
         raise ValueError(f"no API has the key {api_key}")
-    return api_key != API_VERSIONS and api_version >= flexible_from[api_key]
+    return api_key != API_VERSIONS_KEY and api_version >= flexible_from[api_key]
 
 
 def encode_response_header(int api_key, int api_version, int32_t correlation_id):
@@ -432,8 +430,8 @@ cdef FetchPayload read_fetch(bytes_ptr data, Py_ssize_t position, Py_ssize_t lim
     payload = FetchPayload.__new__(FetchPayload)
     payload.replica_id = -1
     payload.replica_epoch = -1
-    payload.session_id = 0
-    payload.session_epoch = -1
+    payload.session_id = NO_SESSION
+    payload.session_epoch = FINAL_EPOCH
     payload.rack_id = ""
     if version < 15:
         c.field = b"replica_id"

@@ -3,10 +3,8 @@
 Only a connection whose login has an end gets one, so other connections pay nothing.
 """
 
+from kstore._native.codec.produce_fetch cimport SASL_HANDSHAKE_KEY
 from kstore._native.network.connection cimport Request
-
-cdef enum:
-    SASL_HANDSHAKE = 17
 
 
 cdef class SessionCore:
@@ -22,6 +20,6 @@ cdef class SessionCore:
         self.monotonic_ms = monotonic_ms
 
     def __call__(self, Request request not None):
-        if request.api_key != SASL_HANDSHAKE and <long long>self.monotonic_ms() < self.end_ms:
+        if request.api_key != SASL_HANDSHAKE_KEY and <long long>self.monotonic_ms() < self.end_ms:
             return self.dispatch(request)
         return self.intercept(request)

@@ -2,14 +2,11 @@
 
 cimport cython
 
+from kstore._native.codec.produce_fetch cimport API_VERSIONS_KEY
 from kstore._native.network.connection cimport Request
 from kstore._native.requests.effects cimport EffectsCore
 
 from kstore.errors import InvalidRequestError
-
-cdef enum:
-    # An unknown version of ApiVersions has an answer of its own (KIP-511).
-    API_VERSIONS = 18
 
 
 cdef class DispatcherCore:
@@ -29,7 +26,8 @@ cdef class DispatcherCore:
         if entry is None:
             entry = self.handlers[request.api_key] = self.load(request.api_key)
         handler, lowest, highest = entry
-        if not lowest <= request.api_version <= highest and request.api_key != API_VERSIONS:
+        # An unknown version of ApiVersions has an answer of its own (KIP-511).
+        if not lowest <= request.api_version <= highest and request.api_key != API_VERSIONS_KEY:
             raise self.unsupported_version(request, lowest, highest)
         effects.is_in_request = True
         try:

@@ -7,6 +7,7 @@ import sys
 import time
 from typing import TYPE_CHECKING
 
+from kstore._native.compression_types import COMPRESSION_NAMES
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.options import add_connection, key_values
 from kstore.cli.commands.completers import add_topic
@@ -75,7 +76,7 @@ def add_commands(commands: Commands) -> None:
         "-p", "--partition", type=integer(0, 2**31 - 1), metavar="N", help="without it, chosen by the key's hash"
     )
     parser.add_argument("--keep-partitions", action="store_true", help="use the partition of each JSON record")
-    parser.add_argument("-z", "--compression", choices=("none", "gzip", "snappy", "lz4", "zstd"), default="none")
+    parser.add_argument("-z", "--compression", choices=COMPRESSION_NAMES, default="none")
     parser.add_argument(
         "--acks", choices=("0", "1", "all"), default="all", help="which replicas must acknowledge (all)"
     )
