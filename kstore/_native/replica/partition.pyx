@@ -93,7 +93,7 @@ cdef class PartitionCore:
         return 0
 
     cpdef LeaderCore require_leader(self, int32_t current_leader_epoch):
-        self.check_can_read(current_leader_epoch, True)
+        self.check_can_read(current_leader_epoch, leader_only=True)
         return self.leader
 
     cpdef object diverging_epoch(self, int64_t fetch_offset, int32_t last_fetched_epoch):

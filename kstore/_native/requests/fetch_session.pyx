@@ -282,7 +282,9 @@ cdef class FetchSessionCacheCore:
                 version >= TOPIC_IDS_FROM, monotonic_ms, payload.replica(),
             )
         except KafkaError as error:
-            return encode_fetch_response(correlation_id, version, 0, error.code, NO_SESSION, [])
+            return encode_fetch_response(
+                correlation_id, version, throttle_time_ms=0, error_code=error.code, session_id=NO_SESSION, topics=[]
+            )
 
     cpdef FetchContext open(
         self, int32_t session_id, int32_t epoch, list topics, list forgotten, bint uses_topic_ids,
@@ -292,7 +294,7 @@ cdef class FetchSessionCacheCore:
         cdef Session session
         if epoch == INITIAL_EPOCH or epoch == FINAL_EPOCH:
             self.close(session_id)
-            return new_context(requested_partitions(topics), None, epoch == INITIAL_EPOCH)
+            return new_context(requested_partitions(topics), session=None, may_create_session=epoch == INITIAL_EPOCH)
         session = self.find(session_id, epoch, uses_topic_ids)
         for topic, topic_id, requested in topics:
             name = topic_id if uses_topic_ids else topic
@@ -303,9 +305,9 @@ cdef class FetchSessionCacheCore:
                 session.forget((topic_id if uses_topic_ids else topic, index))
         if not session.partitions:
             self.close(session_id)
-            return new_context({}, None, False)
+            return new_context({}, session=None, may_create_session=False)
         session.on_request(replica, monotonic_ms)
-        return new_context(None, session, False)
+        return new_context(None, session, may_create_session=False)
 
     cpdef close(self, int32_t session_id):
         """Closes a session, if it exists."""

@@ -94,7 +94,7 @@ cdef class Purgatory:
     def __init__(self, timers):
         self.timers = timers
         self.watched = {}
-        self.on_timeout = lambda request: self.complete(request, True)
+        self.on_timeout = lambda request: self.complete(request, timed_out=True)
 
     def __len__(self):
         return len({id(request) for requests in self.watched.values() for request in requests})
