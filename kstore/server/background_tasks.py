@@ -89,7 +89,7 @@ class Tasks:
         directories offline."""
         replicas, clock = self._context.replicas, self._context.clock
         due = replicas.logs.tick(clock.now_ms(), clock.monotonic_ms())
-        slices = TimeSlices(self._context.effects.end_turn)
+        slices = TimeSlices()
         # Flushes and syncs run at the same time. Other work keeps its order, because the checkpoints have one.
         syncs: list[Work] = [work for work in due if isinstance(work, FlushWork | SyncWork)]
         others = [work for work in due if not isinstance(work, FlushWork | SyncWork | RetentionWork)]
@@ -178,7 +178,6 @@ class Tasks:
         try:
             while logs.has_pending_flushes and not self._stopping:
                 await self._start_work([[work] for work in logs.continue_flushes()])
-                self._context.effects.end_turn()
         finally:
             self._flushing = None
 

@@ -14,19 +14,15 @@ SLICE_S = 0.01
 
 
 class TimeSlices:
-    """`end_turn` is called at the end of each slice. Work that delivers no effects needs none."""
+    __slots__ = ("_end",)
 
-    __slots__ = ("_end", "_end_turn")
-
-    def __init__(self, end_turn: Callable[[], object] = lambda: None) -> None:
-        self._end_turn = end_turn
+    def __init__(self) -> None:
         self._end = time.monotonic() + SLICE_S
 
     async def give_way(self) -> bool:
         """Yields to the event loop if the slice is over. True if it did, and other requests may have been handled."""
         if time.monotonic() <= self._end:
             return False
-        self._end_turn()
         await sleep(0)
         self._end = time.monotonic() + SLICE_S
         return True

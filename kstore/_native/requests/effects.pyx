@@ -64,8 +64,9 @@ cdef class EffectsCore:
         scheduled with `call_soon`. So a call by hand is needed only in these cases:
 
         - There is no `call_soon`, as in a `LogStore`.
-        - The waiting requests must be completed before the caller's next step, or without waiting for the next
-          iteration of the event loop.
+        - The waiting requests must be completed before the caller's next step, such as a response or a change of roles.
+        - The caller has resumed a handler outside of its connection's turn.
+        - The path is frequent, as after a flush or a commit, so that one more iteration of the event loop adds latency.
         """
         cdef dict appended = self.appended, high_watermarks = self.high_watermarks
         if not high_watermarks and not appended:

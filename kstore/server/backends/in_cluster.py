@@ -50,13 +50,12 @@ class ClusterBackend(MetadataBackend, ABC):
     async def shrink_isrs(self) -> None:
         """Proposes to remove lagging replicas from the ISR."""
         context = self._context
-        slices = TimeSlices(context.effects.end_turn)
+        slices = TimeSlices()
         for partition in list(context.replicas):
             await slices.give_way()
             with isolated("%s: checking the ISR", partition.topic_partition):
                 context.effects.deliver(partition.maybe_shrink_isr(context.clock.monotonic_ms()))
         self._fetchers.match_config()
-        context.effects.end_turn()
 
     def status(self) -> Status:
         fetchers = self._fetchers

@@ -155,7 +155,6 @@ class ShardRunner(Generic[ShardType]):
         """The shard begins to act on the loaded state, and to accept requests."""
         self._set_clock()
         self._apply(self.shard.finish_loading(self._monotonic_ms()))
-        self._context.effects.end_turn()
 
     def replace(self, failed: "ShardRunner[ShardType]") -> None:
         """Takes over from a runner whose load has failed."""

@@ -110,7 +110,6 @@ class Additions:
         for number, part in enumerate(self._parts, 1):
             self._start(part)
             if number % TRANSACTIONS_PER_TURN == 0:
-                self._context.effects.end_turn()
                 await sleep(0)
         self._is_started = True
         if not self._outstanding:

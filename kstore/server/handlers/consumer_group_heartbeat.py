@@ -104,7 +104,6 @@ async def decide_after(
         pending.complete(coordinator_error(error))
         return
     decide(context, heartbeat, pending)
-    context.effects.end_turn()
 
 
 def answer(result: HeartbeatResult | KafkaError) -> ConsumerGroupHeartbeatResponse:

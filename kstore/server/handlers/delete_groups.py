@@ -65,7 +65,7 @@ def handle(context: Context, request: Request) -> object:
 
 
 async def delete_all(context: Context, parts: list[tuple[Part, list[str]]]) -> None:
-    slices = TimeSlices(context.effects.end_turn)
+    slices = TimeSlices()
     for part, group_ids in parts:
         try:
             if context.groups.has_share_group(group_ids[0]) and len(group_ids) == 1:
@@ -75,7 +75,6 @@ async def delete_all(context: Context, parts: list[tuple[Part, list[str]]]) -> N
         else:
             delete(context, part, group_ids)
         await slices.give_way()
-    context.effects.end_turn()
 
 
 def delete(context: Context, part: Part, group_ids: list[str]) -> None:

@@ -27,7 +27,7 @@ async def answer(context: Context, request: Request, asked: DescribeProducersReq
     wanted: dict[str, dict[int, None]] = {}
     for topic in asked.topics:
         wanted.setdefault(topic.name, {}).update(dict.fromkeys(topic.partition_indexes))
-    slices = TimeSlices(context.effects.end_turn)
+    slices = TimeSlices()
     topics = []
     for name, indexes in wanted.items():
         partitions = [await describe(context, request, TopicPartition(name, index), slices) for index in indexes]

@@ -116,7 +116,6 @@ class TransactionalCommit:
             self._pending.complete(commit_append_error(error))
         else:
             self._verify_and_write()
-            self._context.effects.end_turn()
 
     def _verify_and_write(self) -> None:
         try:

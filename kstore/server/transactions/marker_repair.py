@@ -168,7 +168,6 @@ class MarkerRepair:
                 return
             done: Future[KafkaError | None] = self._context.loop.create_future()
             append_marker(self._context, self._groups, records.key, marker, done.set_result)
-            self._context.effects.end_turn()
             if (error := await done) is None:
                 message = "%s: missing marker written, producer_id=%d first_offset=%d is_commit=%s"
                 log.warning(message, records.key, records.producer_id, records.first_offset, is_commit)

@@ -214,7 +214,6 @@ class MarkerWriter:
         for each in parts:
             self._on_marked(each, deleted.intersection(each.partitions))
             self._repeat(each, [key for key in each.partitions if key not in deleted])
-        self._context.effects.end_turn()
 
     def _on_result(self, ended: EndedTransaction, codes: dict[TopicPartition, int]) -> None:
         self._on_marked(ended, {key for key, code in codes.items() if code == NONE})

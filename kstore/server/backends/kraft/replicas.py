@@ -69,7 +69,7 @@ async def apply_partitions(
     keys: Collection[TopicPartition],
     on_applied: Callable[[TopicPartition], None],
 ) -> None:
-    slices, is_stray = TimeSlices(context.effects.end_turn), stray_check(image, context.node_id)
+    slices, is_stray = TimeSlices(), stray_check(image, context.node_id)
     replicas = context.replicas
     own: list[tuple[TopicPartition, PartitionImage]] = []
     for key in keys:

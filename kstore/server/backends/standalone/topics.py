@@ -130,7 +130,6 @@ class Topics(Catalog):
         if has_space_again:
             async with self._changing:
                 self.create_missing_logs()
-            self._effects.end_turn()
 
     def create_missing_logs(self) -> None:
         """Leads the partitions whose logs could not be created."""
@@ -224,7 +223,7 @@ class Topics(Catalog):
 
     async def _apply(self, before: ClusterImage, after: ClusterImage, *, starting: bool = False) -> None:
         """Applies the image to the replicas. A large change yields to other requests in between."""
-        slices = TimeSlices(self._effects.end_turn)
+        slices = TimeSlices()
         for _ in self._steps(before, after, starting=starting):
             await slices.give_way()
         if after.configs is not before.configs:

@@ -37,7 +37,7 @@ async def answer(context: Context, asked: LeaderAndIsrRequest) -> LeaderAndIsrRe
     # Leaders come first, because a follower that fetches from a leader that is not ready waits for its backoff.
     states.sort(key=lambda each: each[1].leader != context.node_id)
     error_codes: dict[int, int] = {}
-    slices = TimeSlices(context.effects.end_turn)
+    slices = TimeSlices()
     try:
         handler.check_sender(asked)
         for topic, state in states:

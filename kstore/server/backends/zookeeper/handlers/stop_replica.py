@@ -32,7 +32,7 @@ def handle(context: Context, request: Request) -> object:
 async def answer(context: Context, asked: StopReplicaRequest) -> StopReplicaResponse:
     handler = member_of(context).controller_request_handler
     errors = []
-    slices = TimeSlices(context.effects.end_turn)
+    slices = TimeSlices()
     try:
         handler.check_sender(asked)
         for topic in asked.topic_states:
