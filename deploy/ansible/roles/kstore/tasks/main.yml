@@ -96,4 +96,6 @@
     kstore_row: >-
       {{ (kstore_status.stdout | default('{}', true) | from_json).get('brokers', [])
          | selectattr('broker', '==', kstore_broker_id | int) | list | first | default({'alive': false}) }}
+  # Hosts join a group as they finish this task. One at a time, they keep the order of the inventory.
+  throttle: 1
   changed_when: false
