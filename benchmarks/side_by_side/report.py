@@ -25,6 +25,9 @@ ORDER = {name: place for place, name in enumerate(ALL_FIGURES)}
 class Page(NamedTuple):
     subject: str
     shows: str
+    how_to_compare: str = (
+        "Compare only the values within a row, because other rows and pages have other clients, runs or machines."
+    )
 
 
 ONE_BROKER = Page(
@@ -36,7 +39,11 @@ PAGES = {
     "clusters": Page(
         "Three brokers", "This page shows the cost of replication, and how long a change of leader takes."
     ),
-    "tls": Page("TLS", "This page shows the CPU time of one broker whose client uses TLS."),
+    "tls": Page(
+        "TLS",
+        "This page shows the CPU time of one broker whose client uses TLS.",
+        "The row without TLS is from the same run. Other pages have other clients, runs or machines.",
+    ),
     "acls": Page("ACLs", "This page shows what 1,000 ACLs add to the CPU time of a request in kstore."),
     "partitions": Page(
         "Many partitions", "This page shows the cost of keyed records in many partitions, and of a slow disk."
@@ -46,9 +53,6 @@ PAGES = {
         "This page shows the CPU time and latency of three brokers that are kept busy.",
     ),
 }
-HOW_TO_COMPARE = (
-    "Compare only the values within a row, because other rows and pages have other clients, runs or machines."
-)
 # The names of the figures that explain the CPU time of a load. They have a table of their own.
 PARTS_OF_CPU = ("-compiled", "-user", "-system", "-requests", "-calls")
 
@@ -129,7 +133,7 @@ def markdown(
     name: str, figures: list[Figure], runs: Mapping[str, Mapping[str, list[Run]]], facts: Mapping[str, str]
 ) -> str:
     other = "Kafka" if facts["kafka"].startswith("kafka-") else "the other kstore"
-    subject, shows = next((PAGES[word] for word in name.split("-") if word in PAGES), ONE_BROKER)
+    subject, shows, how_to_compare = next((PAGES[word] for word in name.split("-") if word in PAGES), ONE_BROKER)
     sides = "kstore with and without them" if subject == "ACLs" else f"{facts['kafka']} and kstore side by side"
     parts = [figure for figure in figures if is_part_of_cpu(figure)]
     ratios = f"The ratio is kstore / {other}: the median of the pairs, with its 95 % interval."
@@ -137,7 +141,7 @@ def markdown(
         f"# {subject}: {sides}",
         "",
         shows,
-        HOW_TO_COMPARE,
+        how_to_compare,
         "",
         *(f"- {key}: {value}" for key, value in facts.items()),
         "",
