@@ -177,7 +177,9 @@ def test_alerts_and_dashboard_find_their_metrics(lab: Cluster) -> None:
     lab.play("monitoring.yml")
     panels = json.loads((MONITORING / "grafana-dashboard.json").read_text())["panels"]
     queries = [name for rule in RULES for name in re.findall(r"(?:up|\w+_\w+)(?:\{.*?\})?", rule["expr"])]
-    queries = [name for name in queries if name not in ("max_over_time", "kstore_certificate_expiry_days")]  # no TLS
+    # A function is no metric, and this cluster has neither TLS nor KRaft controllers.
+    absent = ("max_over_time", "kstore_certificate_expiry_days", "kafka-controller.service")
+    queries = [name for name in queries if not any(word in name for word in absent)]
     queries += [panel["targets"][0]["expr"].replace("$__rate_interval", "1m") for panel in panels]
     with lab.load("monitored"):
         for query in queries:
