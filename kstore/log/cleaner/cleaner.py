@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from kstore.errors import DiskWaitError, KafkaError, KafkaStorageError, KstoreError, NotCachedError
 from kstore.log.cleaner.cleanable import Cleanable, LogFacts, SegmentFacts, cleanable
 from kstore.log.cleaner.config import CleanerConfig
+from kstore.log.cleaner.confirmations import Confirmations
 from kstore.log.cleaner.steps import RENAME, SWAP, WAIT, SyncFailedError
 from kstore.log.cleaner.throttle import Throttle
 from kstore.log.partition.partition_log import PartitionLog
@@ -117,6 +118,7 @@ class LogCleaner:
         self.logs = logs
         self.config = config
         self.throttle = Throttle(config.io_max_bytes_per_second)
+        self.confirmations = Confirmations()
         self.in_progress: dict[PartitionLog, CleaningWork] = {}
         self.uncleanable: dict[PartitionLog, str] = {}
         # Log -> the time after which it is cleaned for its tombstones, however little is dirty. It is unknown until the
