@@ -14,7 +14,7 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/*/*.p[xy][dx]) setup.py pyproject.toml
 
 .DEFAULT_GOAL := build
-.PHONY: help build run test judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-shares bench-kraft bench-console bench-fixtures bench-growth bench-churn bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
+.PHONY: help build run test judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos year sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-shares bench-kraft bench-console bench-fixtures bench-growth bench-churn bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "make %-18s %s\n", $$1, $$2}' Makefile
@@ -148,6 +148,9 @@ SEEDS ?= 20000:20400
 
 sim: $(VENV)/.test ## clusters in virtual time: SEEDS=a:b
 	$(BIN)/python -m tests.sim $(SEEDS)
+
+year: $(VENV)/.test ## logs, brokers and clusters grow old in virtual time: SEEDS=a:b
+	KSTORE_YEAR_SEEDS=$(SEEDS) $(BIN)/pytest -q -n 2 --dist worksteal tests/aging
 
 sim-story: $(VENV)/.test ## prints one run of the simulator: SEED=n
 	$(BIN)/python -m tests.sim --story $(SEED)
