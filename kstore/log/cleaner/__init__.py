@@ -1,5 +1,5 @@
 """Compaction: keeps the last record of each key. In dependency order: config, throttle, steps, cleanable, groups,
-confirmations, transactions, cleaning, cleaner.
+confirmations, holds, transactions, cleaning, cleaner.
 
 A log is clean below the first dirty offset and dirty from there on. A cleaning reads the keys of the dirty part into an
 offset map of limited size. Then it copies all segments up to the end of the map, without records that have a later one
