@@ -108,6 +108,9 @@ class Fetcher(FetcherCore):
         self._start_reports: dict[TopicPartition, PartitionFetchState] = {}
         self._unflushed: dict[TopicPartition, Partition] = {}
         self._blocked: dict[TopicPartition, Partition] = {}
+        # Partitions whose log start is to be stored. They are fetched meanwhile, and report the previous one.
+        self._unstored: dict[TopicPartition, Partition] = {}
+        self._is_storing = False
         # Number of fsyncs that the caller has taken for a partition and not ended yet.
         self._on_disk: dict[TopicPartition, int] = {}
         self._partitions = partitions
@@ -140,6 +143,7 @@ class Fetcher(FetcherCore):
         self.failed_partitions.discard(topic_partition)
         self._unflushed.pop(topic_partition, None)
         self._blocked.pop(topic_partition, None)
+        self._unstored.pop(topic_partition, None)
         self._added.discard(topic_partition)
 
     def mark_failed(self, topic_partition: TopicPartition) -> None:
@@ -264,6 +268,21 @@ class Fetcher(FetcherCore):
     def take_blocked(self) -> list[Partition]:
         """Partitions whose append or truncation has raised DiskWaitError. Each is not fetched until `on_sync_ended`."""
         return self._take(self._blocked)
+
+    def take_unstored(self) -> list[Partition]:
+        """Partitions whose log start has to be stored. If there are any, later ones wait for `on_store_ended`."""
+        if self._is_storing:
+            return []
+        waiting, self._unstored = self._unstored.values(), {}
+        taken = [each for each in waiting if each.log.stored_start_offset < each.log.log_start_offset]
+        self._is_storing = bool(taken)
+        return taken
+
+    def on_store_ended(self, partitions: list[Partition]) -> None:
+        self._is_storing = False
+        for partition in partitions:
+            if (state := self.fetch_states.get(partition.topic_partition)) is not None:
+                self.mark_changed(state)
 
     def _take(self, waiting: dict[TopicPartition, Partition]) -> list[Partition]:
         taken = list(waiting.values())

@@ -52,6 +52,7 @@ from kstore.server.requests.disk_threads import DiskThreads
 from kstore.server.requests.effects import Effects
 from kstore.server.requests.fetch_session import FetchSessionCache
 from kstore.server.requests.flusher import Flusher
+from kstore.server.requests.log_starts import LogStarts
 from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
 from kstore.server.service_manager import notify
 from kstore.server.shares.shares import Shares
@@ -188,6 +189,7 @@ class App:
             call_soon=loop.call_soon,
         )
         context.flusher = Flusher(loop, self.clock, context.effects, context.disk_threads)
+        context.log_starts = LogStarts(self.logs, context.disk_threads, self.clock)
         context.log_dir_moves = LogDirMoves(context)
         context.traffic = Traffic()
         context.backend.attach(self._reconfigure)

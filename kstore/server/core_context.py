@@ -17,6 +17,7 @@ from kstore.server.requests.disk_threads import DiskThreads
 from kstore.server.requests.effects import Effects
 from kstore.server.requests.fetch_session import FetchSessionCache
 from kstore.server.requests.flusher import Flusher
+from kstore.server.requests.log_starts import LogStarts
 from kstore.server.topic_stats import Traffic
 
 if TYPE_CHECKING:
@@ -39,6 +40,7 @@ class CoreContext:
         "effects",
         "fetch_sessions",
         "flusher",
+        "log_starts",
         "loop",
         "node_id",
         "producer_ids",
@@ -62,6 +64,7 @@ class CoreContext:
     disk_threads: DiskThreads
     fetch_sessions: FetchSessionCache
     flusher: Flusher
+    log_starts: LogStarts
     loop: asyncio.AbstractEventLoop
     node_id: int
     producer_ids: ProducerIds

@@ -40,6 +40,8 @@ cdef class PartitionFetchState:
     cdef public int64_t leader_start
     cdef public int64_t bounds_asked_ms
     cdef public bint reports_start
+    # The last known `stored_start_offset` of the log.
+    cdef int64_t stored_start
     cdef public FetchedPartition kept
     cdef readonly RequestedPartition requested
 
@@ -58,6 +60,8 @@ cdef class FetcherCore:
     cdef public dict _start_reports
     cdef public dict _unflushed
     cdef public dict _blocked
+    cdef public dict _unstored
+    cdef public bint _is_storing
     cdef public dict _on_disk
     cdef public bint _wants_bounds
     cdef public int _session_errors
@@ -71,6 +75,7 @@ cdef class FetcherCore:
     ) except -1
     cdef FollowerFetchRequest new_request(self, int64_t broker_epoch, int64_t monotonic_ms)
     cdef bint may_fetch(self, PartitionCore partition, PartitionFetchState state, int64_t monotonic_ms) except -1
+    cdef bint update_start(self, PartitionCore partition, PartitionFetchState state) except -1
     cdef int check_log_starts(self, int64_t monotonic_ms) except -1
     cpdef tuple apply(
         self, PartitionCore partition, PartitionFetchState state, FetchedPartition data, int64_t now_ms,

@@ -118,11 +118,11 @@ cdef bint update_request(PartitionFetchState state, LogCore log) except -1:
         known.offset == state.offset
         and known.leader_epoch == state.leader_epoch
         and known.last_fetched_epoch == last_fetched_epoch
-        and known.log_start_offset == log.log_start_offset
+        and known.log_start_offset == state.stored_start
     ):
         return False
     known.offset, known.leader_epoch = state.offset, state.leader_epoch
-    known.last_fetched_epoch, known.log_start_offset = last_fetched_epoch, log.log_start_offset
+    known.last_fetched_epoch, known.log_start_offset = last_fetched_epoch, state.stored_start
     return True
 
 
@@ -147,7 +147,7 @@ cdef class FetcherCore:
     @property
     def has_other_work(self):
         """True if log bounds may have to be requested, or files be synced, before the next fetch."""
-        return self._wants_bounds or bool(self._blocked) or bool(self._unflushed)
+        return self._wants_bounds or bool(self._blocked or self._unflushed or (self._unstored and not self._is_storing))
 
     # --- the request ---
 
@@ -195,6 +195,7 @@ cdef class FetcherCore:
         topic_id = partition.log.topic_id or ZERO_UUID
         if state.requested is None or state.requested.topic_id != topic_id:
             self._session.enter(request, state, topic_id)
+        self.update_start(partition, state)
         return request.name(state.requested) if update_request(state, partition.log) else 0
 
     cdef FollowerFetchRequest new_request(self, int64_t broker_epoch, int64_t monotonic_ms):
@@ -207,8 +208,8 @@ cdef class FetcherCore:
         request.max_bytes = self.limits.response_max_bytes
         request.partition_max_bytes = self.limits.max_bytes
         request.max_wait_ms = self.limits.wait_max_ms
-        if (self._on_disk or monotonic_ms < self.short_waits_until_ms) and request.max_wait_ms > DISK_WAIT_MS:
-            request.max_wait_ms = DISK_WAIT_MS
+        if self._on_disk or self._is_storing or monotonic_ms < self.short_waits_until_ms:
+            request.max_wait_ms = min(request.max_wait_ms, <int32_t>DISK_WAIT_MS)
         self.has_long_wait = request.max_wait_ms > DISK_WAIT_MS
         return request
 
@@ -222,9 +223,21 @@ cdef class FetcherCore:
         if partition.log.log_dir.space.is_full and not state.reports_start:
             self.on_full_disk(state, monotonic_ms)
             return False
+        if state.reports_start and not self.update_start(partition, state):
+            return False
         if partition.log.has_follower_throttle and state.lag != 0:
             return not self.is_throttled(partition, monotonic_ms)
         return True
+
+    cdef bint update_start(self, PartitionCore partition, PartitionFetchState state) except -1:
+        """Updates the log start that requests report, and has a newer one stored. True if there is no newer one
+        (rule start-before-response)."""
+        if state.stored_start != partition.log.log_start_offset:
+            state.stored_start = partition.log.stored_start_offset
+        if state.stored_start == partition.log.log_start_offset:
+            return True
+        self._unstored[state.topic_partition] = partition
+        return False
 
     cdef int check_log_starts(self, int64_t monotonic_ms) except -1:
         cdef PartitionFetchState state
@@ -312,6 +325,7 @@ cdef class FetcherCore:
         if data.size or state.reports_start or log.has_follower_throttle or log.log_start_offset != start_offset:
             self.mark_changed(state)
         state.offset = log.log_end_offset
+        self.update_start(partition, state)
         state.reports_start &= log.log_start_offset != start_offset
         state.lag = max(0, data.high_watermark - state.offset)
         if log.needs_flush():

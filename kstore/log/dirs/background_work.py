@@ -189,3 +189,22 @@ class CheckpointWork:
     def complete(self, now_ms: int) -> None:
         if self.error is not None:
             self.log_dir.io_error(f"writing {self.replacement.checkpoint.name}", self.error)
+
+
+class LogStartsWork:
+    """Replaces the checkpoint files that keep the log starts of a directory. On a full disk it uses the reserve."""
+
+    __slots__ = ("log_dir", "pieces")
+
+    def __init__(self, log_dir: LogDir, pieces: list[CheckpointWork]) -> None:
+        self.log_dir = log_dir
+        self.pieces = pieces
+
+    def run(self) -> None:
+        with self.log_dir.space.loan(None):
+            for piece in self.pieces:
+                piece.run()
+
+    def complete(self, now_ms: int) -> None:
+        for piece in self.pieces:
+            piece.complete(now_ms)

@@ -13,7 +13,7 @@ from contextlib import suppress
 
 from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
-from kstore.log.dirs.background_work import CheckpointWork
+from kstore.log.dirs.background_work import CheckpointWork, LogStartsWork
 from kstore.log.dirs.checkpoints import Checkpoints, logs_in
 from kstore.log.dirs.deleted_partitions import DeletedPartitions, rename_for_delete
 from kstore.log.dirs.load_dirs import CLEAN_SHUTDOWN_FILE, LogDirLoader
@@ -23,6 +23,7 @@ from kstore.log.dirs.space_check import large_loans
 from kstore.log.dirs.strays import IsStray, Stray
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.page_cache_warmup import DetachedLogDir
+from kstore.log.storage.checkpoint_file import HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT
 from kstore.log.storage.directory import DiskDirectory, partition_dir_name
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import LogDir
@@ -390,6 +391,12 @@ class LogTable:
     def write_checkpoint(self, log_dir: LogDir, name: str) -> None:
         """Writes one checkpoint file of a directory. Raises OSError."""
         self._checkpoints.write(log_dir, name)
+
+    def begin_log_starts(self, log_dir: LogDir) -> LogStartsWork:
+        """Work that stores the log starts of a directory, after the high watermarks that a start compares them with."""
+        names = (HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT) if log_dir in self.live_dirs else ()
+        pieces = [self._checkpoints.begin_write(log_dir, name) for name in names]
+        return LogStartsWork(log_dir, [piece for piece in pieces if piece is not None])
 
     def logs_in(self, log_dir: LogDir) -> list[PartitionLog]:
         return logs_in(log_dir, self.logs)

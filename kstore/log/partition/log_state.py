@@ -17,6 +17,7 @@ from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.loading import LoadedLog
 from kstore.log.producers.producer_entry import CompletedTxn
 from kstore.log.segment.segment import Segment
+from kstore.log.storage.checkpoint_file import LOG_START_OFFSET_CHECKPOINT
 from kstore.model import LONG_MAX
 
 
@@ -148,6 +149,12 @@ class LogState(LogCore):
         self.producer_state.on_log_start_offset(offset)
         self._update_first_unstable_offset()
         return True
+
+    @property
+    def stored_start_offset(self) -> int:
+        """The log start that the next process finds if this one is killed now."""
+        checkpointed = self.log_dir.checkpoints[LOG_START_OFFSET_CHECKPOINT].offsets.get(self.topic_partition, 0)
+        return min(self.log_start_offset, max(checkpointed, self.segments.first.base_offset))
 
     @property
     def latest_epoch(self) -> int:

@@ -5,20 +5,29 @@ KIP-107: the log start moves up to the offset; the files follow when retention l
 Kafka: KafkaApis.handleDeleteRecordsRequest, Partition.deleteRecordsOnLeader, DelayedDeleteRecords.scala,
 DeleteRecordsRequest.json
 
-The response waits until all live replicas have deleted the records too. The low watermark is their smallest log start.
+The response waits until all live replicas have stored the new log start (rule start-before-response). The low watermark
+is their smallest log start.
 """
 
+from functools import partial
 from typing import NamedTuple
 
 from kstore._native.network.connection import PENDING, Request
 from kstore.cluster.topic_names import INTERNAL_TOPICS
-from kstore.errors import InvalidTopicError, KafkaError, RequestTimedOutError, UnknownTopicOrPartitionError
+from kstore.errors import (
+    InvalidTopicError,
+    KafkaError,
+    KafkaStorageError,
+    RequestTimedOutError,
+    UnknownTopicOrPartitionError,
+)
 from kstore.model import TopicPartition
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from kstore.server.access.actions import DELETE_TOPIC
 from kstore.server.context import Context
 from kstore.server.requests.purgatory import DelayedRequest
-from kstore.server.responses.respond import completion, respond
+from kstore.server.responses.failure import kept_body
+from kstore.server.responses.respond import complete_request, respond
 
 INVALID_LOW_WATERMARK = -1
 
@@ -39,16 +48,30 @@ def handle(context: Context, request: Request) -> object:
         for part in topic.partitions
     }
     deletions = {key: begin(context, request, key, offset) for key, offset in offsets.items()}
+    logs = [context.replicas.get(*key).log for key, each in deletions.items() if each.error is None]
+    unstored = [log for log in logs if log.stored_start_offset < log.log_start_offset]
+    body = kept_body(request)
+    go_on = partial(wait_for_followers, context, request, deletions, asked.timeout_ms, body)
+    if not unstored:
+        return go_on()
+    context.log_starts.store(unstored, lambda: complete_request(request, go_on, body))
+    return PENDING
+
+
+def wait_for_followers(
+    context: Context, request: Request, deletions: dict[TopicPartition, Deletion], timeout_ms: int, body: bytes | None
+) -> object:
     waits = {
         key: each.offset
         for key, each in deletions.items()
         if isinstance(state_of(context, key, each), RequestTimedOutError)
     }
-    if not waits or asked.timeout_ms <= 0:
+    if not waits or timeout_ms <= 0 or request.connection.closed:
         return answer(context, request, deletions)
     assert context.effects.deletes is not None
-    waiting = DelayedRequest(waits, completion(request, lambda: answer(context, request, deletions)))
-    context.effects.deletes.watch(waiting, timeout_ms=asked.timeout_ms)
+    response = partial(answer, context, request, deletions)
+    waiting = DelayedRequest(waits, lambda _timed_out: complete_request(request, response, body))
+    context.effects.deletes.watch(waiting, timeout_ms=timeout_ms)
     request.on_gone = lambda: context.effects.deletes.forget(waiting)
     return PENDING
 
@@ -74,9 +97,12 @@ def state_of(context: Context, key: TopicPartition, deletion: Deletion) -> int |
     if deletion.error is not None:
         return deletion.error
     try:
-        low_watermark = context.replicas.get(*key).low_watermark
+        partition = context.replicas.get(*key)
+        low_watermark = partition.low_watermark
     except KafkaError as error:
         return error
+    if partition.log.stored_start_offset < deletion.offset:
+        return KafkaStorageError(f"the log start of {key} could not be stored")
     if low_watermark >= deletion.offset:
         return low_watermark
     return RequestTimedOutError(f"a replica of {key} still begins at {low_watermark}, before {deletion.offset}")

@@ -222,9 +222,21 @@ class FetchTask:
             await self._pause(context.config.replica_fetch_backoff_ms)
 
     def _sync(self) -> None:
-        """Starts the fsyncs that appends and truncations wait for."""
+        """Starts the fsyncs that appends, truncations and reports of log starts wait for."""
         for partition in self.fetcher.take_blocked():
             self._context.flusher.when_writable(partition, partial(self._on_sync, partition))
+        if starts := {each: each.log.log_start_offset for each in self.fetcher.take_unstored()}:
+            self._context.log_starts.store([each.log for each in starts], partial(self._on_stored, starts))
+
+    def _on_stored(self, starts: dict[Partition, int]) -> None:
+        def go_on() -> None:
+            self.fetcher.on_store_ended(list(starts))
+            self._has_work.set()
+
+        if any(each.log.stored_start_offset >= offset for each, offset in starts.items()):
+            go_on()
+        else:
+            self._context.loop.call_later(self.fetcher.limits.backoff_ms / 1000, go_on)
 
     def _on_sync(self, partition: Partition, error: KafkaError | None) -> None:
         context = self._context

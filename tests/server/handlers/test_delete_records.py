@@ -1,7 +1,12 @@
 """DeleteRecords against a live broker."""
 
+import errno
+import shutil
+
 import pytest
 
+from kstore.errors import KafkaStorageError
+from kstore.log.storage import offset_checkpoint
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
 from tests.fix_broker import batch
 
@@ -98,6 +103,27 @@ def test_deleted_records_stay_deleted_after_a_restart(start_broker):
     client = start_broker().connect()
     assert client.fetch("kept.cut", 4).log_start_offset == 4
     assert client.values("kept.cut", 4) == [b"4"]
+
+
+def test_files_have_the_log_start_at_the_response(start_broker, tmp_path):
+    first = start_broker()
+    filled(first.connect(), "killed")
+    assert delete(first.connect(), "killed", 4) == (NONE, 4)
+    first.call(lambda app: shutil.copytree(app.logs.dirs[0].path, tmp_path / "after-kill"))
+    client = start_broker(tmp_path / "after-kill").connect()
+    assert client.fetch("killed", 4).log_start_offset == 4
+
+
+def test_log_start_that_cannot_be_stored_is_not_confirmed(start_broker, monkeypatch):
+    def refuse(*_):
+        raise OSError(errno.ENOSPC, "no space")
+
+    client = start_broker().connect()
+    filled(client, "refused")
+    with monkeypatch.context() as patched:
+        patched.setattr(offset_checkpoint, "write_offsets", refuse)
+        assert delete(client, "refused", 4) == (KafkaStorageError.code, -1)
+    assert delete(client, "refused", 4) == (NONE, 4)
 
 
 # Followers must delete the records too
