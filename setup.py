@@ -115,6 +115,8 @@ class BuildAfterCore(build_ext):
         if self.inplace or self.editable_mode:
             # pip would name a new temporary directory, and so compile unchanged modules again.
             self.build_lib = "build/inplace"
+        # `ar` would keep the object of a source file that was removed.
+        Path(self.get_finalized_command("build_clib").build_clib, "libkstore_core.a").unlink(missing_ok=True)
         self.run_command("build_clib")
         show(f"translating {len(modules)} Cython modules, {CORES} at a time")
         translated = {module.name: module.sources for module in to_c(self.extensions)}
