@@ -1,4 +1,4 @@
-"""How fast are logs compacted: the whole of a cleaning, and its inner loops, by what the batches are like.
+"""How fast are logs compacted, by what the batches are like.
 
 Bytes are those in the file: half of each value is zeros, so compressed ones stand for about twice as many.
 """
@@ -12,14 +12,12 @@ from typing import Any
 import pytest
 
 from kstore._native.batches.builder import BatchBuilder, control_batch
-from kstore._native.storage.compaction import Compactor, OffsetMap, check_chunk
 from kstore.log.cleaner.cleaner import LogCleaner
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.config import LogConfig
 from tests.log.build import NOW, TP, crash, open_log
 
 LOG_BYTES = 64 << 20
-CHUNK_BYTES = 256 << 10
 CONFIG = LogConfig(
     cleanup_policy=("compact",), min_cleanable_dirty_ratio=0.0, segment_bytes=32 << 20, max_message_bytes=1 << 24
 )
@@ -34,9 +32,6 @@ KINDS = {
     "150 records of 100 B, zstd": (150, 92, 4),
 }
 EACH = pytest.mark.parametrize("kind", KINDS.values(), ids=list(KINDS))
-PLAIN = pytest.mark.parametrize(
-    "kind", [kind for kind in KINDS.values() if not kind[2]], ids=[name for name, kind in KINDS.items() if not kind[2]]
-)
 
 
 def batches(kind: tuple[int, int, int], size: int, keys: int) -> list[bytearray]:
@@ -97,46 +92,3 @@ def test_clean_a_log(measure: Callable[..., Any], tmp_path: Path, kind: tuple[in
         assert cleaner.stats is not None
 
     measure(run, "bytes", size, rounds=5, setup=fresh)
-
-
-@pytest.mark.benchmark(group="cleaner: keys into the map")
-@PLAIN
-def test_index_a_chunk(measure: Callable[..., Any], kind: tuple[int, int, int]) -> None:
-    chunk = b"".join(batches(kind, CHUNK_BYTES, 100_000))
-    offset_map = OffsetMap(600_000)
-
-    def run() -> None:
-        offset_map.index_chunk(chunk, 0, 0)
-
-    measure(run, "bytes", len(chunk), rounds=50)
-
-
-@pytest.mark.benchmark(group="cleaner: records out of a chunk")
-@PLAIN
-def test_compact_a_chunk(measure: Callable[..., Any], kind: tuple[int, int, int]) -> None:
-    chunk = b"".join(batches(kind, CHUNK_BYTES, 1000))
-    offset_map = OffsetMap(600_000)
-    offset_map.index_chunk(chunk, 0, 0)
-    compactor = Compactor(offset_map, now_ms=NOW, delete_retention_ms=1, room=2 * CHUNK_BYTES)
-
-    def run() -> None:
-        position = 0
-        while True:
-            position, status = compactor.compact_chunk(chunk, position)
-            compactor.finish()
-            compactor.clear()
-            if not status:
-                break
-
-    measure(run, "bytes", len(chunk), rounds=50)
-
-
-@pytest.mark.benchmark(group="cleaner: CRCs of a chunk")
-@EACH
-def test_check_a_chunk(measure: Callable[..., Any], kind: tuple[int, int, int]) -> None:
-    chunk = b"".join(batches(kind, CHUNK_BYTES, 1000))
-
-    def run() -> None:
-        check_chunk(chunk, 0)
-
-    measure(run, "bytes", len(chunk), rounds=50)

@@ -74,6 +74,10 @@ static inline int64_t ks_batch_last_offset(const uint8_t *p) {
     return ks_add64(ks_load64(p + KS_BATCH_BASE_OFFSET), ks_load32(p + KS_BATCH_LAST_OFFSET_DELTA));
 }
 
+static inline int ks_batch_has(const uint8_t *p, enum ks_batch_attribute attribute) {
+    return (ks_load16(p + KS_BATCH_ATTRIBUTES) & (int)attribute) != 0;
+}
+
 static inline void ks_batch_stamp(uint8_t *p, int64_t base_offset, int32_t leader_epoch) {
     ks_store64(p + KS_BATCH_BASE_OFFSET, base_offset);
     ks_store32(p + KS_BATCH_LEADER_EPOCH, leader_epoch);

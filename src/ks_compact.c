@@ -2,196 +2,94 @@
 
 #include <string.h>
 
+#include "ks_crc32c.h"
+#include "ks_record.h"
 #include "ks_varint.h"
 
 _Static_assert(KS_RECORD_GROWTH == KS_VARINT64_MAX - 1 + KS_VARINT32_MAX - 1,
                "a longer time, a longer length");
 
-static int16_t attributes_of(const uint8_t *header) {
-    return ks_load16(header + KS_BATCH_ATTRIBUTES);
+static int32_t crc_of(const uint8_t *batch, int64_t size) {
+    return (int32_t)ks_crc32c(0, batch + KS_BATCH_ATTRIBUTES, (size_t)size - KS_BATCH_ATTRIBUTES);
 }
 
-enum look { MINE, ABORTED, CALLERS };
-
-/* Decides whether a batch is compacted here, belongs to an aborted transaction, or is left to the caller. */
-static enum look look_at(const uint8_t *header, const struct ks_transactions *transactions) {
-    int16_t attributes = attributes_of(header);
-    if ((attributes & (KS_CODEC_MASK | KS_TRANSACTIONAL | KS_CONTROL)) == 0)
-        return MINE;
-    if ((attributes & (KS_CODEC_MASK | KS_CONTROL)) != 0 || transactions == NULL ||
-        ks_batch_last_offset(header) >= transactions->known_until)
-        return CALLERS;
-    int64_t producer_id = ks_load64(header + KS_BATCH_PRODUCER_ID);
-    for (int32_t i = 0; i < transactions->count; i++)
-        if (transactions->producer_id[i] == producer_id)
-            return transactions->is_aborted[i] ? ABORTED : MINE;
-    return CALLERS;
+static int32_t count_of(const uint8_t *header) {
+    return ks_load32(header + KS_BATCH_COUNT);
 }
 
-int64_t ks_index_records(struct ks_offset_map *map, const uint8_t *header, const uint8_t *p,
-                         const uint8_t *limit, int64_t start_offset, int32_t *count) {
-    int64_t base_offset = ks_load64(header + KS_BATCH_BASE_OFFSET);
-    struct ks_record record;
-    while (p < limit) {
-        p = ks_record_read(p, limit, &record);
-        if (p == NULL || record.offset_delta < 0)
-            return KS_ERECORD;
-        int64_t offset = ks_add64(base_offset, record.offset_delta);
-        if (record.key != NULL && offset >= start_offset &&
-            !ks_offset_map_put(map, record.key, (size_t)record.key_size, offset))
-            return KS_COMPACT_FULL;
-        ++*count;
-    }
-    return KS_COMPACT_END;
-}
-
-int64_t ks_index_batches(struct ks_offset_map *map, const struct ks_transactions *transactions,
-                         const uint8_t *p, const uint8_t *limit, int64_t start_offset,
-                         const uint8_t **stopped) {
+int64_t ks_check_batches(const uint8_t **p, const uint8_t *limit, int64_t *next_offset, int64_t end_offset) {
     for (;;) {
-        *stopped = p;
-        int64_t size = ks_batch_size(p, limit - p);
+        int64_t size = ks_batch_size(*p, limit - *p);
         if (size < 0)
-            return size == KS_ETRUNCATED ? KS_COMPACT_END : size;
-        enum look look = look_at(p, transactions);
-        if (look == CALLERS)
-            return KS_COMPACT_OTHER;
-        if (look != ABORTED) { /* an aborted batch supersedes nothing */
-            int32_t count = 0;
-            int64_t status =
-                ks_index_records(map, p, p + KS_BATCH_HEADER_SIZE, p + size, start_offset, &count);
-            if (status != KS_COMPACT_END)
-                return status;
-            if (count != ks_load32(p + KS_BATCH_COUNT))
-                return KS_ERECORD;
-        }
-        if (ks_batch_last_offset(p) >= start_offset)
-            map->latest_offset = ks_batch_last_offset(p);
-        p += size;
+            return size == KS_ETRUNCATED ? KS_OK : size;
+        int64_t base_offset = ks_load64(*p + KS_BATCH_BASE_OFFSET);
+        int64_t last_offset = ks_batch_last_offset(*p);
+        if (base_offset < *next_offset || last_offset < base_offset || last_offset >= end_offset ||
+            count_of(*p) > last_offset - base_offset + 1 || crc_of(*p, size) != ks_load32(*p + KS_BATCH_CRC))
+            return KS_ECORRUPT;
+        *next_offset = last_offset + 1;
+        *p += size;
     }
-}
-
-int ks_is_last_batch(const struct ks_compaction *c, const uint8_t *header) {
-    int64_t producer_id = ks_load64(header + KS_BATCH_PRODUCER_ID);
-    if (producer_id < 0)
-        return 0;
-    size_t low = 0;
-    size_t high = c->last_count;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (c->last[middle].producer_id < producer_id)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    if (low == c->last_count || c->last[low].producer_id != producer_id)
-        return 0;
-    const struct ks_last_batch *last = &c->last[low];
-    if (last->last_offset >= 0)
-        return ks_batch_last_offset(header) == last->last_offset;
-    /* Only its marker is left, which has its epoch: that must go on fencing older ones. */
-    return (attributes_of(header) & KS_CONTROL) != 0 &&
-           ks_load16(header + KS_BATCH_PRODUCER_EPOCH) == last->producer_epoch;
 }
 
 static int64_t timestamp_of(const uint8_t *header, const struct ks_record *record) {
-    if (attributes_of(header) & KS_LOG_APPEND_TIME)
+    if (ks_batch_has(header, KS_LOG_APPEND_TIME))
         return ks_load64(header + KS_BATCH_MAX_TIMESTAMP);
     return ks_add64(ks_load64(header + KS_BATCH_BASE_TIMESTAMP), record->timestamp_delta);
 }
 
-static int stays(struct ks_compaction *c, const struct ks_record *record, int64_t offset,
-                 int drop_tombstones) {
-    if (offset > c->map->latest_offset)
-        return 1;
-    if (record->key == NULL) {
-        c->records_without_key++;
-        return 0;
-    }
-    if (record->value == NULL && drop_tombstones)
-        return 0;
-    return offset >= ks_offset_map_get(c->map, record->key, (size_t)record->key_size);
+static bool is_removed(const struct ks_compaction *c, int32_t index) {
+    return ks_is_marked(&c->plan->marks, c->number + 1 + (uint64_t)index);
 }
 
-void ks_judge_start(struct ks_judgement *judgement, int discard) {
-    memset(judgement, 0, sizeof *judgement);
-    judgement->discard = discard;
-    judgement->base_timestamp = judgement->max_timestamp = -1;
+static void advance(struct ks_compaction *c, const uint8_t *header, int64_t written) {
+    c->number += 1 + (uint64_t)count_of(header);
+    c->out_size += (size_t)written;
 }
 
-int64_t ks_judge_records(struct ks_compaction *c, const uint8_t *header, const uint8_t *p,
-                         const uint8_t *limit, struct ks_judgement *judgement) {
-    int16_t attributes = attributes_of(header);
-    int64_t base_offset = ks_load64(header + KS_BATCH_BASE_OFFSET);
-    int drop_tombstones =
-        (attributes & KS_DELETE_HORIZON) != 0 && ks_load64(header + KS_BATCH_BASE_TIMESTAMP) <= c->now_ms;
+struct ks_rebuild ks_rebuild_start(const uint8_t *header) {
+    return (struct ks_rebuild){
+        .header = header,
+        .has_horizon = ks_batch_has(header, KS_DELETE_HORIZON),
+        .base_timestamp = ks_load64(header + KS_BATCH_BASE_TIMESTAMP),
+        .max_timestamp = ks_load64(header + KS_BATCH_MAX_TIMESTAMP),
+    };
+}
+
+int64_t ks_rebuild_survey(const struct ks_compaction *c, struct ks_rebuild *batch, const uint8_t *p,
+                          const uint8_t *limit) {
+    bool wants_horizon = ks_is_marked(&c->plan->marks, c->number);
     struct ks_record record;
-    judgement->most += limit - p;
-    for (; p < limit; judgement->read++) {
-        size_t i = (size_t)judgement->read;
-        if (i >= c->keep_size * 8)
-            return KS_COMPACT_FULL;
-        c->keep[i / 8] = (uint8_t)(c->keep[i / 8] & ~(1 << i % 8));
+    for (; p < limit; batch->surveyed++) {
         p = ks_record_read(p, limit, &record);
-        if (p == NULL || record.offset_delta < 0 || judgement->read == INT32_MAX)
+        if (p == NULL || batch->surveyed == count_of(batch->header))
             return KS_ERECORD;
-        c->records_read++;
-        if (judgement->discard)
+        if (is_removed(c, batch->surveyed))
             continue;
-        if (!(attributes & KS_CONTROL) &&
-            !stays(c, &record, ks_add64(base_offset, record.offset_delta), drop_tombstones))
-            continue;
-        c->keep[i / 8] = (uint8_t)(c->keep[i / 8] | 1 << i % 8);
-        int64_t timestamp = timestamp_of(header, &record);
-        if (judgement->kept == 0)
-            judgement->base_timestamp = judgement->max_timestamp = timestamp;
-        if (timestamp > judgement->max_timestamp)
-            judgement->max_timestamp = timestamp;
-        judgement->tombstones += record.value == NULL;
-        judgement->kept++;
+        int64_t timestamp = timestamp_of(batch->header, &record);
+        if (batch->kept == 0 && !batch->has_horizon)
+            batch->base_timestamp = timestamp;
+        if (batch->kept == 0 || timestamp > batch->max_timestamp)
+            batch->max_timestamp = timestamp;
+        if (wants_horizon && (record.value == NULL || ks_batch_has(batch->header, KS_CONTROL))) {
+            batch->has_horizon = true;
+            batch->base_timestamp = c->plan->rules.new_horizon;
+        }
+        batch->kept++;
     }
     return KS_OK;
 }
 
-int64_t ks_judge_finish(struct ks_compaction *c, const uint8_t *header, int marker_is_free,
-                        struct ks_judgement *judgement) {
-    int64_t horizon =
-        attributes_of(header) & KS_DELETE_HORIZON ? ks_load64(header + KS_BATCH_BASE_TIMESTAMP) : -1;
-    if (judgement->read != ks_load32(header + KS_BATCH_COUNT))
-        return KS_ERECORD;
-    c->records_kept += judgement->kept;
-    judgement->most += (int64_t)judgement->kept * KS_RECORD_GROWTH;
-    if (judgement->kept == 0) {
-        /* Without the last batch of a round, a reader would never reach the end offset (Cleaner.java). */
-        int ends_round = c->round_last_offset >= 0 && ks_batch_last_offset(header) == c->round_last_offset;
-        judgement->verdict = ends_round || ks_is_last_batch(c, header) ? KS_EMPTY : KS_DROP;
-        return KS_OK;
-    }
-    judgement->verdict = judgement->kept == judgement->read ? KS_WHOLE : KS_REBUILD;
-    if (horizon < 0 && (judgement->tombstones > 0 || marker_is_free)) {
-        /* From now on it is known when they may go. */
-        horizon = ks_add64(c->now_ms, c->delete_retention_ms);
-        judgement->verdict = KS_REBUILD;
-    }
-    if ((judgement->tombstones > 0 || marker_is_free) && horizon >= c->now_ms && horizon < c->next_horizon)
-        c->next_horizon = horizon;
-    judgement->horizon = horizon;
-    if (horizon >= 0)
-        judgement->base_timestamp = horizon;
-    return KS_OK;
-}
-
-uint8_t *ks_copy_kept(const struct ks_compaction *c, const uint8_t *header, const uint8_t *p,
-                      const uint8_t *limit, struct ks_judgement *judgement, uint8_t *out) {
+uint8_t *ks_rebuild_copy(const struct ks_compaction *c, struct ks_rebuild *batch, const uint8_t *p,
+                         const uint8_t *limit, uint8_t *out) {
     struct ks_record record;
-    for (; p < limit; judgement->copied++) {
-        size_t i = (size_t)judgement->copied;
+    for (; p < limit; batch->copied++) {
         p = ks_record_read(p, limit, &record);
-        if (p == NULL || judgement->copied == judgement->read)
-            break; /* it was read before */
-        if (!(c->keep[i / 8] & 1 << i % 8))
+        if (p == NULL || batch->copied == batch->surveyed)
+            break; /* the survey has read the same records */
+        if (is_removed(c, batch->copied))
             continue;
-        int64_t delta = ks_sub64(timestamp_of(header, &record), judgement->base_timestamp);
+        int64_t delta = ks_sub64(timestamp_of(batch->header, &record), batch->base_timestamp);
         int64_t headers_size = record.end - record.headers;
         int64_t body_size = ks_record_body_size(delta, record.offset_delta, record.key_size,
                                                 record.value_size, record.header_count, headers_size);
@@ -203,97 +101,74 @@ uint8_t *ks_copy_kept(const struct ks_compaction *c, const uint8_t *header, cons
     return out;
 }
 
-void ks_write_kept_header(uint8_t *p, int32_t size_in_bytes, const uint8_t *header,
-                          const struct ks_judgement *judgement) {
-    int16_t attributes = attributes_of(header);
+void ks_rebuild_finish(struct ks_compaction *c, const struct ks_rebuild *batch, int32_t size_in_bytes) {
+    const uint8_t *header = batch->header;
     struct ks_batch_header new = {
         .base_offset = ks_load64(header + KS_BATCH_BASE_OFFSET),
-        .base_timestamp = -1,
-        .max_timestamp = ks_load64(header + KS_BATCH_MAX_TIMESTAMP),
+        .base_timestamp = batch->base_timestamp,
+        .max_timestamp = batch->max_timestamp,
         .producer_id = ks_load64(header + KS_BATCH_PRODUCER_ID),
         .partition_leader_epoch = ks_load32(header + KS_BATCH_LEADER_EPOCH),
         .last_offset_delta = ks_load32(header + KS_BATCH_LAST_OFFSET_DELTA),
         .base_sequence = ks_load32(header + KS_BATCH_BASE_SEQUENCE),
-        .count = judgement->kept,
+        .count = batch->kept,
+        .attributes = ks_load16(header + KS_BATCH_ATTRIBUTES),
         .producer_epoch = ks_load16(header + KS_BATCH_PRODUCER_EPOCH),
     };
-    if (judgement->kept == 0) {
+    if (batch->kept == 0) {
         /* Neither codec nor horizon say anything of a batch without records (writeEmptyHeader). */
-        new.attributes = (int16_t)(attributes & (KS_LOG_APPEND_TIME | KS_TRANSACTIONAL | KS_CONTROL));
-    } else {
-        new.attributes = (int16_t)(attributes & ~KS_DELETE_HORIZON);
-        if (judgement->horizon >= 0)
-            new.attributes = (int16_t)(new.attributes | KS_DELETE_HORIZON);
-        new.base_timestamp = judgement->base_timestamp;
-        if (!(attributes & KS_LOG_APPEND_TIME))
-            new.max_timestamp = judgement->max_timestamp;
-    }
-    ks_batch_write_header(p, size_in_bytes, &new);
-}
-
-void ks_note_kept(struct ks_compaction *c, int64_t size, int is_new) {
-    const uint8_t *p = c->out + c->out_size;
-    struct ks_kept *kept = &c->kept[c->kept_count++];
-    kept->position = (int64_t)c->out_size;
-    kept->size = size;
-    kept->last_offset = ks_batch_last_offset(p);
-    kept->max_timestamp = ks_load64(p + KS_BATCH_MAX_TIMESTAMP);
-    kept->is_new = is_new;
-    c->out_size += (size_t)size;
-}
-
-int64_t ks_compact_batch(struct ks_compaction *c, const uint8_t *batch, int32_t size, int discard,
-                         int marker_is_free) {
-    struct ks_judgement judgement;
-    struct ks_compaction before = *c;
-    const uint8_t *p = batch + KS_BATCH_HEADER_SIZE;
-    const uint8_t *limit = batch + size;
-    if (c->kept_count == c->kept_room)
-        return KS_COMPACT_FULL;
-    ks_judge_start(&judgement, discard);
-    int64_t status = ks_judge_records(c, batch, p, limit, &judgement);
-    if (status == KS_OK)
-        status = ks_judge_finish(c, batch, marker_is_free, &judgement);
-    if (status == KS_OK && judgement.verdict != KS_DROP &&
-        (int64_t)(c->out_room - c->out_size) < KS_BATCH_HEADER_SIZE + judgement.most)
-        status = KS_COMPACT_FULL;
-    if (status != KS_OK) {
-        *c = before; /* the batch will come again, and must be counted once */
-        return status;
+        new.attributes &= KS_LOG_APPEND_TIME | KS_TRANSACTIONAL | KS_CONTROL;
+        new.base_timestamp = -1;
+    } else if (batch->has_horizon) {
+        new.attributes |= KS_DELETE_HORIZON;
     }
     uint8_t *out = c->out + c->out_size;
-    int64_t new_size;
-    switch (judgement.verdict) {
-    case KS_DROP:
-        return KS_OK;
-    case KS_WHOLE:
-        memcpy(out, batch, (size_t)size);
-        ks_note_kept(c, size, 0);
-        return KS_OK;
-    case KS_EMPTY:
-        new_size = KS_BATCH_HEADER_SIZE;
-        break;
-    default:
-        new_size = ks_copy_kept(c, batch, p, limit, &judgement, out + KS_BATCH_HEADER_SIZE) - out;
-    }
-    ks_write_kept_header(out, (int32_t)new_size, batch, &judgement);
-    ks_note_kept(c, new_size, 1);
+    ks_batch_write_header(out, size_in_bytes, &new);
+    ks_store32(out + KS_BATCH_CRC, crc_of(out, size_in_bytes));
+    advance(c, header, size_in_bytes);
+}
+
+static int64_t rebuild(struct ks_compaction *c, const uint8_t *header, int64_t size) {
+    struct ks_rebuild batch = ks_rebuild_start(header);
+    const uint8_t *records = header + KS_BATCH_HEADER_SIZE;
+    if (ks_rebuild_survey(c, &batch, records, header + size) != KS_OK || batch.surveyed != count_of(header))
+        return KS_ERECORD;
+    if (c->out_room - c->out_size < (size_t)size + (size_t)batch.kept * KS_RECORD_GROWTH)
+        return KS_OUTPUT_FULL;
+    uint8_t *out = c->out + c->out_size;
+    uint8_t *end = ks_rebuild_copy(c, &batch, records, header + size, out + KS_BATCH_HEADER_SIZE);
+    ks_rebuild_finish(c, &batch, (int32_t)(end - out));
     return KS_OK;
 }
 
-int64_t ks_compact_batches(struct ks_compaction *c, const uint8_t *p, const uint8_t *limit,
-                           const uint8_t **stopped) {
-    for (;;) {
-        *stopped = p;
-        int64_t size = ks_batch_size(p, limit - p);
-        if (size < 0)
-            return size == KS_ETRUNCATED ? KS_COMPACT_END : size;
-        enum look look = look_at(p, c->transactions);
-        if (look == CALLERS)
-            return KS_COMPACT_OTHER;
-        int64_t status = ks_compact_batch(c, p, (int32_t)size, look == ABORTED, 0);
+static int64_t compact_batch(struct ks_compaction *c, const uint8_t *header, int64_t size) {
+    uint64_t count = (uint64_t)count_of(header);
+    if (count >= c->end_number - c->number)
+        return KS_ERECORD; /* the plan has seen other batches */
+    if (c->out_room - c->out_size < (size_t)size)
+        return KS_OUTPUT_FULL;
+    uint64_t removed = ks_count_marks(&c->plan->marks, c->number + 1, c->number + 1 + count);
+    if (removed == 0 && !ks_is_marked(&c->plan->marks, c->number)) {
+        memcpy(c->out + c->out_size, header, (size_t)size);
+        advance(c, header, size);
+    } else if (removed < count) {
+        return ks_batch_has(header, KS_CODEC_MASK) ? KS_NEEDS_CODEC : rebuild(c, header, size);
+    } else if (ks_is_header_owed(&c->plan->rules, header)) {
+        struct ks_rebuild empty = ks_rebuild_start(header);
+        ks_rebuild_finish(c, &empty, KS_BATCH_HEADER_SIZE);
+    } else {
+        advance(c, header, 0);
+    }
+    return KS_OK;
+}
+
+int64_t ks_compact_batches(struct ks_compaction *c, const uint8_t **p, const uint8_t *limit) {
+    while (*p < limit) {
+        int64_t size = ks_batch_size(*p, limit - *p);
+        int64_t status = size < 0 ? size : compact_batch(c, *p, size);
         if (status != KS_OK)
             return status;
-        p += size;
+        *p += size;
     }
+    return KS_OK;
 }

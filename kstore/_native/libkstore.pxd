@@ -199,88 +199,106 @@ cdef extern from "ks_scan.h" nogil:
     int64_t ks_walk_to_timestamp(ks_walk *walk, int64_t timestamp, ks_found *found)
     int64_t ks_walk_to_largest_timestamp(ks_walk *walk, ks_found *found)
 
-cdef extern from "ks_offset_map.h" nogil:
-    enum:
-        KS_HASH_KEY_SIZE
-    struct ks_offset_entry:
-        int64_t next_offset
-    struct ks_offset_map:
-        ks_offset_entry *entries
-        uint64_t slots
-        uint64_t limit
-        uint64_t size
-        int64_t latest_offset
-    void ks_siphash128(const uint8_t *key, const uint8_t *p, size_t size, uint64_t *out)
-    void ks_offset_map_start(ks_offset_map *map, ks_offset_entry *entries, uint64_t slots, uint64_t limit,
-                             const uint8_t *key)
-    int ks_offset_map_put(ks_offset_map *map, const uint8_t *p, size_t size, int64_t offset)
-    int64_t ks_offset_map_get(const ks_offset_map *map, const uint8_t *p, size_t size)
+cdef extern from "ks_marks.h" nogil:
+    struct ks_marks:
+        uint64_t *words
+        uint64_t room
+    uint64_t ks_count_marks(const ks_marks *marks, uint64_t start, uint64_t end)
 
-cdef extern from "ks_compact.h" nogil:
+cdef extern from "ks_key_map.h" nogil:
     enum:
-        KS_COMPACT_END
-        KS_COMPACT_OTHER
-        KS_COMPACT_FULL
-        KS_DROP
-        KS_EMPTY
-        KS_WHOLE
-        KS_REBUILD
+        KS_SECRET_SIZE
+        KS_NUMBER_BITS
+    enum ks_hash_word:
+        KS_BY_PIECE
+        KS_BY_MERGE
+    struct ks_key:
+        uint32_t number
+    struct ks_key_map:
+        ks_key *entries
+        uint32_t slots
+        uint32_t limit
+        uint32_t size
+        ks_hash_word order
+    struct ks_share:
+        uint32_t mask
+        uint32_t value
+    void ks_siphash128(const uint8_t *key, const uint8_t *p, size_t size, uint64_t *out)
+    size_t ks_key_map_piece(const ks_key_map *map, uint32_t piece, uint32_t pieces, uint8_t *out)
+    int64_t ks_key_map_merge(ks_key_map *map, ks_marks *marks, const uint8_t *p, const uint8_t *limit, ks_share share,
+                             bint only_looks_up)
+
+cdef extern from "ks_plan.h" nogil:
+    enum:
+        KS_MAP_FULL
     struct ks_last_batch:
         int64_t producer_id
         int64_t last_offset
         int16_t producer_epoch
-    enum:
-        KS_OPEN_TRANSACTIONS
-    struct ks_transactions:
-        int64_t known_until
-        int32_t count
-        int64_t *producer_id
-        int32_t *is_aborted
-    struct ks_kept:
-        int64_t position
-        int64_t size
+    struct ks_aborted:
+        int64_t producer_id
+        int64_t first_offset
         int64_t last_offset
-        int64_t max_timestamp
-        int32_t is_new
-    struct ks_compaction:
-        const ks_offset_map *map
-        const ks_transactions *transactions
+        bint is_free
+    struct ks_rules:
+        int64_t log_start_offset
         int64_t now_ms
-        int64_t delete_retention_ms
+        int64_t new_horizon
+        int64_t expiry_end_offset
         int64_t round_last_offset
-        int64_t next_horizon
-        const ks_last_batch *last
+        ks_last_batch *last
         size_t last_count
-        uint8_t *keep
-        size_t keep_size
+        ks_aborted *aborted
+        size_t aborted_count
+    struct ks_tally:
+        int64_t records
+        int64_t owed_headers
+        int64_t marked_batches
+        int64_t largest_record
+        int64_t min_timestamp
+        int64_t max_timestamp
+        int64_t expired_tombstone
+    struct ks_plan:
+        ks_rules rules
+        ks_marks marks
+        ks_key_map map
+        uint8_t *secret
+        int64_t start_offset
+        int64_t end_offset
+        bint is_first
+        bint only_looks_up
+        int64_t *open
+        size_t open_count
+        size_t open_room
+        ks_tally *tally
+        uint64_t number
+        int32_t unread
+        int64_t offset
+        int64_t next_horizon
+        bint has_bound_markers
+        int64_t records_without_key
+    int64_t ks_plan_batch(ks_plan *plan, const uint8_t *header)
+    int64_t ks_plan_records(ks_plan *plan, const uint8_t *header, const uint8_t **p, const uint8_t *limit)
+    int64_t ks_plan_batches(ks_plan *plan, const uint8_t **p, const uint8_t *limit)
+
+cdef extern from "ks_compact.h" nogil:
+    enum:
+        KS_RECORD_GROWTH
+        KS_OUTPUT_FULL
+        KS_NEEDS_CODEC
+    struct ks_compaction:
+        const ks_plan *plan
+        uint64_t number
+        uint64_t end_number
         uint8_t *out
         size_t out_room
         size_t out_size
-        ks_kept *kept
-        size_t kept_room
-        size_t kept_count
-        int64_t records_read
-        int64_t records_kept
-        int64_t records_without_key
-    struct ks_judgement:
-        int32_t verdict
-        int32_t kept
-        int64_t most
-        int32_t read
-    enum:
-        KS_RECORD_GROWTH
-    int64_t ks_index_records(ks_offset_map *map, const uint8_t *header, const uint8_t *p, const uint8_t *limit,
-                             int64_t start_offset, int32_t *count)
-    int64_t ks_index_batches(ks_offset_map *map, const ks_transactions *transactions, const uint8_t *p,
-                             const uint8_t *limit, int64_t start_offset, const uint8_t **stopped)
-    void ks_judge_start(ks_judgement *judgement, int discard)
-    int64_t ks_judge_records(ks_compaction *c, const uint8_t *header, const uint8_t *p, const uint8_t *limit,
-                             ks_judgement *judgement)
-    int64_t ks_judge_finish(ks_compaction *c, const uint8_t *header, int marker_is_free, ks_judgement *judgement)
-    uint8_t *ks_copy_kept(const ks_compaction *c, const uint8_t *header, const uint8_t *p, const uint8_t *limit,
-                          ks_judgement *judgement, uint8_t *out)
-    void ks_write_kept_header(uint8_t *p, int32_t size_in_bytes, const uint8_t *header,
-                              const ks_judgement *judgement)
-    int64_t ks_compact_batch(ks_compaction *c, const uint8_t *batch, int32_t size, int discard, int marker_is_free)
-    int64_t ks_compact_batches(ks_compaction *c, const uint8_t *p, const uint8_t *limit, const uint8_t **stopped)
-    void ks_note_kept(ks_compaction *c, int64_t size, int is_new)
+    struct ks_rebuild:
+        int32_t surveyed
+    int64_t ks_check_batches(const uint8_t **p, const uint8_t *limit, int64_t *next_offset, int64_t end_offset)
+    int64_t ks_compact_batches(ks_compaction *c, const uint8_t **p, const uint8_t *limit)
+    ks_rebuild ks_rebuild_start(const uint8_t *header)
+    int64_t ks_rebuild_survey(const ks_compaction *c, ks_rebuild *batch, const uint8_t *p, const uint8_t *limit)
+    uint8_t *ks_rebuild_copy(const ks_compaction *c, ks_rebuild *batch, const uint8_t *p, const uint8_t *limit,
+                             uint8_t *out)
+    void ks_rebuild_finish(ks_compaction *c, const ks_rebuild *batch, int32_t size_in_bytes)

@@ -5,7 +5,6 @@ import pytest
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.codec.client_connection import RequestKind
 from kstore._native.java_hash import partition_for
-from kstore._native.storage.compaction import Compactor, OffsetMap
 
 
 @pytest.mark.parametrize("record", [(), (0,), (0, b"key"), (0, b"key", b"value", (), "more")])
@@ -18,13 +17,6 @@ def test_builder_refuses_a_tuple_of_another_length(record: tuple[object, ...]) -
 def test_headers_have_room_for_the_correlation_id(header: bytes, response_header_size: int) -> None:
     with pytest.raises(ValueError, match="correlation id"):
         RequestKind(0, 0, header, response_header_size)
-
-
-def test_compactor_notices_that_its_output_was_resized() -> None:
-    compactor = Compactor(OffsetMap(16), now_ms=0, delete_retention_ms=0)
-    compactor.finish().clear()
-    with pytest.raises(BufferError):
-        compactor.compact_chunk(b"", 0)
 
 
 def test_no_partitions_are_no_division_by_zero() -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 import kstore
-from kstore.log.cleaner.cleaning import Cleaning
+from kstore.log.cleaner.cleaning.cleaning import Cleaning
 
 NOW = 1_700_000_000_000
 

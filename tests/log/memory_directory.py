@@ -182,12 +182,32 @@ class MemoryDirectory:
     def open_time_index(self, name: str, base_offset: int, max_bytes: int, *, writable: bool) -> "MemoryTimeIndex":
         return MemoryTimeIndex(self, name, base_offset, max_bytes, writable)
 
+    def open_scratch(self) -> "MemoryScratch":
+        return MemoryScratch(self)
+
     def rename_self(self, new_name: str) -> None:
         self.path = f"{self.parent}/{new_name}"
 
     def delete_self(self) -> None:
         self.files.clear()
         self._durable_names.clear()
+
+
+class MemoryScratch:
+    """A file without a name. Faults call it "scratch"."""
+
+    def __init__(self, directory: MemoryDirectory) -> None:
+        self._directory = directory
+        self._file = MemoryFile()
+
+    def append(self, data: bytes) -> None:
+        self._directory.write_at(self._file, "scratch", len(self._file.data), data)
+
+    def read(self, position: int, size: int) -> bytes:
+        return self._directory.read_all(self._file, "scratch")[position : position + size]
+
+    def close(self) -> None:
+        """There is no descriptor."""
 
 
 class MemoryHeader(NamedTuple):

@@ -11,6 +11,7 @@ import pytest
 import kstore
 from kstore._native.batches.batch import iter_batches
 from kstore.clock import ManualClock
+from kstore.log.cleaner import cleaner
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
@@ -169,8 +170,8 @@ def test_one_search_serves_the_tombstones_of_all_logs(tmp_path: Path, monkeypatc
         log.roll(now_ms=NOW)
         log.flush(now_ms=NOW)
         log.first_dirty_offset = 1
-    looks = mock.Mock(wraps=manager.cleaner.cleanable_part)
-    monkeypatch.setattr(manager.cleaner, "cleanable_part", looks)
+    looks = mock.Mock(wraps=cleaner.cleanable_part)
+    monkeypatch.setattr(cleaner, "cleanable_part", looks)
     assert manager.cleaner.run_due(NOW) == len(logs)
-    assert looks.call_count == 3 * len(logs)
+    assert looks.call_count == 2 * len(logs)
     assert manager.close(NOW) == []

@@ -1,71 +1,77 @@
-"""A slow reference for the compaction of a batch (MemoryRecords.filterTo, Cleaner.shouldRetainRecord), and SipHash from
-its paper. The input batches are uncompressed.
+"""A slow reference for the compaction of uncompressed batches (MemoryRecords.filterTo, Cleaner.shouldRetainRecord), and
+SipHash from its paper.
 """
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 
-from tests.oracle.record_batch import OracleBatch, records, wrap, write_records
+from kstore.log.cleaner.cleaning.sources import Rules
+from tests.oracle.record_batch import OracleBatch, OracleRecord, records, write_records
 
 LOG_APPEND_TIME, TRANSACTIONAL, CONTROL, DELETE_HORIZON = 0x08, 0x10, 0x20, 0x40
 
 
-@dataclass(frozen=True)
-class Rules:
-    """`offsets` are the last of each key up to `latest_offset`; `last` of each producer (last offset or -1, epoch)."""
-
-    now_ms: int
-    delete_retention_ms: int
-    latest_offset: int = -1
-    offsets: Mapping[bytes, int] = field(default_factory=dict)
-    last: Mapping[int, tuple[int, int]] = field(default_factory=dict)
+def is_owed(batch: OracleBatch, rules: Rules) -> bool:
+    for producer_id, last_offset, epoch in rules.last_batches:
+        is_last_marker = last_offset < 0 and batch.attributes & CONTROL and batch.producer_epoch == epoch
+        if producer_id == batch.producer_id and (batch.last_offset == last_offset or is_last_marker):
+            return True
+    return batch.last_offset == rules.round_last_offset
 
 
-def is_last(batch: OracleBatch, rules: Rules) -> bool:
-    found = rules.last.get(batch.producer_id)
-    if batch.producer_id < 0 or found is None:
-        return False
-    last_offset, epoch = found
-    if last_offset >= 0:
-        return batch.last_offset == last_offset
-    return bool(batch.attributes & CONTROL) and batch.producer_epoch == epoch
+def is_aborted(batch: OracleBatch, rules: Rules) -> bool:
+    return bool(batch.attributes & TRANSACTIONAL) and any(
+        txn.producer_id == batch.producer_id and txn.first_offset <= batch.last_offset <= txn.last_offset
+        for txn in rules.aborted
+    )
 
 
-def compact(
-    batch: OracleBatch, rules: Rules, *, discard: bool = False, marker_is_free: bool = False
-) -> OracleBatch | None:
-    horizon = batch.base_timestamp if batch.attributes & DELETE_HORIZON else -1
-    kept = []
-    for record in records(batch, batch.payload):
-        if discard:
-            continue
-        if not batch.attributes & CONTROL and record.offset <= rules.latest_offset:
-            if record.key is None or record.offset < rules.offsets.get(record.key, -1):
+def compact(log: list[OracleBatch], rules: Rules, dirty_offset: int, end_offset: int) -> list[OracleBatch]:
+    last = {
+        record.key: record.offset
+        for batch in log
+        if not batch.attributes & CONTROL and not is_aborted(batch, rules)
+        for record in records(batch, batch.payload)
+        if record.offset < end_offset
+    }
+    result, has_data = [], set()
+    for batch in log:
+        kept, needs_horizon = [], False
+        if batch.attributes & (TRANSACTIONAL | CONTROL) == TRANSACTIONAL:
+            has_data.add(batch.producer_id)
+        for record in records(batch, batch.payload):
+            if record.offset >= end_offset:
+                expires = False
+            elif batch.attributes & CONTROL:
+                expires = not log[0].base_offset < dirty_offset <= record.offset and batch.producer_id not in has_data
+                has_data.discard(batch.producer_id)
+            elif record.key is None or record.offset < rules.log_start_offset or last.get(record.key) != record.offset:
                 continue
-            if record.value is None and 0 <= horizon <= rules.now_ms:
+            else:
+                expires = record.value is None
+            if not batch.attributes & DELETE_HORIZON:
+                needs_horizon |= expires
+            elif expires and batch.base_timestamp <= rules.now_ms and record.offset < rules.expiry_end_offset:
                 continue
-        kept.append(record)
-    if not kept:
-        if not is_last(batch, rules):
-            return None
-        return replace(
-            batch,
-            attributes=batch.attributes & (LOG_APPEND_TIME | TRANSACTIONAL | CONTROL),
-            base_timestamp=-1,
-            count=0,
-            payload=b"",
-        ).with_right_crc()
-    needs_horizon = horizon < 0 and (marker_is_free or any(record.value is None for record in kept))
-    if len(kept) == batch.count and not needs_horizon:
+            kept.append(record)
+        if kept or is_owed(batch, rules) or batch.base_offset >= end_offset:
+            result.append(rebuilt(batch, kept, rules.new_horizon if needs_horizon else None))
+    return result
+
+
+def rebuilt(batch: OracleBatch, kept: list[OracleRecord], horizon: int | None) -> OracleBatch:
+    if len(kept) == batch.count and horizon is None:
         return batch
-    if needs_horizon:
-        horizon = wrap(rules.now_ms + rules.delete_retention_ms, 64)
-    base_timestamp = horizon if horizon >= 0 else kept[0].timestamp
+    if not kept:
+        attributes = batch.attributes & (LOG_APPEND_TIME | TRANSACTIONAL | CONTROL)
+        return replace(batch, attributes=attributes, base_timestamp=-1, count=0, payload=b"").with_right_crc()
+    if batch.attributes & DELETE_HORIZON:
+        horizon = batch.base_timestamp
+    base_timestamp = kept[0].timestamp if horizon is None else horizon
     return replace(
         batch,
-        attributes=batch.attributes & ~DELETE_HORIZON | (DELETE_HORIZON if horizon >= 0 else 0),
+        attributes=batch.attributes | (0 if horizon is None else DELETE_HORIZON),
         base_timestamp=base_timestamp,
-        max_timestamp=batch.max_timestamp if batch.has_log_append_time else max(r.timestamp for r in kept),
+        max_timestamp=max(record.timestamp for record in kept),
         count=len(kept),
         payload=write_records(batch.base_offset, base_timestamp, kept),
     ).with_right_crc()

@@ -59,6 +59,14 @@ cdef class SegmentCore:
             self._set_roll_times(max_timestamp)
         return start
 
+    def append_batches(self, bytes batches not None):
+        """Writes and indexes one or more valid batches. Raises OSError with nothing written."""
+        cdef const uint8_t *data = batches
+        if ks_batch_size(data, len(batches)) < 0:
+            raise ValueError(f"{len(batches)} bytes are no batch")
+        position = self.write(batches, 0, len(batches), ks_load64(data + KS_BATCH_MAX_TIMESTAMP))
+        self.index_batches(data, position, len(batches))
+
     cdef int index_batches(self, const uint8_t *data, int64_t position, int64_t size) except -1:
         """Indexes the valid batches in `data`, which were written at `position`."""
         cdef int64_t batch_size

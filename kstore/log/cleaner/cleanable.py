@@ -4,6 +4,8 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.segment.segment import Segment
 from kstore.model import LONG_MAX
 
 
@@ -11,7 +13,7 @@ class SegmentFacts(NamedTuple):
     """The data of a segment that decides whether it is cleaned. `largest_timestamp` is that of all records,
     `first_timestamp` that of the first batch.
 
-    They are used only if the log has a compaction lag, and are 0 or less if unknown.
+    They are used only if the log has a compaction lag, and are -1 if unknown.
     """
 
     base_offset: int
@@ -54,6 +56,40 @@ class Cleanable(NamedTuple):
         return self.dirty_bytes > 0 and (self.is_overdue or self.ratio > min_ratio)
 
 
+class Task(NamedTuple):
+    """One cleaning of the records below `end_offset`. It removes tombstones and markers only below
+    `expiry_end_offset`. With `only_trims` it ends at the log start, and the log need not be a compacted one."""
+
+    first_dirty_offset: int
+    end_offset: int
+    expiry_end_offset: int
+    only_trims: bool = False
+
+
+def cleanable_part(log: PartitionLog, now_ms: int, end_offset: int = LONG_MAX) -> Cleanable:
+    """The part of a log that can be cleaned now, up to `end_offset` at most. Raises OSError, CorruptRecordError."""
+    min_lag_ms, max_lag_ms = log.config.min_compaction_lag_ms, log.config.max_compaction_lag_ms
+    segments = [
+        SegmentFacts(
+            segment.base_offset,
+            segment.size,
+            segment.largest_timestamp() if min_lag_ms > 0 and segment.size else -1,
+            _first_timestamp(segment) if max_lag_ms < LONG_MAX and segment.size else -1,
+        )
+        for segment in log.segments
+    ]
+    stable_offset = min(log.last_stable_offset, end_offset)
+    facts = LogFacts(
+        segments, log.log_start_offset, log.log_end_offset, stable_offset, log.recovery_point, log.first_dirty_offset
+    )
+    return cleanable(facts, min_lag_ms=min_lag_ms, max_lag_ms=max_lag_ms, now_ms=now_ms)
+
+
+def _first_timestamp(segment: Segment) -> int:
+    timestamp = segment.first_batch_timestamp()
+    return timestamp if timestamp >= 0 else min(segment.created_ms, segment.largest_timestamp())
+
+
 def first_dirty_offset(facts: LogFacts) -> int:
     """The offset in the checkpoint, or the log start offset if the log does not contain it."""
     if facts.log_start_offset <= facts.first_dirty_offset <= facts.log_end_offset:
@@ -76,7 +112,7 @@ def cleanable(facts: LogFacts, *, min_lag_ms: int, max_lag_ms: int, now_ms: int)
     whole = [end for segment, end in zip(sealed, ends, strict=True) if end <= limit]
     end_offset = whole[-1] if whole else facts.segments[0].base_offset
 
-    first_times = [each.first_timestamp for each in dirty if each.first_timestamp > 0]
+    first_times = [each.first_timestamp for each in dirty if each.first_timestamp >= 0]
     # A timestamp from the future says nothing of the age, so it does not put the compaction off.
     overdue = max_lag_ms < LONG_MAX and any(not now_ms - max_lag_ms <= each <= now_ms for each in first_times)
     return Cleanable(

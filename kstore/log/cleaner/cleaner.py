@@ -1,4 +1,4 @@
-"""Chooses the logs to clean, and handles the errors of cleanings.
+"""Starts cleanings, and handles their results and errors.
 
 It belongs to the thread that owns the logs. `take` returns the work of one cleaning. Any thread calls `run`, which does
 one slice, and then the owner calls `complete`, until the work is `done`. At most `threads` cleanings are in progress. A
@@ -6,23 +6,26 @@ damaged log is not cleaned until the next start (LogCleaner.scala, LogCleanerMan
 """
 
 import logging
-from collections import deque
-from collections.abc import Container, Mapping
+from collections.abc import Callable, Container, Mapping
 from errno import ENOENT
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, TypeVar
 
 from kstore.errors import DiskWaitError, KafkaError, KafkaStorageError, KstoreError, NotCachedError
-from kstore.log.cleaner.cleanable import Cleanable, LogFacts, SegmentFacts, cleanable
+from kstore.log.cleaner import deleted_head
+from kstore.log.cleaner.cleanable import Cleanable, Task, cleanable_part
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.cleaner.confirmations import Confirmations
-from kstore.log.cleaner.steps import RENAME, SWAP, WAIT, SyncFailedError
+from kstore.log.cleaner.holds import Holds
+from kstore.log.cleaner.lateness import Deadlines, deadlines_of
+from kstore.log.cleaner.schedule import LogSchedule, Turns, trimming_task
+from kstore.log.cleaner.steps import RENAME, SWAP, WAIT, CleaningStats, SyncFailedError
 from kstore.log.cleaner.throttle import Throttle
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.delay import Delay
 from kstore.model import LONG_MAX, TopicPartition
 
 if TYPE_CHECKING:
-    from kstore.log.cleaner.cleaning import Cleaning
+    from kstore.log.cleaner.cleaning.cleaning import Cleaning
 
 logger = logging.getLogger(__name__)
 
@@ -31,26 +34,17 @@ SLICE_SIZE = 8 * 1024 * 1024
 # Delay before a retry if the process has run out of file descriptors.
 WAIT_MS = 1000
 
+# The part of a log that is only trimmed.
+NOTHING_DIRTY = Cleanable(0, 0, 0, 0, is_overdue=False)
 
-class CleaningStats(NamedTuple):
-    """Results of a complete cleaning."""
-
-    topic_partition: TopicPartition
-    first_dirty_offset: int
-    end_offset: int
-    bytes_mapped: int
-    bytes_read: int
-    bytes_written: int
-    records_read: int
-    records_kept: int
-    map_used: float
-    elapsed_ms: int
+Result = TypeVar("Result")
 
 
 class CleaningWork:
     """One cleaning as background work.
 
-    `pause_ms` is the delay before the next `run`, for log.cleaner.io.max.bytes.per.second.
+    `pause_ms` is the delay before the next `run`, for log.cleaner.io.max.bytes.per.second. When it is `done`, `error`
+    is its failure, and `has_more` is true if it has ended early at a full map.
     """
 
     def __init__(self, cleaner: "LogCleaner", log: PartitionLog, cleaning: "Cleaning", monotonic_ms: int) -> None:
@@ -64,7 +58,8 @@ class CleaningWork:
         self._dropping = False
         self._ended = False
         self._event: str | None = None
-        self._error: Exception | None = None
+        self.error: Exception | None = None
+        self.has_more = False
 
     def run(self) -> None:
         try:
@@ -75,30 +70,29 @@ class CleaningWork:
                 self._event = self.cleaning.next_slice()
                 self._ended = self._event is None
         except Exception as error:
-            self._error = error
+            self.error = error
             self._ended = True
 
     def complete(self, now_ms: int, monotonic_ms: int | None = None) -> None:
         monotonic_ms = now_ms if monotonic_ms is None else monotonic_ms
         self.elapsed_ms = max(0, monotonic_ms - self._began_ms)
-        self.pause_ms = self._cleaner.throttle.pause_ms(self.cleaning.take_done(), monotonic_ms)
+        self.pause_ms = self._cleaner.throttle.pause_ms(self.cleaning.slices.take_done(), monotonic_ms)
         if self._event == WAIT:
             self.pause_ms = max(self.pause_ms, WAIT_MS)
         if self._ended:
             self.done = True
-            self._cleaner.end(self, self._error, now_ms)
+            self._cleaner.end(self, self.error, now_ms)
             return
-        cleaning = self.cleaning
+        rewrite = self.cleaning.rewrite
         try:
-            if self._event == RENAME and cleaning.new is not None and self._cleaner.is_here(self.log):
-                self.log.complete_replacement(cleaning.new)
+            if self._event == RENAME and rewrite is not None and self._cleaner.is_here(self.log):
+                rewrite.rename()
             if self._cleaner.is_stale(self):
                 self._dropping = True
-            elif self._event == SWAP and cleaning.new is not None:
-                # Set the flag before the swap, because the next start completes a partial one.
-                cleaning.is_in_place = True
-                self.log.replace_segments(cleaning.old, cleaning.new, now_ms=now_ms)
-        except KafkaStorageError:
+            elif self._event == SWAP and rewrite is not None:
+                rewrite.swap(now_ms)
+        except KafkaStorageError as error:
+            self.error = error
             self._dropping = True  # the directory is offline now
 
 
@@ -121,11 +115,9 @@ class LogCleaner:
         self.confirmations = Confirmations()
         self.in_progress: dict[PartitionLog, CleaningWork] = {}
         self.uncleanable: dict[PartitionLog, str] = {}
-        # Log -> the time after which it is cleaned for its tombstones, however little is dirty. It is unknown until the
-        # first cleaning or look.
-        self._horizons: dict[PartitionLog, int] = {}
-        # The logs in which the last search has suspected expired tombstones. One search serves all of them.
-        self._expiring: deque[PartitionLog] = deque()
+        self.holds = Holds()
+        self._schedules: dict[PartitionLog, LogSchedule] = {}
+        self._turns = Turns()
         # Logs with an unfinished copy in another directory are not cleaned. The copy could miss a tombstone that is
         # already deleted in the log.
         self._moving = moving
@@ -133,7 +125,7 @@ class LogCleaner:
         self.max_dirty_ratio = 0.0
         self.last_run_ms = -1
         self._stopping = False
-        # The pause after a search without a result, or after an error.
+        # The pause before the next search, after one without a result or after an error.
         self._rest: Delay | None = None
 
     def reconfigure(self, config: CleanerConfig) -> None:
@@ -149,122 +141,113 @@ class LogCleaner:
     def take(
         self, now_ms: int, monotonic_ms: int | None = None, *, only_with_max_lag: bool = False
     ) -> CleaningWork | None:
-        """Starts cleaning the dirtiest log. None if there is nothing to clean, and then for `backoff_ms`.
+        """Starts the next cleaning. None if there is nothing to clean, and then for `backoff_ms`.
 
         With `only_with_max_lag`, logs without a `max.compaction.lag.ms` are left alone.
         """
         monotonic_ms = now_ms if monotonic_ms is None else monotonic_ms
-        if self._stopping or not self.config.enable or self._is_resting(now_ms, monotonic_ms):
+        if self._stopping or not self.config.enable or len(self.in_progress) >= max(1, self.config.threads):
             return None
-        if len(self.in_progress) >= max(1, self.config.threads):
-            return None
-        found = self._next_expiring(now_ms) if monotonic_ms - self.last_run_ms < self.config.backoff_ms else None
-        if found is None:
-            self.last_run_ms = monotonic_ms
-            found = self._dirtiest(now_ms, only_with_max_lag=only_with_max_lag) or self._next_expiring(now_ms)
-        if found is None:
+        answered = self.confirmations.take_answered()
+        is_resting = self._is_resting(now_ms, monotonic_ms)
+        is_outdated = monotonic_ms - self.last_run_ms >= self.config.backoff_ms and not self._turns.owes_turn
+        if has_searched := not is_resting and is_outdated:
+            self._search(now_ms, monotonic_ms, only_with_max_lag)
+        for question in reversed(answered):
+            self._turns.add_first(question.log)
+        work = self._take_turn(now_ms, monotonic_ms)
+        if work is None and not is_resting and not has_searched:
+            self._search(now_ms, monotonic_ms, only_with_max_lag)
+            work = self._take_turn(now_ms, monotonic_ms)
+        if work is None and not is_resting:
             self._rest = Delay(now_ms, self.config.backoff_ms)
             self._is_resting(now_ms, monotonic_ms)  # starts the pause on the monotonic clock
-            return None
-        from kstore.log.cleaner.cleaning import Cleaning  # not needed at the start of most brokers
-
-        log, part = found
-        try:
-            # Finish pending segment replacements, because the previous cleaning may have ended between SWAP and RENAME.
-            log.finish_replacements(wait=False)
-        except DiskWaitError:
-            log.log_dir.unsynced_partitions[log.topic_partition] = None
-            self._rest = Delay(now_ms, self.config.backoff_ms)
-            return None
-        except KafkaStorageError:
-            self._rest = Delay(now_ms, self.config.backoff_ms)
-            return None
-        slice_size = self.throttle.slice_size(SLICE_SIZE)
-        looks_first = log not in self._horizons and not part.should_clean(log.config.min_cleanable_dirty_ratio)
-        cleaning = Cleaning(log, part, self.config, slice_size=slice_size, now_ms=now_ms, looks_first=looks_first)
-        work = CleaningWork(self, log, cleaning, monotonic_ms)
-        self.in_progress[log] = work
         return work
+
+    def take_now(self, log: PartitionLog, now_ms: int, monotonic_ms: int) -> CleaningWork | None:
+        """Starts to clean a compacted log, however little is dirty. None if no segment can be cleaned.
+
+        Raises OSError, KafkaError.
+        """
+        assert log not in self.in_progress
+        log.finish_replacements()
+        task = self._take_task(log, now_ms, is_forced=True)
+        return None if task is None else self._start(log, task, now_ms, monotonic_ms)
+
+    def deadlines(self, log: PartitionLog) -> Deadlines:
+        schedule = self._schedules.get(log)
+        return deadlines_of(log, LONG_MAX if schedule is None else schedule.next_horizon)
 
     def _is_resting(self, now_ms: int, monotonic_ms: int) -> bool:
         return self._rest is not None and not self._rest.is_over(now_ms, monotonic_ms)
 
-    def _dirtiest(self, now_ms: int, *, only_with_max_lag: bool) -> tuple[PartitionLog, Cleanable] | None:
-        """Searches all logs. It also fills `_expiring`."""
-        self.uncleanable = {log: why for log, why in self.uncleanable.items() if self.is_here(log)}
-        self._horizons = {log: time_ms for log, time_ms in self._horizons.items() if self.is_here(log)}
-        self._expiring.clear()
-        found: tuple[PartitionLog, Cleanable] | None = None
-        self.max_dirty_ratio = 0.0
-        for log in self.logs.values():
-            if only_with_max_lag and log.config.max_compaction_lag_ms == LONG_MAX:
-                continue
-            if (part := self._part_if_free(log, now_ms)) is None:
-                continue
-            self.max_dirty_ratio = max(self.max_dirty_ratio, part.ratio)
-            if part.should_clean(log.config.min_cleanable_dirty_ratio):
-                if found is None or part.ratio > found[1].ratio:
-                    found = (log, part)
-            elif self._may_have_expired_tombstones(log, part, now_ms):
-                self._expiring.append(log)
-        if found is not None:
-            self._expiring.clear()  # dirty logs go first
-        return found
+    def _schedule_of(self, log: PartitionLog) -> LogSchedule:
+        if log not in self._schedules:
+            self._schedules[log] = LogSchedule(log)
+        return self._schedules[log]
 
-    def _next_expiring(self, now_ms: int) -> tuple[PartitionLog, Cleanable] | None:
-        while self._expiring:
-            log = self._expiring.popleft()
-            part = self._part_if_free(log, now_ms) if self.is_here(log) else None
-            if part is not None and self._may_have_expired_tombstones(log, part, now_ms):
-                return log, part
+    def _search(self, now_ms: int, monotonic_ms: int, only_with_max_lag: bool) -> None:
+        self.last_run_ms = monotonic_ms
+        self.uncleanable = {log: why for log, why in self.uncleanable.items() if self.is_here(log)}
+        self._schedules = {log: schedule for log, schedule in self._schedules.items() if self.is_here(log)}
+        self.max_dirty_ratio = 0.0
+        due: dict[PartitionLog, Cleanable] = {}
+        for log in self.logs.values():
+            if only_with_max_lag and log.config.compact and log.config.max_compaction_lag_ms == LONG_MAX:
+                continue
+            if trimming_task(log, now_ms) is not None:
+                due[log] = NOTHING_DIRTY
+            if log.config.compact and (part := self._if_free(log, cleanable_part, now_ms)) is not None:
+                self.max_dirty_ratio = max(self.max_dirty_ratio, part.ratio)
+                if self._schedule_of(log).is_due(part, now_ms):
+                    due[log] = part
+        self._turns.renew(due)
+
+    def _take_turn(self, now_ms: int, monotonic_ms: int) -> CleaningWork | None:
+        while self._turns:
+            if (work := self._if_free(self._turns.take(), self._start_if_due, now_ms, monotonic_ms)) is not None:
+                return work
         return None
 
-    def _part_if_free(self, log: PartitionLog, now_ms: int) -> Cleanable | None:
-        """The cleanable part of a compacted log, or None if the log cannot be cleaned now."""
-        if not log.config.compact or log in self.in_progress or log in self.uncleanable:
-            return None
-        if log.topic_partition in self._moving or log.log_dir.failure is not None:
+    def _if_free(self, log: PartitionLog, function: Callable[..., Result], *times: int) -> Result | None:
+        """Calls a function of the log, unless the log cannot be cleaned now. None also after an error."""
+        if log in self.in_progress or log in self.uncleanable or not self._is_available(log):
             return None
         try:
-            return self.cleanable_part(log, now_ms)
+            return function(log, *times)
+        except DiskWaitError:
+            log.log_dir.unsynced_partitions[log.topic_partition] = None
+        except KafkaStorageError:
+            pass  # logged by the log directory
         except OSError as error:
             log.log_dir.io_error(f"checking whether to clean {log.topic_partition}", error)
         except Exception as error:  # one log must not stop the compaction of others
             self._set_aside(log, error)
         return None
 
-    def _may_have_expired_tombstones(self, log: PartitionLog, part: Cleanable, now_ms: int) -> bool:
-        """Kafka removes them only after more records are written, so an idle topic keeps its deleted keys for ever."""
-        has_clean_part = min(log.first_dirty_offset, part.end_offset) > log.log_start_offset
-        return has_clean_part and now_ms > self._horizons.get(log, -1)
+    def _start_if_due(self, log: PartitionLog, now_ms: int, monotonic_ms: int) -> CleaningWork | None:
+        # The previous cleaning may have ended between SWAP and RENAME.
+        log.finish_replacements(wait=False)
+        task = trimming_task(log, now_ms)
+        if task is None and log.config.compact:
+            if self._schedule_of(log).awaits_answer(self.confirmations, now_ms, monotonic_ms, self.config.backoff_ms):
+                return None
+            task = self._take_task(log, now_ms)
+        return None if task is None else self._start(log, task, now_ms, monotonic_ms)
 
-    def cleanable_part(self, log: PartitionLog, now_ms: int) -> Cleanable:
-        """The part of a log that can be cleaned now. Raises OSError, CorruptRecordError."""
-        config = log.config
-        segments = list(log.segments)
-        has_min_lag, has_max_lag = config.min_compaction_lag_ms > 0, config.max_compaction_lag_ms < LONG_MAX
-        facts = LogFacts(
-            [
-                SegmentFacts(
-                    segment.base_offset,
-                    segment.size,
-                    segment.largest_timestamp() if has_min_lag else -1,
-                    segment.first_batch_timestamp() if has_max_lag else -1,
-                )
-                for segment in segments
-            ],
-            log.log_start_offset,
-            log.log_end_offset,
-            log.last_stable_offset,
-            log.recovery_point,
-            log.first_dirty_offset,
-        )
-        return cleanable(
-            facts,
-            min_lag_ms=config.min_compaction_lag_ms,
-            max_lag_ms=config.max_compaction_lag_ms,
-            now_ms=now_ms,
-        )
+    def _take_task(self, log: PartitionLog, now_ms: int, *, is_forced: bool = False) -> Task | None:
+        limits, has_replicas = self.holds.limits(log, now_ms), self.confirmations.is_required
+        return self._schedule_of(log).take_task(limits, now_ms, has_replicas=has_replicas, is_forced=is_forced)
+
+    def _start(self, log: PartitionLog, task: Task, now_ms: int, monotonic_ms: int) -> CleaningWork:
+        from kstore.log.cleaner.cleaning.cleaning import Cleaning  # not needed at the start of most brokers
+
+        cleaning = Cleaning(log, task, self.config, slice_size=self.throttle.slice_size(SLICE_SIZE), now_ms=now_ms)
+        work = self.in_progress[log] = CleaningWork(self, log, cleaning, monotonic_ms)
+        return work
+
+    def _is_available(self, log: PartitionLog) -> bool:
+        return self.is_here(log) and log.log_dir.failure is None and log.topic_partition not in self._moving
 
     def is_here(self, log: PartitionLog) -> bool:
         return self.logs.get(log.topic_partition) is log
@@ -274,11 +257,9 @@ class LogCleaner:
         log = work.log
         return (
             self._stopping
-            or not self.is_here(log)
+            or not self._is_available(log)
             or log.truncations != work.cleaning.truncations
-            or log.log_dir.failure is not None
-            or not log.config.compact
-            or log.topic_partition in self._moving
+            or not (log.config.compact or work.cleaning.task.only_trims)
         )
 
     def end(self, work: CleaningWork, error: Exception | None, now_ms: int) -> None:
@@ -294,12 +275,8 @@ class LogCleaner:
             logger.info("%s: cleaning cancelled", log.topic_partition)
             return
         if error is None:
-            self._horizons[log] = cleaning.next_horizon
-            if not cleaning.has_only_looked:
-                # Tombstones alone cause one cleaning per delete.retention.ms at most, because each copies the log.
-                self._horizons[log] = max(cleaning.next_horizon, cleaning.now_ms + cleaning.config.delete_retention_ms)
-                log.first_dirty_offset = max(cleaning.end_offset, cleaning.part.first_dirty_offset)
-                self._note_stats(cleaning, work.elapsed_ms)
+            if cleaning.stats is not None:  # otherwise it was cancelled for a reason that has passed
+                self._on_cleaned(work, cleaning.stats._replace(elapsed_ms=work.elapsed_ms))
             try:
                 # Apply retention now, because it has skipped this log during the cleaning.
                 log.delete_old_segments(now_ms, wait=False)
@@ -333,33 +310,36 @@ class LogCleaner:
         else:
             logger.error("%s: not cleaned until the next start", log.topic_partition, exc_info=error)
 
-    def _note_stats(self, cleaning: "Cleaning", elapsed_ms: int) -> None:
-        stats = self.stats = CleaningStats(
-            cleaning.topic_partition,
-            cleaning.part.first_dirty_offset,
-            cleaning.end_offset,
-            cleaning.bytes_mapped,
-            cleaning.bytes_read - cleaning.bytes_mapped,
-            cleaning.bytes_written,
-            cleaning.records_read,
-            cleaning.records_kept,
-            cleaning.map_used,
-            elapsed_ms,
-        )
+    def _on_cleaned(self, work: CleaningWork, stats: CleaningStats) -> None:
+        log, task = work.log, work.cleaning.task
+        if task.only_trims:
+            deleted_head.on_trimmed(log, task.end_offset)
+            removed = stats.records_read - stats.records_kept
+            logger.info(
+                "%s: removed %d records below log_start_offset=%d", log.topic_partition, removed, task.end_offset
+            )
+            return
+        self._schedule_of(log).on_cleaned(task, stats, work.cleaning.now_ms)
+        log.first_dirty_offset = max(stats.end_offset, task.first_dirty_offset)
+        work.has_more = stats.end_offset < task.end_offset
+        if not stats.has_worked:
+            return
+        self.stats = stats
         logger.info(
-            "%s: cleaned offsets %d to %d: kept %d of %d records, %d of %d bytes, map %d%% full, %d ms%s",
-            stats.topic_partition,
-            stats.first_dirty_offset,
+            "%s: cleaned offsets %d to %d: kept %d of %d records, %d of %d bytes, map %d%% full, %d ms,"
+            " copied_bytes=%d scratch_bytes=%d%s",
+            log.topic_partition,
+            task.first_dirty_offset,
             stats.end_offset,
             stats.records_kept,
             stats.records_read,
-            stats.bytes_written,
+            stats.bytes_kept,
             stats.bytes_read,
             100 * stats.map_used,
             stats.elapsed_ms,
-            f"; {cleaning.records_without_key} records without a key were dropped"
-            if cleaning.records_without_key
-            else "",
+            stats.bytes_written,
+            stats.scratch_bytes,
+            f"; {stats.records_without_key} records without a key were dropped" if stats.records_without_key else "",
         )
 
     def run_due(self, now_ms: int, monotonic_ms: int | None = None) -> int:

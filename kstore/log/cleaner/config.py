@@ -19,7 +19,7 @@ class CleanerConfig(NamedTuple):
 
     @property
     def map_size(self) -> int:
-        """Memory for the offset map of one cleaning."""
+        """Memory for the key map of one cleaning."""
         return self.dedupe_buffer_size // max(1, self.threads)
 
     @property

@@ -9,6 +9,7 @@ A log that was closed cleanly costs one look at its last segment (LogLoader.scal
 """
 
 import logging
+from collections.abc import Callable
 from typing import NamedTuple
 
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
@@ -25,6 +26,7 @@ from kstore.log.segment.segments import Segments
 from kstore.log.storage.checkpoint_file import LEADER_EPOCH_CHECKPOINT, CorruptCheckpointError
 from kstore.log.storage.directory import (
     CLEANED_SUFFIX,
+    CLEANER_FILES,
     DAMAGED_SUFFIX,
     DELETED_SUFFIX,
     INDEX_SUFFIXES,
@@ -47,7 +49,15 @@ logger = logging.getLogger(__name__)
 # Suffix of deleted snapshots of KRaft's metadata log. Their owner removes them.
 KRAFT_SNAPSHOT_DELETED = ".checkpoint.deleted"
 
-PLAIN_SUFFIXES = (LOG_SUFFIX, *INDEX_SUFFIXES, ".snapshot", "checkpoint", PARTITION_METADATA, *READER_SUFFIXES)
+PLAIN_SUFFIXES = (
+    LOG_SUFFIX,
+    *INDEX_SUFFIXES,
+    ".snapshot",
+    "checkpoint",
+    PARTITION_METADATA,
+    *READER_SUFFIXES,
+    *CLEANER_FILES,
+)
 
 
 class LoadedLog(NamedTuple):
@@ -230,12 +240,33 @@ def finish_interrupted_work(directory: Directory, names: list[str]) -> list[str]
     swaps = [name for name in names if name.endswith(SWAP_SUFFIX)]
     first_cleaned = min((offset_of(name) for name in cleaned), default=LONG_MAX)
     valid_swaps = [name for name in swaps if offset_of(name) < first_cleaned]
-    for name in [*gone, *(name for name in swaps if name not in valid_swaps), *cleaned]:
+    void_swaps = [name for name in swaps if name not in valid_swaps]
+    for name in [*gone, *void_swaps, *cleaned]:
+        if void_swaps and name == cleaned[0]:
+            directory.sync()  # a `.swap` that outlived its `.cleaned` would count
         logger.info("%s: deleting left-over file %s", directory.path, name)
         directory.delete(name)
     if valid_swaps:
         _finish_swap(directory, names, valid_swaps)
     return directory.names()
+
+
+def withdraw_swaps(directory: Directory, sync_names: Callable[[], None]) -> None:
+    """Deletes the `.swap` files of a rewrite that has not replaced a segment yet. Raises OSError.
+
+    A start would take some segments of a rewrite for all of them. So a `.cleaned` file makes several void first.
+    """
+    swaps = [name for name in directory.names() if name.endswith(SWAP_SUFFIX)]
+    logs = [name for name in swaps if name.endswith(LOG_SUFFIX + SWAP_SUFFIX)]
+    guard = logs[0].removesuffix(SWAP_SUFFIX) + CLEANED_SUFFIX if len(logs) > 1 else None
+    if guard is not None:
+        directory.rename(logs[0], guard)
+        sync_names()
+    for name in swaps:
+        directory.delete(name)
+    if guard is not None:
+        sync_names()
+        directory.delete(guard)
 
 
 def _finish_swap(directory: Directory, names: list[str], swaps: list[str]) -> None:

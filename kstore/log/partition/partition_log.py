@@ -19,7 +19,7 @@ from kstore.log.partition.flush import wait_for_disk
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.gaps import GAP_FILE, NO_GAP
 from kstore.log.partition.load_options import LoadOptions
-from kstore.log.partition.loading import load
+from kstore.log.partition.loading import load, withdraw_swaps
 from kstore.log.partition.log_state import LogState
 from kstore.log.partition.retention import SegmentFacts, deletable_segments, future_segments
 from kstore.log.partition.wrong_offsets import UnexpectedAppendOffsetError
@@ -34,6 +34,7 @@ from kstore.log.storage.checkpoint_file import (
 )
 from kstore.log.storage.delay import Delay
 from kstore.log.storage.directory import (
+    DELETED_HEAD_FILE,
     DELETED_SUFFIX,
     PARTITION_METADATA,
     SWAP_SUFFIX,
@@ -194,15 +195,16 @@ class PartitionLog(LogState):
 
     # --- compaction ---
 
-    def replace_segments(self, base_offsets: list[int], new: Segment, *, now_ms: int) -> None:
+    def replace_segments(self, base_offsets: list[int], new: list[Segment], *, now_ms: int) -> None:
         """Replaces segments by `new`, whose files are durable and named `.swap`.
 
         Loading the log after a crash would do the same. Reads of the old segments that have started continue. Raises
         KafkaStorageError.
         """
         old = [segment for base_offset in base_offsets if (segment := self.segments.get(base_offset)) is not None]
-        self._remove_segments(old, now_ms, keep_snapshot_at=new.base_offset)
-        self.segments.add(new)
+        self._remove_segments(old, now_ms, keep_snapshot_at=new[0].base_offset)
+        for segment in new:
+            self.segments.add(segment)
         self.reset_positions()
 
     def complete_replacement(self, new: Segment) -> None:
@@ -239,10 +241,9 @@ class PartitionLog(LogState):
         self.finish_replacements(wait=wait)
         with self.rewrite_lock:
             self._truncations += 1
-            for name in self.directory.names():
-                if name.endswith(SWAP_SUFFIX):
-                    self._require_names()
-                    self.directory.delete(name)
+            if any(name.endswith(SWAP_SUFFIX) for name in self.directory.names()):
+                self._require_names()
+                withdraw_swaps(self.directory, self.directory.sync)
 
     # --- retention and truncation ---
 
@@ -456,6 +457,8 @@ class PartitionLog(LogState):
             segment = create_segment(self.directory, offset, self.config, now_ms)
             self.segments.add(segment)
             self._active = segment
+            self.deleted_head = None
+            self.directory.delete(DELETED_HEAD_FILE)
             self.leader_epoch_cache.clear()
             self.producer_state.truncate_fully_and_start_at(offset)
         except OSError as error:

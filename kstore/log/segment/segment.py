@@ -8,12 +8,11 @@ Its offsets lie between `base_offset` and `base_offset` + 2^31 - 1, because inde
 
 import logging
 from functools import partial
-from typing import TYPE_CHECKING
 
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.config import LogConfig
 from kstore.log.segment import segment_reader
-from kstore.log.segment.segment_files import MAX_RELATIVE_OFFSET, NOT_LOADED, IndexPoint, SegmentFiles
+from kstore.log.segment.segment_files import MAX_RELATIVE_OFFSET, NOT_LOADED, SegmentFiles
 from kstore.log.segment.segment_reader import is_time_of, leads_to
 from kstore.log.segment.transaction_index import AbortedTxn
 from kstore.log.storage.directory import (
@@ -26,9 +25,6 @@ from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 from kstore.model import LONG_MAX, NO_TIMESTAMP
 from kstore.rate_limited_logger import RateLimitedLogger
-
-if TYPE_CHECKING:
-    from typing_extensions import Buffer
 
 __all__ = ["LONG_MAX", "MAX_RELATIVE_OFFSET", "NOT_LOADED", "Segment", "create_segment", "roll_jitter"]
 
@@ -110,26 +106,14 @@ class Segment(SegmentFiles):
         elif self.size:
             self._roll_clock_ms = min(self.created_ms + max_age_ms, LONG_MAX)
 
-    def append_indexed(
-        self,
-        buffer: "Buffer",
-        position: int,
-        size: int,
-        largest_timestamp: int,
-        points: list[IndexPoint],
-        since_entry: int,
-        max_timestamp: int,
-        max_timestamp_offset: int,
-    ) -> None:
-        """Appends several batches with one write. Raises OSError with nothing written.
+    @property
+    def began_ms(self) -> int:
+        """The time from which the age of the segment counts: the timestamp of its first batch, if that is known.
 
-        The caller has computed their index entries (`points`), and the segment's state after the last batch.
+        Old timestamps count only in a segment from before the start, or a backfill would be overdue at once.
         """
-        self.write(buffer, position, size, largest_timestamp)
-        for point in points:
-            self.add_index_entry(*point)
-        self.bytes_since_index_entry = since_entry
-        self.max_timestamp, self.max_timestamp_offset = max_timestamp, max_timestamp_offset
+        timestamp = self._rolling_timestamp
+        return timestamp if self.was_loaded and timestamp >= 0 else max(timestamp, self.created_ms)
 
     def index_aborted_txn(self, txn: AbortedTxn) -> None:
         self.txn_index.append(txn)

@@ -34,9 +34,6 @@ MAX_RELATIVE_OFFSET = 2**31 - 1
 
 NOT_LOADED = -(2**63)  # A timestamp that is read from the files when it is first needed.
 
-# Entry for both indexes: last offset and position of a batch, largest timestamp up to it, offset of that timestamp.
-IndexPoint = tuple[int, int, int, int]
-
 
 class SegmentFiles(SegmentCore):
     __slots__ = (

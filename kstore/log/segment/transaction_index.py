@@ -76,10 +76,14 @@ class TransactionIndex:
         return self._entries
 
     def append(self, txn: AbortedTxn) -> None:
+        self.extend([txn])
+
+    def extend(self, txns: list[AbortedTxn]) -> None:
         entries = self.entries()
-        if entries and entries[-1].last_offset >= txn.last_offset:
-            raise ValueError(f"aborted transaction {txn} is not after {entries[-1]} in {self.name}")
-        entries.append(txn)
+        for txn in txns:
+            if entries and entries[-1].last_offset >= txn.last_offset:
+                raise ValueError(f"aborted transaction {txn} is not after {entries[-1]} in {self.name}")
+            entries.append(txn)
         self.flush()
 
     def flush(self) -> None:

@@ -31,6 +31,7 @@ from kstore.log.storage.checkpoint_file import (
     read_file,
     write_and_close,
 )
+from kstore.log.storage.files import ScratchFile
 from kstore.model import TopicPartition, uuid_from_text
 
 LOG_SUFFIX = ".log"
@@ -54,6 +55,11 @@ PARTITION_METADATA = "partition.metadata"
 # An empty file that exists from the truncation of a segment until its fsync. It need not be durable itself: it only
 # tells the next process after a kill, and after a crash of the machine all that is visible is durable.
 TRUNCATION_MARK = ".kstore_truncated"
+# The highest offset of a tombstone that compaction has removed for its age, for cursors that have not read it.
+REMOVED_TOMBSTONE_FILE = ".kstore_removed_tombstone"
+# See `cleaner.deleted_head`.
+DELETED_HEAD_FILE = ".kstore_deleted"
+CLEANER_FILES = (REMOVED_TOMBSTONE_FILE, DELETED_HEAD_FILE)
 # The cursors and queues of the library. Kafka ignores these files.
 READER_SUFFIXES = (".cursor", ".queue")
 MAX_NAME = 255
@@ -203,6 +209,11 @@ class DiskDirectory:
 
     def open_time_index(self, name: str, base_offset: int, max_bytes: int, *, writable: bool) -> TimeIndex:
         return TimeIndex(f"{self.path}/{name}", base_offset, max_bytes, writable)
+
+    def open_scratch(self) -> ScratchFile:
+        from kstore.log.storage.scratch_file import DiskScratchFile  # not needed at a start
+
+        return DiskScratchFile(self.path, DELETED_SUFFIX)
 
     def check_descriptors(self, count: int) -> None:
         """Raises OSError if `count` files cannot be opened. For operations that must not stop half-way."""

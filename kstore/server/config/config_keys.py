@@ -21,8 +21,8 @@ OWN_DEFAULTS = {
     # As in Kafka 4. The table has the default of 3.9, in which these protocols were previews.
     "group.consumer.migration.policy": "bidirectional",
     "group.share.partition.max.record.locks": "2000",
-    # 16 MiB hold 600,000 keys. Kafka's 128 MiB would be more than the rest of a broker uses. A log with more keys takes
-    # more cleanings.
+    # 16 MiB hold 750,000 keys. Kafka's 128 MiB would be more than the rest of a broker uses. A log with more keys uses
+    # a scratch file.
     "log.cleaner.dedupe.buffer.size": str(16 * MIB),
     "max.connections": "10000",
     "max.connections.per.ip": "5000",

@@ -216,7 +216,8 @@ def test_a_log_that_is_compacted_is_read_without_a_gap_at_each_step(tmp_path: Pa
         tmp_path, clock=clock, background=False, cleanup_policy="compact", segment_bytes=2000, index_interval_bytes=100
     ) as log:
         for i in range(120):
-            log.append(b"%d" % i + bytes(50), key=b"%d" % i, timestamp_ms=NOW + i)
+            # Tombstones get a horizon, so each segment is copied.
+            log.append(bytes(50) if i % 5 else None, key=b"%d" % i, timestamp_ms=NOW + i)
         log.flush()
         clock.advance(hours=1)
         work = log._host.logs.cleaner.take(clock.now_ms())  # type: ignore[attr-defined]

@@ -356,24 +356,6 @@ def test_segment_keeps_the_age_of_its_file(tmp_path: Path) -> None:
     assert log.segments.first.largest_timestamp() == 5000
 
 
-def test_next_cleaning_continues_where_the_offset_map_was_full(make_log: MakeLog) -> None:
-    log = make_log(**COMPACT._asdict())
-    fill(log, rounds=2, keys=20)
-    roll(log)
-    write(log, [(b"k%d" % key, b"last") for key in range(20)])
-    roll(log)
-    cleaner = cleaner_of(log, dedupe_buffer_size=24 * 10, load_factor=0.9, backoff_ms=0)
-    ends = []
-    while (work := cleaner.take(NOW)) is not None:
-        while not work.done:
-            work.run()
-            work.complete(NOW)
-        ends.append(log.first_dirty_offset)
-        assert latest(records_of(log)) == {b"k%d" % key: b"last" for key in range(20)}
-    assert ends == [9, 18, 27, 36, 45, 54, 60]
-    assert [offset for offset, _, _ in items_of(log)] == list(range(40, 60))
-
-
 def test_batch_larger_than_the_buffer_is_cleaned(log: PartitionLog) -> None:
     write(log, [(b"a", bytes(30_000)), (b"b", bytes(30_000)), (b"a", bytes(30_000))], together=True)
     roll(log)

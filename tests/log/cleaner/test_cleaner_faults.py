@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 import pytest
 
 from kstore.log.cleaner.cleaner import LogCleaner
+from kstore.log.cleaner.cleaning import rewrite
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.directory import DiskDirectory
@@ -23,7 +24,15 @@ from tests.log.test_power_loss import Moment
 
 Log = TypeVar("Log", bound=PartitionLog)
 DAY = 24 * 60 * 60 * 1000
-CONFIG = COMPACT._replace(segment_bytes=450, index_interval_bytes=1)
+CONFIG = COMPACT._replace(segment_bytes=330, index_interval_bytes=1)
+
+
+@pytest.fixture(autouse=True, params=["whole", "split"])
+def copies(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A split copy gets a segment for each batch, as if it outgrew the largest file."""
+    if request.param == "split":
+        monkeypatch.setattr(rewrite, "MAX_SEGMENT_BYTES", 100)
+        monkeypatch.setattr(CleanerConfig, "chunk_size", 61)
 
 
 def dirty_log() -> MemoryLog:
@@ -191,6 +200,33 @@ def test_power_loss_at_any_moment_of_a_cleaning_keeps_the_latest_records(seed: i
         is_sound(again, before, where)
         clean(again, now_ms=NOW + 2 * DAY)
         is_sound(again, before, where)
+
+
+@pytest.mark.parametrize("is_truncated", [False, True], ids=["stopped", "truncated"])
+def test_power_loss_while_a_finished_copy_is_withdrawn_keeps_the_latest_records(is_truncated: bool) -> None:
+    log = dirty_log()
+    before, end_offset = say(log), log.log_end_offset
+    write(log, [(b"cut", b"off")])
+    cleaner = LogCleaner({TP: log}, CleanerConfig())
+    work = cleaner.take(NOW + 1)
+    assert work is not None
+    work.run()
+    while work.cleaning.rewrite.new[-1].size == 0 or work.cleaning.rewrite.old[-1] < 11:
+        work.complete(NOW + 1)
+        work.run()
+    assert len(work.cleaning.rewrite.new) > 1 or rewrite.MAX_SEGMENT_BYTES > 100
+    found: list[Moment] = []
+    log.memory.fault = lambda *_: found.append(Moment(log.memory, log.recovery_point))
+    if is_truncated:
+        log.truncate_to(end_offset, now_ms=NOW + 1)
+    cleaner.stop()
+    work.complete(NOW + 1)
+    work.run()
+    choose = random.Random(1)
+    for number, moment in enumerate(found * 5):
+        again = opened(moment.after_power_loss(choose), moment.confirmed)
+        again.truncate_to(end_offset, now_ms=NOW + 2)
+        is_sound(again, before, f"moment {number % len(found)}")
 
 
 def test_kill_at_any_moment_of_a_cleaning_keeps_the_latest_records() -> None:

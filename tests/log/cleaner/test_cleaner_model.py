@@ -15,6 +15,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
+from kstore._native.storage.plan import ENTRY_SIZE
 from kstore.log.cleaner.cleaner import LogCleaner
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.partition.partition_log import PartitionLog
@@ -118,7 +119,7 @@ class CleanedLogMachine(RuleBasedStateMachine):
         if rolls and self.log.segments.active.size:
             self.log.roll(now_ms=self.now)
         self.log.flush(now_ms=self.now)
-        config = CleanerConfig(dedupe_buffer_size=24 * slots, io_buffer_size=io_buffer_size)
+        config = CleanerConfig(dedupe_buffer_size=ENTRY_SIZE * slots, io_buffer_size=io_buffer_size)
         cleaner = LogCleaner({TP: self.log}, config)
         work = cleaner.take(self.now)
         if work is None:
@@ -134,7 +135,7 @@ class CleanedLogMachine(RuleBasedStateMachine):
             work.complete(self.now)
         assert not cleaner.uncleanable
         for offset, record in self.written.items():
-            if record.value is None and offset < work.cleaning.part.end_offset:
+            if record.value is None and offset < work.cleaning.task.end_offset:
                 self.met.setdefault(offset, self.now)
 
     @rule(clean_stop=st.booleans())

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from kstore.log.cleaner.cleaner import LogCleaner
+from kstore.log.cleaner import cleaner
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog
@@ -25,10 +25,10 @@ DAY_MS = 86_400_000
         (PartitionLog, "begin_sync"),
         (PartitionLog, "begin_flush"),
         (PartitionLog, "roll"),
-        (LogCleaner, "cleanable_part"),
+        (cleaner, "cleanable_part"),
     ],
 )
-def test_each_log_gets_its_turn(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, owner: type, name: str) -> None:
+def test_each_log_gets_its_turn(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, owner: object, name: str) -> None:
     manager = LogManager([str(tmp_path)], LogConfig(cleanup_policy=("compact",), segment_ms=1000))
     logs = {manager.get_or_create(TopicPartition("orders", number), now_ms=NOW) for number in range(3)}
     for log in logs:

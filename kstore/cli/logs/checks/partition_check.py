@@ -32,6 +32,7 @@ from kstore.log.producers.producer_snapshots import decode_snapshot
 from kstore.log.storage.checkpoint_file import INT_MAX, parse_entries, parse_numbers
 from kstore.log.storage.directory import (
     CLEANED_SUFFIX,
+    CLEANER_FILES,
     DAMAGED_SUFFIX,
     DELETED_SUFFIX,
     LOG_SUFFIX,
@@ -111,7 +112,7 @@ class PartitionCheck:
         if name.endswith((".tmp", ".part")):
             self.findings.note(file.label, "left-over", "is an unfinished file without effect")
             return
-        if name.endswith(READER_SUFFIXES) or name == TRUNCATION_MARK:
+        if name.endswith(READER_SUFFIXES) or name in (TRUNCATION_MARK, *CLEANER_FILES):
             return
         if file.kind == OTHER:
             self.findings.note(file.label, "unknown", "not a file of a broker")

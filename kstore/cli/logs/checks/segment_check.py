@@ -179,7 +179,9 @@ class SegmentCheck:
         else:
             if self.log.first_offset < 0:
                 self.log.first_offset = first
-            if first > expected and not self._follows_damage and self.end_position > 0:
+            if expected < first <= self.log.situation.log_start_offset:
+                self.log.producers.has_gaps = True  # the cleaner has removed deleted records
+            elif first > expected and not self._follows_damage and self.end_position > 0:
                 self._holes += 1
             return True
         self.findings.damaged(self.label, "offsets", problem, position)

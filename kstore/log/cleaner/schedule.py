@@ -1,0 +1,126 @@
+"""Decides which log is cleaned next, and which of its tombstones and markers may go.
+
+One search puts all logs that need a cleaning into a queue. Logs beyond `max.compaction.lag.ms` go first. The others
+keep their places from search to search, and one of them has its turn between two searches. So no log starves, as it may
+in Kafka, which always takes the dirtiest (LogCleanerManager.grabFilthiestCompactedLog).
+"""
+
+from collections import OrderedDict
+from collections.abc import Mapping
+
+from kstore.log.cleaner import deleted_head
+from kstore.log.cleaner.cleanable import Cleanable, Task, cleanable_part
+from kstore.log.cleaner.confirmations import Confirmations, Question
+from kstore.log.cleaner.holds import Limits
+from kstore.log.cleaner.steps import CleaningStats
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.model import LONG_MAX
+
+
+class Turns:
+    """The logs that wait for a cleaning. `owes_turn` is true while only overdue logs had one since the search."""
+
+    def __init__(self) -> None:
+        self._is_overdue: OrderedDict[PartitionLog, bool] = OrderedDict()
+        self.owes_turn = False
+
+    def __len__(self) -> int:
+        return len(self._is_overdue)
+
+    def renew(self, due: Mapping[PartitionLog, Cleanable]) -> None:
+        places = {log: place for place, log in enumerate(self._is_overdue)}
+        logs = sorted(due, key=lambda log: (not due[log].is_overdue, places.get(log, LONG_MAX), -due[log].ratio))
+        self._is_overdue = OrderedDict((log, due[log].is_overdue) for log in logs)
+
+    def add_first(self, log: PartitionLog) -> None:
+        self._is_overdue[log] = True
+        self._is_overdue.move_to_end(log, last=False)
+
+    def take(self) -> PartitionLog:
+        log, self.owes_turn = self._is_overdue.popitem(last=False)
+        return log
+
+
+class LogSchedule:
+    """The cleanings that one compacted log needs, by the results of its last one."""
+
+    __slots__ = ("_asked_ms", "_held_offset", "_is_unfinished", "_log", "_question", "_revisit_ms", "next_horizon")
+
+    def __init__(self, log: PartitionLog) -> None:
+        self._log = log
+        # The earliest delete horizon in the log, as far as it is known.
+        self.next_horizon = LONG_MAX
+        # After this time the clean part is read, however little is dirty. The first reading finds its horizons. Kafka
+        # waits for more records, so an idle topic keeps its deleted keys for ever.
+        self._revisit_ms = -1
+        # The offset from which the last cleaning had to keep expired tombstones or markers, or 0.
+        self._held_offset = 0
+        self._is_unfinished = False
+        self._question: Question | None = None
+        self._asked_ms = -LONG_MAX
+
+    def is_due(self, part: Cleanable, now_ms: int) -> bool:
+        return self._is_dirty(part) or self._should_revisit(part, now_ms)
+
+    def _is_dirty(self, part: Cleanable) -> bool:
+        log = self._log
+        # The checkpoint lies inside a segment if a cleaning has ended at a full map.
+        is_inside = log.first_dirty_offset > log.log_start_offset and log.first_dirty_offset not in log.segments
+        return part.should_clean(0.0 if self._is_unfinished or is_inside else log.config.min_cleanable_dirty_ratio)
+
+    def _should_revisit(self, part: Cleanable, now_ms: int) -> bool:
+        has_clean_part = min(part.first_dirty_offset, part.end_offset) > self._log.log_start_offset
+        return has_clean_part and now_ms > self._revisit_ms
+
+    def awaits_answer(self, confirmations: Confirmations, now_ms: int, monotonic_ms: int, backoff_ms: int) -> bool:
+        """Asks the other replicas if the next cleaning could remove a tombstone or marker (rule all-have-it)."""
+        should_ask = confirmations.is_required and now_ms >= self.next_horizon and self._log.first_dirty_offset > 0
+        if should_ask and self._question is None and monotonic_ms - self._asked_ms >= backoff_ms:
+            self._question = confirmations.ask(self._log, self._log.first_dirty_offset)
+            self._asked_ms = monotonic_ms
+        return self._question is not None and self._question.is_confirmed is None
+
+    def _take_confirmed_offset(self) -> int:
+        question, self._question = self._question, None
+        if question is None or not question.is_confirmed or question.truncations != self._log.truncations:
+            return 0
+        self._asked_ms = -LONG_MAX
+        return question.offset
+
+    def take_task(self, limits: Limits, now_ms: int, *, has_replicas: bool, is_forced: bool = False) -> Task | None:
+        """The cleaning to begin now, if any. Raises OSError, CorruptRecordError."""
+        part = cleanable_part(self._log, now_ms, limits.end_offset)
+        # Rule own-run-first: a fetched batch may bring an expired horizon, while its old value is still here.
+        expiry_end_offset = min(part.first_dirty_offset, limits.clean_offset)
+        if has_replicas:
+            expiry_end_offset = min(expiry_end_offset, self._take_confirmed_offset())
+        if not is_forced and not self._is_dirty(part):
+            if not self._should_revisit(part, now_ms):
+                return None
+            if now_ms < self.next_horizon:
+                part = cleanable_part(self._log, now_ms, part.first_dirty_offset)
+            elif expiry_end_offset <= self._held_offset:
+                return None
+        if part.end_offset <= self._log.log_start_offset:
+            return None
+        return Task(part.first_dirty_offset, part.end_offset, expiry_end_offset)
+
+    def on_cleaned(self, task: Task, stats: CleaningStats, began_ms: int) -> None:
+        self.next_horizon = self._revisit_ms = stats.next_horizon
+        self._is_unfinished = stats.end_offset < task.end_offset
+        is_held = stats.next_horizon <= began_ms and task.expiry_end_offset < task.first_dirty_offset
+        self._held_offset = task.expiry_end_offset if is_held else 0
+        if stats.has_worked and not is_held:
+            # Tombstones alone cause one cleaning per delete.retention.ms at most, because each reads the log.
+            earliest_ms = began_ms + self._log.config.delete_retention_ms
+            self._revisit_ms = earliest_ms if stats.leaves_work else max(earliest_ms, stats.next_horizon)
+
+
+def trimming_task(log: PartitionLog, now_ms: int) -> Task | None:
+    """The cleaning that only removes the records below the log start, if it is due and possible."""
+    if now_ms < deleted_head.due_ms(log):
+        return None
+    following = log.segments.higher(log.log_start_offset)
+    if following is None or following.base_offset > min(log.last_stable_offset, log.recovery_point):
+        return None
+    return Task(log.log_start_offset, log.log_start_offset, expiry_end_offset=0, only_trims=True)
