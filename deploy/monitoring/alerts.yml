@@ -115,6 +115,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} partitions are not compacted because of damage"
 
+      - alert: DeletionLate
+        expr: kstore_late_deletion_partitions > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} partitions keep data that should be removed by now"
+
       - alert: MachineDown
         expr: up{job="node"} == 0
         for: 30s

@@ -21,6 +21,7 @@ CASES = {
     "CertificateExpires": ("kstore_certificate_expiry_days", "15x30", "13x30"),
     "LogDirectoryOffline": ("kafka_log_logmanager_offlinelogdirectorycount", ZERO, ONE),
     "LogDirectoryFull": ("kstore_full_log_directories", ZERO, ONE),
+    "DeletionLate": ("kstore_late_deletion_partitions", ZERO, ONE),
     "PartitionsNotCompacted": ("kafka_log_logcleanermanager_uncleanable_partitions_count", ZERO, ONE),
     "MachineDown": ('up{job="node"}', ONE, ZERO),
     "ZooKeeperDown": ('node_systemd_unit_state{name="zookeeper.service",state="active"}', ONE, ZERO),

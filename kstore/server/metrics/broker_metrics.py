@@ -50,6 +50,7 @@ def collect(context: Context, listeners: Listeners) -> Iterable[Metric]:
         *logs(context),
         *partition_transactions(context),
         *cleaner(context),
+        *late_logs(context),
         *purgatories(context),
         *flushes(context),
         *info(context),
@@ -168,7 +169,7 @@ def cleaner(context: Context) -> Iterator[Metric]:
     yield gauge(
         f"{type_name}_cleaner_recopy_percent",
         "Share of the bytes that the last compaction kept",
-        0 if stats is None else 100 * stats.bytes_written / max(1, stats.bytes_read),
+        0 if stats is None else 100 * stats.bytes_kept / max(1, stats.bytes_read),
     )
     yield gauge(
         f"{type_name}_max_buffer_utilization_percent",
@@ -179,6 +180,35 @@ def cleaner(context: Context) -> Iterator[Metric]:
         f"{type_name}_max_clean_time_secs",
         "Duration of the last compaction",
         0 if stats is None else stats.elapsed_ms / 1000,
+    )
+
+
+def late_logs(context: Context) -> Iterator[Metric]:
+    """The logs that still have data after its deadline, and the intervals of the checks (guarantees, section 7)."""
+    manager, config = context.replicas.logs, context.config
+    now_ms = context.clock.now_ms()
+    grace_ms = config.log_retention_check_interval_ms + config.log_cleaner_backoff_ms
+    delays = GaugeMetricFamily(
+        "kstore_deletion_delay_seconds",
+        "Time since a partition should have removed data; only for late partitions",
+        labels=["topic", "partition", "kind"],
+    )
+    late, compaction_ms = 0, now_ms
+    for (topic, partition), log in manager.logs.items():
+        deadlines = manager.cleaner.deadlines(log)
+        compaction_ms = min(compaction_ms, deadlines.compaction)
+        if min(deadlines) + grace_ms >= now_ms:
+            continue
+        late += 1
+        for kind, deadline_ms in deadlines._asdict().items():
+            if deadline_ms + grace_ms < now_ms:
+                delays.add_metric([topic, str(partition), kind], (now_ms - deadline_ms - grace_ms) / 1000)
+    yield gauge("kstore_late_deletion_partitions", "Partitions with data that should be removed by now", late)
+    yield delays
+    yield gauge(
+        "kafka_log_logcleaner_max_compaction_delay_secs",
+        "Longest time that a log has waited beyond its compaction lags",
+        (now_ms - compaction_ms) / 1000,
     )
 
 

@@ -160,6 +160,30 @@ def test_metrics_describe_the_last_compaction(broker, client, ask):
     assert ask("kafka_log_logcleanermanager_uncleanable_partitions_count", logdirectory=directory) == 0
 
 
+@pytest.mark.parametrize(
+    ("kind", "config"),
+    [
+        ("compaction", {"cleanup_policy": "compact", "max_compaction_lag_ms": "3600000"}),
+        ("retention", {"retention_ms": "1800000", "segment_ms": "1800000"}),
+    ],
+)
+def test_late_log_is_counted_and_named(start_broker, kind, config):
+    clock = ManualClock()
+    broker = start_broker(clock=clock)
+    with broker.connect() as client:
+        client.create_topic("users", **config)
+        client.produce("users", batch(b"x", key=b"k", timestamp=clock.now_ms()))
+
+    def late_after(app, seconds):
+        clock.advance(seconds=seconds)
+        samples = by_name(collect(app.context, app.listeners))
+        labels = (("kind", kind), ("partition", "0"), ("topic", "users"))
+        return samples["kstore_late_deletion_partitions", ()], samples.get(("kstore_deletion_delay_seconds", labels))
+
+    assert broker.call(lambda app: [late_after(app, 3600 + 315), late_after(app, 10)]) == [(0, None), (1, 10)]
+    broker.wait_for(lambda app: late_after(app, 15) == (0, None))
+
+
 def test_metrics_count_partitions_by_state(broker, client, ask):
     before = ask("kafka_server_replicamanager_partitioncount") or 0
     client.create_topic("three", 3)
