@@ -1,2 +1,3 @@
-"""The library. Its modules in dependency order: options, message, partitioner, process, paths, tending, host, batch,
-reading, queues, readonly, single, log, metadata_creation, standalone, store, aio, broker_host, broker."""
+"""The library. Its modules in dependency order: options, message, partitioner, process, paths, compacting, tending,
+host, batch, reading, queues, readonly, single, log, metadata_creation, standalone, store, aio, broker_host,
+broker."""

@@ -20,6 +20,7 @@ import uvloop
 from kstore._native.batches.record import Record
 from kstore._native.library.host import check_next_offset
 from kstore._native.signals import uninterrupted
+from kstore.embedded.compacting import Compacting
 from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS, limit_read_files
 from kstore.embedded.process.green_threads import refuse_green_threads
 from kstore.embedded.process.guard import Guard
@@ -117,6 +118,7 @@ class BrokerHost(Guard):
     async def _serve(self, app: App, started: Callable[[], None]) -> None:
         await app.start()
         await app.tasks.tend_logs()  # starts the intervals of the background work
+        self.logs = app.context.replicas.logs
         self.app = app
         started()
         await app.stopping.wait()
@@ -174,7 +176,10 @@ class BrokerHost(Guard):
             self.refuse()
         self.run_unlocked(call.arrived.acquire)
         if call.error is not None:
-            raise call.error
+            try:
+                raise call.error
+            finally:
+                call.error = None  # A cycle through the traceback would keep the caller's read and its hold.
         return cast("Result", call.result)
 
     def run(self, coroutine: Coroutine[object, None, Result]) -> Result:
@@ -300,6 +305,20 @@ class BrokerHost(Guard):
 
     def tend(self) -> None:
         self.run(self.app.tasks.do_all_that_is_due())
+
+    def compact(self, partition: Partition) -> None:
+        compacting, tasks = Compacting(self.logs, partition, self.clock), self.app.tasks
+
+        async def compact() -> None:
+            await tasks.clean_now(partition.log, compacting.take)
+            self.check()  # A stop cancels the cleaning.
+            if (error := compacting.error) is not None:
+                raise error
+            await tasks.run_work(compacting.finish())
+
+        self.do(compacting.seal)
+        self.flush(partition)
+        self.run(compact())
 
     def close(self) -> None:
         if not self.is_forked:

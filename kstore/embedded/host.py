@@ -18,6 +18,7 @@ from typing import Protocol, TypeVar
 from kstore._native.batches.record import Record
 from kstore._native.library.host import HostCore
 from kstore.clock import Clock
+from kstore.embedded.compacting import Compacting
 from kstore.embedded.process.closing import close_all
 from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS
 from kstore.embedded.process.late_logging import log_after_steps
@@ -46,6 +47,7 @@ class Host(Protocol):
     """Owner of partitions. After it is closed, each call but `wake_waiters` raises ClosedError."""
 
     clock: Clock
+    logs: LogManager
     # The end offsets after each `truncate_to`, for readers that follow a log.
     truncations: defaultdict[TopicPartition, list[int]]
     warnings_given: set[str]
@@ -74,6 +76,7 @@ class Host(Protocol):
 
     def flush(self, partition: Partition) -> None: ...
     def tend(self) -> None: ...
+    def compact(self, partition: Partition) -> None: ...
     def wait(
         self,
         partition: Partition,
@@ -312,6 +315,12 @@ class LocalHost(HostCore, Tending):
 
     # --- background ---
 
+    def compact(self, partition: Partition) -> None:
+        compacting = Compacting(self.logs, partition, self.clock)
+        self.modify(compacting.seal)
+        self.flush(partition)
+        self._as_tender(lambda: self._compact(compacting))
+
     def watch_time_limits(self, only: list[TopicPartition] | None = None) -> None:
         """Starts the background thread if stored records have a time limit, which must not wait for an append."""
 
@@ -381,6 +390,8 @@ class LocalHost(HostCore, Tending):
                 close_all(partial(sync_segments, log) for log in logs)
             else:
                 self._end_cleaning()
+                if self._background:
+                    self._retain_all()
                 self.run_unlocked(self.finish)
         except ReentrantCallError:
             raise
@@ -406,7 +417,7 @@ class LocalHost(HostCore, Tending):
 
     def finish(self) -> None:
         """Flushes and closes all logs, and unlocks the directory."""
-        self.logs.close(self.clock.now_ms())
+        self.logs.close(self.clock.now_ms(), unlinks=self._has_retained)
 
     def close_handles(self) -> None:
         """Unlocks the directory without closing the logs, as in a crash."""

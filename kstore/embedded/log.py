@@ -19,6 +19,7 @@ from kstore._native.compression_types import PRODUCER_COMPRESSION
 from kstore._native.library.encoder import Encoder
 from kstore._native.library.log_calls import LogCallsCore
 from kstore._native.monitor import Monitor
+from kstore._native.signals import uninterrupted
 from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
@@ -34,8 +35,11 @@ from kstore.embedded.reading.isolation import FindCommitted, VisibleRange
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
 from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
 from kstore.embedded.single import open_single
-from kstore.errors import ClosedError, MessageTooLargeError, NotCachedError, RecordListTooLargeError
+from kstore.errors import ClosedError, KafkaStorageError, MessageTooLargeError, NotCachedError, RecordListTooLargeError
+from kstore.log.cleaner import deleted_head
+from kstore.log.dirs.background_work import LogStartsWork
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.storage.disk_space import NO_SPACE
 from kstore.model import LONG_MAX
 from kstore.replica.partition import Partition
 from kstore.times import Duration, milliseconds_of, seconds_of
@@ -113,7 +117,7 @@ class Log(LogCallsCore, QueueSource, Closable):
 
         `compression` is none, gzip, snappy, lz4 or zstd. If `background` is false, there is no background thread, and
         the program calls `tend`. `options` are Kafka's topic configuration with `_` for `.`. By default, records are
-        never deleted. With `readonly`, it locks and writes nothing, so that Kafka or kstore may be using `path`, which
+        never deleted. With `readonly`, it writes nothing, so that Kafka or kstore may be using `path`, which
         may also be the directory of a partition. If another writer has the directory, the call waits up to `wait_s`
         for it, and without a limit for None.
 
@@ -243,6 +247,14 @@ class Log(LogCallsCore, QueueSource, Closable):
     def _stable_end(self) -> int:
         return self._host.do(lambda: self._partition.log.last_stable_offset)
 
+    def _clean_offset(self) -> int:
+        return self._partition.log.first_dirty_offset
+
+    def _limit_compaction(self, is_stable: bool) -> tuple[int, object]:
+        log = self._partition.log
+        end_offset = log.last_stable_offset if is_stable else log.high_watermark
+        return end_offset, self._host.logs.cleaner.holds.take(log, end_offset)
+
     def _bounds(self) -> tuple[int, int]:
         log = self._partition.log
         return self._host.do(lambda: (log.log_start_offset, log.high_watermark))
@@ -306,16 +318,33 @@ class Log(LogCallsCore, QueueSource, Closable):
     def delete_before(self, offset: int) -> int:
         """Deletes the records before `offset`, and returns the new start offset. `tend` deletes their files.
 
-        Raises OffsetOutOfRangeError for an offset after the end.
+        The new start is durable, unless the disk is too full for it. Raises OffsetOutOfRangeError for an offset after
+        the end, KafkaStorageError.
         """
+        offset, host = offset_of("offset", offset), self._host
+        now_ms = host.clock.now_ms()
 
-        offset = offset_of("offset", offset)
+        def delete() -> tuple[int, LogStartsWork | None]:
+            log = self._partition.log
+            log.maybe_increment_log_start_offset(offset)
+            deleted_head.note(log, now_ms)
+            is_stored = log.stored_start_offset >= log.log_start_offset
+            return log.log_start_offset, None if is_stored else host.logs.begin_log_starts(log.log_dir)
 
-        def delete() -> int:
-            self._partition.log.maybe_increment_log_start_offset(offset)
-            return self._partition.log.log_start_offset
+        start_offset, work = host.modify(delete)
+        if work is not None:
+            uninterrupted(lambda: self._store_start(host, work))
+        return start_offset
 
-        return self._host.modify(delete)
+    def _store_start(self, host: Host, work: LogStartsWork) -> None:
+        """A full disk is no error, because a deletion is the way to free it."""
+        work.run()
+        errors = [piece.error for piece in work.pieces if piece.error is not None]
+        if errors:
+            host.modify(lambda: work.complete(host.clock.now_ms()))
+        for error in errors:
+            if error.errno not in NO_SPACE:
+                raise KafkaStorageError(f"storing the start of {self._topic_partition}: {error}") from error
 
     def truncate_to(self, offset: int) -> int:
         """Removes the records from `offset` on, and returns the new end offset.
@@ -346,6 +375,14 @@ class Log(LogCallsCore, QueueSource, Closable):
         finally:
             host.wake_waiters(self._partition)
 
+    def compact(self) -> None:
+        """Compacts the log now, the active segment included, and deletes the old files.
+
+        It obeys `min_compaction_lag_ms`, `delete_retention_ms`, open transactions and unfinished reads. Raises
+        InvalidConfigError without the cleanup policy "compact", CorruptRecordError, KafkaStorageError.
+        """
+        self._host.compact(self._partition)
+
     def tend(self) -> None:
         """Does the background work that is due: flush_ms, retention, compaction, deletions, checkpoints."""
         self._host.tend()
@@ -374,6 +411,7 @@ class Log(LogCallsCore, QueueSource, Closable):
     def _refuse(self) -> None:
         """Refuses further use, and wakes waiting threads."""
         self._host = cast("Host", _Closed(f"the log {self._partition.topic_partition} is closed"))
+        self._holds.clear()
         self._owner.wake_waiters(self._partition)
 
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal, NoReturn, cast, overload
 
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
-from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
+from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.metadata_log.metadata_log import MetadataLog, SnapshotWrite
 from kstore.cluster.topic_changes import TopicSize, config_records, delete_topics, grow_topic
 from kstore.embedded.host import LocalHost
@@ -30,6 +30,7 @@ from kstore.embedded.standalone import config_of, find_topic
 from kstore.errors import KstoreError
 from kstore.log.dirs.background_work import Work
 from kstore.log.dirs.manager import LogManager
+from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from kstore.protocol.schema import Message
 from kstore.replica.manager import ReplicaManager
@@ -125,6 +126,15 @@ class StoreHost(LocalHost):
             if check.complete():
                 self.topics.create_missing_logs()
 
+    def _logs_with_known_policy(self) -> Iterator[PartitionLog]:
+        """Leaves out the logs that a broker may compact by its `log.cleanup.policy`, which a store does not apply."""
+        image = self.metadata.image
+        brokers = (image.configs.get((BROKER_RESOURCE, name), {}) for name in ("", str(self.logs.node_id)))
+        has_other_default = any("delete" not in each.get("log.cleanup.policy", "delete") for each in brokers)
+        heirs = [log for key, log in self.logs.logs.items() if "cleanup.policy" not in image.topic_config(key.topic)]
+        unknown = {log.topic_partition.topic for log in heirs if has_other_default or log.first_dirty_offset >= 0}
+        return (log for key, log in self.logs.logs.items() if key.topic not in unknown)
+
     def due(self) -> list[Work]:
         return [*super().due(), *self._snapshot()]
 
@@ -189,7 +199,7 @@ class LogStore(Closable):
     ) -> "LogStore | ReadonlyStore":
         """Opens the store in the directory `path`, and creates it if it does not exist. None is a store in memory.
 
-        With `readonly`, it locks and writes nothing, so that Kafka or kstore may be using the directory. `background`
+        With `readonly`, it writes nothing, so that Kafka or kstore may be using the directory. `background`
         is as for `Log.open`. Raises DirectoryInUseError, ConfigError for a directory of a cluster with
         more nodes, CorruptRecordError for damaged metadata, OSError.
         """

@@ -7,11 +7,12 @@ One thread at a time does it: the background thread, or a thread of the program 
 import logging
 import threading
 import weakref
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import TypeVar
 
 from kstore._native.monitor import Monitor
 from kstore.clock import Clock
+from kstore.embedded.compacting import Compacting
 from kstore.embedded.process.guard import Guard
 from kstore.embedded.process.wakeup import Wakeup
 from kstore.errors import ReentrantCallError
@@ -36,6 +37,8 @@ class Tending(Guard):
         self.clock = clock
         self.logs = logs
         self._has_appended = False
+        # True once `tend` or `close` has done retention. The files of deleted segments then go at the close.
+        self._has_retained = False
         # Held during the work. It is taken before the lock of the host.
         self._tender = Monitor()
         # The compaction that is under way. The next `tend` goes on with it if this one is interrupted.
@@ -46,7 +49,7 @@ class Tending(Guard):
         self._tender.reset_lock()
 
     def tend(self, *, is_background: bool = False) -> None:
-        """Does the work that is due.
+        """Does the work that is due. For a call of the program, retention is always due.
 
         Before the first append the background thread compacts only logs with a time limit, because the directory may be
         a broker's, whose `log.cleaner.*` are not known here.
@@ -55,8 +58,13 @@ class Tending(Guard):
 
         def tend() -> None:
             self.check_space()
+            if not is_background:
+                self.modify(self._begin_retention)
             self._do_due_work()
-            self._clean_all(is_limited)
+            self._clean_all(take)
+
+        def take() -> CleaningWork | None:
+            return self.logs.cleaner.take(self.clock.now_ms(), self.clock.monotonic_ms(), only_with_max_lag=is_limited)
 
         self.check()
         if is_background:
@@ -109,20 +117,40 @@ class Tending(Guard):
                 self._on_flushed(piece.log)
         return bool(work) or self.logs.has_pending_retention or self.logs.has_pending_flushes
 
+    # --- retention ---
+
+    def _logs_with_known_policy(self) -> Iterable[PartitionLog]:
+        return self.logs.logs.values()
+
+    def _begin_retention(self) -> None:
+        self._has_retained = True
+        self.logs.begin_retention(self._logs_with_known_policy())
+
+    def _retain_all(self) -> None:
+        """Does retention for `close`. The lock is held."""
+        self._begin_retention()
+        while self.logs.has_pending_retention:
+            self._do(self.due())
+
     # --- compaction ---
 
-    def _clean_all(self, is_limited: bool) -> None:
-        while (work := self.modify(lambda: self._take_cleaning(is_limited))) is not None:
+    def _compact(self, compacting: Compacting) -> None:
+        self._clean_all(compacting.take)
+        if (error := compacting.error) is not None:
+            raise error
+        self.modify(lambda: self._do(compacting.finish()))
+
+    def _clean_all(self, take: Callable[[], CleaningWork | None]) -> None:
+        while (work := self.modify(lambda: self._take_cleaning(take))) is not None:
             interrupt = self.modify(self._clean_slice)
             if interrupt is not None:
                 raise interrupt
             if work.pause_ms and not work.done:
                 self.wait_until(lambda: self.refusal, work.pause_ms / 1000)
 
-    def _take_cleaning(self, is_limited: bool) -> CleaningWork | None:
+    def _take_cleaning(self, take: Callable[[], CleaningWork | None]) -> CleaningWork | None:
         if self._cleaning is None:
-            now_ms, monotonic_ms = self.clock.now_ms(), self.clock.monotonic_ms()
-            self._cleaning = self.logs.cleaner.take(now_ms, monotonic_ms, only_with_max_lag=is_limited)
+            self._cleaning = take()
         return self._cleaning
 
     def _clean_slice(self) -> BaseException | None:

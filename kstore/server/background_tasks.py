@@ -124,6 +124,9 @@ class Tasks:
             has_space_again |= check.complete()
         await context.backend.on_space_checked(has_space_again=has_space_again)
 
+    async def run_work(self, work: list[Work]) -> None:
+        await self._start_work([work])
+
     def _start_work(self, groups: list[list[Work]]) -> "asyncio.Future[None]":
         """Runs each group in a disk thread, after all work that requests wait for. The future ends with the last."""
         done: asyncio.Future[None] = self._context.loop.create_future()
@@ -204,9 +207,23 @@ class Tasks:
         """Starts as many cleanings as allowed. They run beside the other tasks."""
         cleaner, clock = self._context.replicas.logs.cleaner, self._context.clock
         while (work := cleaner.take(clock.now_ms(), clock.monotonic_ms())) is not None:
-            task = self._context.loop.create_task(self._clean(work))
-            self._cleanings.add(task)
-            task.add_done_callback(self._cleanings.discard)
+            self._start_cleaning(work)
+
+    async def clean_now(self, cleaned: PartitionLog, take: Callable[[], CleaningWork | None]) -> None:
+        """Runs the cleanings that `take` returns, each when no other cleaning of the log is in progress."""
+        in_progress = self._context.replicas.logs.cleaner.in_progress
+        while True:
+            if cleaned in in_progress:
+                await asyncio.wait(self._cleanings, return_when=asyncio.FIRST_COMPLETED)
+            elif (work := take()) is not None:
+                self._start_cleaning(work)
+            else:
+                return
+
+    def _start_cleaning(self, work: CleaningWork) -> None:
+        task = self._context.loop.create_task(self._clean(work))
+        self._cleanings.add(task)
+        task.add_done_callback(self._cleanings.discard)
 
     async def _clean(self, work: CleaningWork) -> None:
         """Compacts one log slice by slice, with pauses that keep to the configured I/O rate."""

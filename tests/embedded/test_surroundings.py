@@ -126,10 +126,12 @@ def test_wrong_argument_is_no_half_done_change(tmp_path: Path) -> None:
 def test_tend_raises_in_a_child_whose_parent_was_tending(writer: kstore.Log, monkeypatch: pytest.MonkeyPatch) -> None:
     is_tending, may_end = threading.Event(), threading.Event()
 
+    real_due = writer._host.due
+
     def due() -> list[object]:
         is_tending.set()
         assert may_end.wait(30)
-        return []
+        return real_due()
 
     monkeypatch.setattr(writer._host, "due", due)
     thread = threading.Thread(target=writer.tend)

@@ -51,7 +51,7 @@ class ShownScan(Scan):
 
     def warn_of_open_transactions(self, logs: list[ReadonlyLog]) -> None:
         """After the scan. `logs` are in the order of its ranges."""
-        for log, (_, offset, until, end_offset, _) in zip(logs, self._ranges, strict=True):
+        for log, (_, offset, until, end_offset, *_) in zip(logs, self._ranges, strict=True):
             if self._reached[log.partition] >= until:
                 continue
             stable_end = max(log.start_offset, log._committed_finder(end_offset)(until - 1, until).end_offset)

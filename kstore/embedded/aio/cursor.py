@@ -122,4 +122,4 @@ class CursorIterator(AsyncIterator[Record]):
 
     async def aclose(self) -> None:
         """Ends the iteration."""
-        self._is_closed = True
+        self._is_closed, self._started = True, None

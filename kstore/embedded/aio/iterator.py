@@ -58,11 +58,13 @@ class LogIterator(AsyncIterator[Item]):
                 await self.aclose()
             else:
                 self._items = self._items_of(piece)
+        self._progress.release()
         raise StopAsyncIteration
 
     async def aclose(self) -> None:
         """Ends the iteration."""
         self._left, self._items = 0, None
+        self._progress.release()
 
     async def _next_piece(self) -> Piece | None:
         if self._items is not None:

@@ -311,6 +311,10 @@ class AsyncLog(AsyncReadonlyLog):
         """Removes the records from `offset` on, like `Log.truncate_to`."""
         return await in_thread(self._log.truncate_to, offset)
 
+    async def compact(self) -> None:
+        """Compacts the log now, like `Log.compact`."""
+        await in_thread(self._log.compact)
+
     async def tend(self) -> None:
         """Does the background work that is due, like `Log.tend`."""
         await in_thread(self._log.tend)

@@ -7,6 +7,7 @@ from kstore._native.batches.record import Record
 from kstore.embedded.reading.arguments import limit_of
 from kstore.embedded.reading.cursor_file import CursorFile, Place, place_after
 from kstore.embedded.reading.isolation import READ_UNCOMMITTED, Isolation
+from kstore.embedded.reading.missed_tombstones import MissedTombstones
 from kstore.embedded.reading.places import is_replaced, marker_at, progress_from, stored_at
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.source import Source
@@ -26,6 +27,7 @@ class Cursor:
         self._log = log
         self.path = path
         self._file = CursorFile(path, log._topic_partition)
+        self._missed = MissedTombstones(log, path)
         # The last record that was delivered or passed, and the offset to commit.
         self._record: Record | None = None
         self._next_offset: int | None = None
@@ -73,6 +75,7 @@ class Cursor:
     def reset(self, offset: int | None = None) -> None:
         """Makes the next read begin at `offset`, or at the start of the log, durably. Raises OffsetOutOfRangeError."""
         offset, _ = self._log._range(offset, None)
+        self._missed.on_start(is_new=True)
         self._store(place_after(stored_at(self._log, offset - 1), offset), flush=True)
         self._record = self._next_offset = None
 
@@ -88,6 +91,7 @@ class Cursor:
         if progress is None or not progress.has_record_at(place.offset) or not self._log._is_intact():
             place = self._pass_markers(place, wait)
         self._file.write(place, flush, wait)
+        self._missed.on_commit(place.offset, wait)
 
     def _pass_markers(self, place: Place, wait: bool) -> Place:
         """Passes the transaction markers that follow, so that their deletion does not count as a loss of records."""
@@ -103,9 +107,12 @@ class Cursor:
         """Raises CursorError if the log does not go on at the committed place."""
         place = self._committed()
         try:
-            return place, progress_from(self._log, place, isolation, follows=follows)
+            progress = progress_from(self._log, place, isolation, follows=follows)
         except OffsetOutOfRangeError as error:
             raise self._lost_place(error) from None
+        self._missed.on_start(is_new=place.record_offset < 0 and place.offset == self._log._bounds()[0])
+        progress.on_read = self._missed.check
+        return place, progress
 
     def _is_cached_marker(self, offset: int) -> bool:
         try:

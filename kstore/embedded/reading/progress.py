@@ -3,7 +3,8 @@
 A piece is one buffer. Native code checks its batches and decodes their records (`_native/library/piece.pyx`).
 """
 
-from collections.abc import Iterator
+import logging
+from collections.abc import Callable, Iterator
 from itertools import chain, islice
 
 from kstore._native.batches.batch import HEADER_SIZE, iter_batches
@@ -12,9 +13,11 @@ from kstore._native.library.piece import Piece, piece_of
 from kstore.embedded.reading import reader
 from kstore.embedded.reading.isolation import FindCommitted, VisibleRange, find_visible
 from kstore.embedded.reading.seams import check_seam
-from kstore.embedded.reading.source import Source
+from kstore.embedded.reading.source import ReadHold, Source
 from kstore.embedded.reading.truncation_watch import TruncationWatch
 from kstore.errors import KstoreError, NotCachedError
+
+logger = logging.getLogger(__name__)
 
 # The first piece is small, for readers of a few records. The following ones grow, but stay in the processor's cache.
 FIRST_PIECE = 8 * 1024
@@ -37,10 +40,14 @@ class Progress:
         until: int | None,
         find_committed: FindCommitted | None = None,
         watch: TruncationWatch | None = None,
+        hold: ReadHold | None = None,
     ) -> None:
         self.log = log
         self.find_committed = find_committed
         self.watch = watch
+        # Called after each read, with its offset and `wait`.
+        self.on_read: Callable[[int, bool], None] | None = None
+        self._hold = hold
         self._offset = offset
         self._until = until
         self._visible = VisibleRange(offset)
@@ -73,11 +80,25 @@ class Progress:
                 return piece
             if not self._skip_gap(wait):
                 break
+        if self._hold is not None and self.log._clean_offset() > max(self._offset, self._hold.end_offset):
+            logger.warning(
+                "%s: keys may be missing, because the writer has compacted beyond the end of a read, end_offset=%d",
+                self.log._topic_partition,
+                self._offset,
+            )
+        self.release()
         return None
 
+    def release(self) -> None:
+        """Lets compaction go on, because no more pieces are needed."""
+        self._hold = None
+
     def pieces(self) -> Iterator[Piece]:
-        while (piece := self.next_piece()) is not None:
-            yield piece
+        try:
+            while (piece := self.next_piece()) is not None:
+                yield piece
+        finally:
+            self.release()
 
     def records(self, limit: int | None = None) -> Iterator[Record]:
         found = chain.from_iterable(self.pieces())
@@ -114,7 +135,10 @@ class Progress:
                     raise
             else:
                 if not self._check_truncation():
-                    return buffer
+                    break
+        if self.on_read is not None:
+            self.on_read(self._offset, wait)
+        return buffer
 
     def _read_once(self, wait: bool) -> bytes:
         fetch = self.log._fetch if wait else self.log._fetch_cached

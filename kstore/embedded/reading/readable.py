@@ -2,7 +2,6 @@
 
 import os
 import re
-from abc import abstractmethod
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
@@ -39,11 +38,6 @@ class ReadableLog(Source):
     @property
     def partition(self) -> int:
         return self._topic_partition.partition
-
-    @property
-    @abstractmethod
-    def path(self) -> str:
-        """The directory of its segments."""
 
     @property
     def start_offset(self) -> int:
@@ -198,7 +192,8 @@ class ReadableLog(Source):
 
     def _reading(self, offset: int | None, until: int | None, isolation: Isolation = READ_UNCOMMITTED) -> Progress:
         find_committed = self._isolate(isolation)
-        return Progress(self, *self._range(offset, until), find_committed)
+        hold = self._hold()
+        return Progress(self, *self._range(offset, until), find_committed, hold=hold)
 
     def _following(self, offset: int | None, isolation: Isolation) -> Progress:
         find_committed = self._isolate(isolation)

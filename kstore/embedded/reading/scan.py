@@ -7,7 +7,7 @@ from kstore._native.library.piece import Piece
 from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.progress import Progress
-from kstore.embedded.reading.source import Source
+from kstore.embedded.reading.source import ReadHold, Source
 from kstore.embedded.reading.truncation_watch import TruncationWatch
 from kstore.model import LONG_MAX
 from kstore.times import Time, timestamp_ms_of
@@ -27,12 +27,13 @@ class Range(NamedTuple):
     until: int
     stable_end: int
     watch: TruncationWatch
+    hold: ReadHold
 
 
 class Scan:
     """The records that a log or a topic had at the call of `scan`, for `polars.DataFrame`, `pyarrow.table` or DuckDB.
 
-    Each use reads them again, so the log must stay open.
+    Each use reads them again, so the log must stay open, and later records displace none of them in a compaction.
     """
 
     def __init__(
@@ -49,6 +50,8 @@ class Scan:
 
     def _fix(self, log: Source, offset: int | None, until: int | None) -> Range:
         log._isolate(self._isolation)  # It raises for an unknown one.
+        is_stable = self._isolation == READ_COMMITTED
+        hold = log._hold(is_stable=is_stable)
         offset, until = log._range(offset, until)
         watch = log._truncation_watch(until)
         if self._since_ms > 0:
@@ -56,7 +59,7 @@ class Scan:
             first = log._find(self._since_ms)
             # The search checks no CRC. The batch before its result is read too, in case its timestamp is damaged.
             offset = max(offset, (until if first is None else min(first, until)) - 1)
-        return Range(log, offset, until, log._stable_end() if self._isolation == READ_COMMITTED else until, watch)
+        return Range(log, offset, until, log._stable_end() if is_stable else until, watch, hold)
 
     def __repr__(self) -> str:
         ranges = ", ".join(f"{each.log._topic_partition} [{each.offset}, {each.until})" for each in self._ranges)
@@ -73,9 +76,9 @@ class Scan:
 
     def _pieces(self) -> Iterator[tuple[int, Piece]]:
         """Each piece with the number of its partition. A piece must be used up before the next one is taken."""
-        for log, offset, until, stable_end, watch in self._ranges:
+        for log, offset, until, stable_end, watch, hold in self._ranges:
             watch.check(until)
-            for piece in Progress(log, offset, until, log._isolate(self._isolation, stable_end)).pieces():
+            for piece in Progress(log, offset, until, log._isolate(self._isolation, stable_end), hold=hold).pieces():
                 piece.since_ms, piece.last_ms = self._since_ms, self._last_ms
                 yield log._topic_partition.partition, piece
             watch.check(until)

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from kstore.embedded.reading.reader import Fetch
 from kstore.errors import CorruptRecordError, OffsetOutOfRangeError
-from kstore.log.storage.directory import offset_of
+from kstore.log.storage.directory import SWAP_SUFFIX, offset_of
 
 
 class Located(NamedTuple):
@@ -33,6 +33,8 @@ def _find_fault(fetch: Fetch, offset: int) -> str | None:
     if found is not None and found.base_offset == offset:
         return None
     before = _locate(fetch, offset - 1)
+    if any(each is not None and each.path.endswith(SWAP_SUFFIX) for each in (before, found)):
+        return None  # Compaction has just checked this file, which may overlap the ones that it replaces.
     if before == found:
         before = None
     if before is not None and found is not None and before.last_offset >= found.base_offset:

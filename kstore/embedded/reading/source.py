@@ -2,6 +2,7 @@
 
 from abc import ABC, abstractmethod
 from math import ceil
+from weakref import ref
 
 from kstore._native.batches.record import Record
 from kstore._native.library.piece import piece_of
@@ -15,11 +16,24 @@ from kstore.log.producers.producer_replay import CONTROL
 from kstore.model import LONG_MAX, TopicPartition
 
 
+class ReadHold:
+    """Keeps compaction below `end_offset` until it is dropped or its log is closed (`log/cleaner/holds.py`)."""
+
+    __slots__ = ("__weakref__", "end_offset")
+    end_offset: int
+
+
 class Source(ABC):
     """An underscore marks the methods that only the library uses."""
 
     def __init__(self, topic_partition: TopicPartition) -> None:
         self._topic_partition = topic_partition
+        self._holds: dict[ref[ReadHold], object] = {}
+
+    @property
+    @abstractmethod
+    def path(self) -> str:
+        """The directory of its segments."""
 
     @abstractmethod
     def _check(self) -> None:
@@ -73,6 +87,20 @@ class Source(ABC):
     @abstractmethod
     def _find(self, timestamp_ms: int) -> int | None:
         """The offset of the first record with this or a later timestamp."""
+
+    @abstractmethod
+    def _clean_offset(self) -> int:
+        """An offset below which the log is compacted."""
+
+    @abstractmethod
+    def _limit_compaction(self, is_stable: bool) -> tuple[int, object]:
+        """An offset that is not above the end, and an object during whose life compaction stays below it."""
+
+    def _hold(self, *, is_stable: bool = False) -> ReadHold:
+        """To be called before a read fixes its end. With `is_stable` it ends before the transactions open now."""
+        hold = ReadHold()
+        hold.end_offset, self._holds[ref(hold, self._holds.pop)] = self._limit_compaction(is_stable)
+        return hold
 
     def _isolate(self, isolation: Isolation, end_offset: int = LONG_MAX) -> FindCommitted | None:
         """The function that finds committed records for `read_committed`; None for `read_uncommitted`."""

@@ -16,7 +16,8 @@ COARSE_STEP_NS = 2_000_000_000
 class CachedFile(Generic[Content]):
     """Threads may share it."""
 
-    def __init__(self, path: str, load: Callable[[], Content]) -> None:
+    def __init__(self, path: str, load: Callable[[], Content], if_missing: Content | None = None) -> None:
+        self._if_missing = if_missing
         self._path = path
         self._load = load
         # The version of the file, its content, and whether two loads have agreed on that.
@@ -26,7 +27,7 @@ class CachedFile(Generic[Content]):
         try:
             status = os.stat(self._path)
         except FileNotFoundError:
-            return self._load()
+            return self._load() if self._if_missing is None else self._if_missing
         version = (status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns)
         cached = self._cached
         if cached is not None and cached[2] and cached[0] == version:

@@ -1,6 +1,6 @@
 """A log that another process may be writing.
 
-It locks and writes nothing. Each operation lists the files first, and is repeated if their names have changed at its
+It writes nothing. Each operation lists the files first, and is repeated if their names have changed at its
 end. So segments may be created, deleted and compacted during a read. A compacted segment whose old files are already
 renamed is read as `.swap`. Records above the high watermark are read, too, because the files do not show it.
 """
@@ -8,11 +8,12 @@ renamed is read as `.swap`. Records above the high watermark are read, too, beca
 import os
 import time
 from bisect import bisect_right
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from functools import lru_cache, partial
 from typing import NamedTuple, TypeVar
 
 from kstore._native.batches.record import Record
+from kstore._native.library.byte_locks import ByteLocks
 from kstore._native.storage.file_records import FileSlice
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.embedded.paths.directories import has_segments
@@ -26,7 +27,13 @@ from kstore.embedded.readonly.changes import changes, pauses_s
 from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
 from kstore.embedded.readonly.transaction_scan import TransactionScan
 from kstore.errors import ClosedError, ConfigError, KstoreError, OffsetOutOfRangeError, UnknownTopicOrPartitionError
-from kstore.log.storage.checkpoint_file import LOG_START_OFFSET_CHECKPOINT, CorruptCheckpointError, read_offsets
+from kstore.log.cleaner.holds import CLEAN, END, byte_of
+from kstore.log.storage.checkpoint_file import (
+    CLEANER_OFFSET_CHECKPOINT,
+    LOG_START_OFFSET_CHECKPOINT,
+    CorruptCheckpointError,
+    read_offsets,
+)
 from kstore.log.storage.directory import (
     DIR_SUFFIXES,
     LOG_SUFFIX,
@@ -39,17 +46,26 @@ from kstore.model import LONG_MAX, TopicPartition
 
 # Number of times that an operation is tried if the names of the files change meanwhile.
 LOOKS = 10
+# The system lists a directory with fewer entries in one call, which no rename comes between.
+ENTRIES_AT_ONCE = 500
 # Number of segments whose positions a log remembers.
 KNOWN_SEGMENTS = 64
+SWAPPED_LOG_SUFFIX = LOG_SUFFIX + SWAP_SUFFIX
 
 Result = TypeVar("Result")
 
 
 class Names(NamedTuple):
-    """The base offsets of the segments in ascending order, and those whose files end with `.swap`."""
+    """The base offsets of the segments in ascending order, and for each its suffix (`.swap` or empty) and its inode."""
 
     bases: list[int]
-    swapped: set[int]
+    files: dict[int, tuple[str, int]]
+    is_atomic: bool
+
+    def between(self, offset: int, last_base: int) -> object:
+        """The first base offset, and the files from the one with `offset` to the one at `last_base`."""
+        bases = self.bases[max(bisect_right(self.bases, offset) - 1, 0) : bisect_right(self.bases, last_base)]
+        return self.bases[:1], [(base, self.files[base]) for base in bases]
 
 
 class ReadonlyLog(QueueSource, Closable):
@@ -62,8 +78,8 @@ class ReadonlyLog(QueueSource, Closable):
         self._is_closed = False
         self._waiting: set[Wakeup] = set()
         self._listing = CachedFile(self._path, partial(_list_segments, self._path))
-        checkpoint = os.path.join(root, LOG_START_OFFSET_CHECKPOINT)
-        self._checkpointed_start = CachedFile(checkpoint, partial(_read_start, checkpoint, topic_partition))
+        self._start_offsets = _checkpoint(os.path.join(root, LOG_START_OFFSET_CHECKPOINT))
+        self._clean_offsets = _checkpoint(os.path.join(root, CLEANER_OFFSET_CHECKPOINT))
         self._paths = lru_cache(KNOWN_SEGMENTS)(partial(SegmentPaths, self._path))
 
     @property
@@ -75,8 +91,9 @@ class ReadonlyLog(QueueSource, Closable):
         return self._look(lambda names: sum(os.stat(self._paths_of(names, base).log).st_size for base in names.bases))
 
     def close(self) -> None:
-        """Ends the iterators of `follow`. No file is open between two operations."""
+        """Ends the iterators of `follow`, and the holds of unfinished reads."""
         self._is_closed = True
+        self._holds.clear()
         for woken in list(self._waiting):
             woken.set()
 
@@ -93,7 +110,7 @@ class ReadonlyLog(QueueSource, Closable):
     # --- names ---
 
     def _paths_of(self, names: Names, base_offset: int) -> SegmentPaths:
-        return self._paths(base_offset, SWAP_SUFFIX if base_offset in names.swapped else "")
+        return self._paths(base_offset, names.files[base_offset][0])
 
     def _segments_from(self, names: Names, offset: int) -> Iterator[OpenSegment]:
         """The segment with `offset`, and all later ones."""
@@ -101,10 +118,13 @@ class ReadonlyLog(QueueSource, Closable):
         for number in range(max(bisect_right(bases, offset) - 1, 0), len(bases)):
             yield OpenSegment(self._paths_of(names, bases[number]), is_last=number == len(bases) - 1)
 
-    def _look(self, function: "Callable[[Names], Result]") -> Result:
-        """Calls `function` with the names of the segments, and again if the names have changed meanwhile.
+    def _look(
+        self, function: "Callable[[Names], Result]", used: Callable[[Names], object] = lambda names: names.files
+    ) -> Result:
+        """Calls `function` with the names of the segments, and again if the `used` ones have changed meanwhile.
 
-        A file that is renamed while the directory is listed may be missing from the list.
+        A file that is renamed while the directory is listed may be missing from the list. The renames of a compaction
+        can hide a segment from two lists, but not from three.
         """
         for _ in range(LOOKS - 1):
             names = self._names()
@@ -113,19 +133,25 @@ class ReadonlyLog(QueueSource, Closable):
             except FileNotFoundError:
                 continue
             except KstoreError:
-                if self._names() == names:
+                if self._is_current(names, used):
                     raise
                 continue
-            if self._names() == names:
+            if self._is_current(names, used):
                 return found
         return function(self._names())
+
+    def _is_current(self, names: Names, used: Callable[[Names], object]) -> bool:
+        again = self._names()
+        return again is names or (
+            used(again) == used(names) and (again.is_atomic or used(self._names()) == used(names))
+        )
 
     def _names(self) -> Names:
         self._check()
         return self._listing.get()
 
     def _start(self, names: Names) -> int:
-        return max(self._checkpointed_start.get(), names.bases[0] if names.bases else 0)
+        return max(self._start_offsets.get().get(self._topic_partition, 0), names.bases[0] if names.bases else 0)
 
     def _bounds(self) -> tuple[int, int]:
         def look(names: Names) -> tuple[int, int]:
@@ -133,22 +159,47 @@ class ReadonlyLog(QueueSource, Closable):
             last = next(self._segments_from(names, LONG_MAX), None)
             return start, start if last is None else max(start, last.end_offset())
 
-        return self._look(look)
+        return self._look(look, lambda names: names.between(LONG_MAX, LONG_MAX))
+
+    # --- compaction ---
+
+    def _clean_offset(self) -> int:
+        try:
+            return self._clean_offsets.get().get(self._topic_partition, 0)
+        except OSError:
+            return 0
+
+    def _limit_compaction(self, is_stable: bool) -> tuple[int, object]:
+        """The start of the last segment serves as the end, because compaction takes whole segments."""
+        name, clean_offset, bases = self._topic_partition, self._clean_offset(), self._names().bases
+        end_offset = bases[-1] if bases else 0
+        try:
+            if is_stable:
+                scan = TransactionScan(self, self._path, LONG_MAX)
+                end_offset = self._look(lambda _: scan.stable_offset_before(end_offset))
+            locks = ByteLocks(self._root, (byte_of(name, END, end_offset), byte_of(name, CLEAN, clean_offset)))
+        except OSError:
+            locks = None  # The read goes on as beside Kafka, and warns if compaction passes it.
+        return max(end_offset, clean_offset), locks
 
     # --- content ---
 
     def _fetch(self, offset: int, max_bytes: int) -> FileSlice | bytes:
+        last_base = LONG_MAX
+
         def look(names: Names) -> FileSlice | bytes:
-            start = self._start(names)
+            nonlocal last_base
+            start, last_base = self._start(names), LONG_MAX
             if offset < start:
                 raise OffsetOutOfRangeError(f"{self._topic_partition} begins at offset {start} now, not at {offset}")
             for segment in self._segments_from(names, offset):
                 piece = segment.piece(offset, max_bytes)
                 if piece is not None:
+                    last_base = segment.base_offset
                     return piece
             return b""
 
-        return self._look(look)
+        return self._look(look, lambda names: names.between(offset, last_base))
 
     def _find_record(self, offset: int) -> Record | None:
         def look(names: Names) -> Record | None:
@@ -200,19 +251,32 @@ class ReadonlyLog(QueueSource, Closable):
 
 def _list_segments(directory: str) -> Names:
     try:
-        listed = [name for name in os.listdir(directory) if name.endswith((LOG_SUFFIX, LOG_SUFFIX + SWAP_SUFFIX))]
+        with os.scandir(directory) as entries:
+            listed = list(entries)
     except FileNotFoundError:
         raise UnknownTopicOrPartitionError(f"there is no {directory}") from None
-    bases = {offset_of(name) for name in listed} - {-1}
-    # Read a compacted `.swap` segment only if the old file with the same base offset is already renamed.
-    return Names(sorted(bases), bases - {offset_of(name) for name in listed if name.endswith(LOG_SUFFIX)})
+    files: dict[int, tuple[str, int]] = {}
+    for entry in listed:
+        if entry.name.endswith(LOG_SUFFIX):
+            files[offset_of(entry.name)] = "", entry.inode()
+        elif entry.name.endswith(SWAPPED_LOG_SUFFIX):
+            # Read a compacted `.swap` segment only if the old file with the same base offset is already renamed.
+            files.setdefault(offset_of(entry.name), (SWAP_SUFFIX, entry.inode()))
+    files.pop(-1, None)
+    return Names(sorted(files), files, len(listed) < ENTRIES_AT_ONCE)
 
 
-def _read_start(checkpoint: str, topic_partition: TopicPartition) -> int:
-    try:
-        return read_offsets(checkpoint).get(topic_partition, 0)
-    except CorruptCheckpointError:
-        return 0
+@lru_cache(8)
+def _checkpoint(path: str) -> CachedFile[Mapping[TopicPartition, int]]:
+    """The logs of a directory share it, because the file has a line for each of them."""
+
+    def read() -> Mapping[TopicPartition, int]:
+        try:
+            return read_offsets(path)
+        except CorruptCheckpointError:
+            return {}
+
+    return CachedFile(path, read, if_missing={})
 
 
 def open_readonly(path: str) -> ReadonlyLog:

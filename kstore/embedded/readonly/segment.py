@@ -33,7 +33,7 @@ class OpenSegment:
 
     def __init__(self, paths: SegmentPaths, *, is_last: bool) -> None:
         self._paths = paths
-        self._base_offset = paths.base_offset
+        self.base_offset = paths.base_offset
         self._is_last = is_last
         self._records = FileRecords(paths.log, writable=False)
 
@@ -43,7 +43,7 @@ class OpenSegment:
     def piece(self, offset: int, max_bytes: int) -> FileSlice | None:
         """About `max_bytes`, starting with the first batch that ends at or after `offset`. None if there is none."""
         found = self._search(offset)
-        if found is None and self._is_last and self.end_offset() > max(offset, self._base_offset):
+        if found is None and self._is_last and self.end_offset() > max(offset, self.base_offset):
             # The writer has just added the batch, or a damaged length hides it.
             found = self._search(offset)
             if found is None:
@@ -126,7 +126,7 @@ class OpenSegment:
 
     def end_offset(self) -> int:
         """The last offset in the segment + 1."""
-        return max(self._base_offset, self._end_from(self._position(LONG_MAX)) or self._end_from(0) or 0)
+        return max(self.base_offset, self._end_from(self._position(LONG_MAX)) or self._end_from(0) or 0)
 
     def _end_from(self, position: int) -> int | None:
         """The last offset of the last whole batch after `position` + 1. None if there is none."""
@@ -160,7 +160,7 @@ class OpenSegment:
 
     def _position_before(self, timestamp_ms: int) -> int | None:
         """A position before all batches with this or a later timestamp. None if there are none."""
-        index = TimeIndex(self._paths.time_index, self._base_offset, 0, False)
+        index = TimeIndex(self._paths.time_index, self.base_offset, 0, False)
         try:
             before, last = self._batch_of(index.lookup(timestamp_ms)), self._batch_of(index.last_entry)
             if before is None or last is None:

@@ -53,6 +53,12 @@ class TransactionScan:
         # `stable_end` is a batch boundary, so the next range does not begin within a batch.
         return VisibleRange(min(until, stable_end), self._aborted)
 
+    def stable_offset_before(self, offset: int) -> int:
+        """An offset that is not above `offset` or any open transaction. It reads only a snapshot."""
+        state = self._load(offset, self._log._bounds()[0])
+        first_open = state.first_unstable_txn()
+        return state.map_end_offset if first_open is None else first_open.first_offset
+
     def _scan(self, offset: int, until: int) -> ProducerState:
         """Reads on until the end of each transaction before `until` is known, or to the end of the log."""
         start_offset, end_offset = self._log._bounds()

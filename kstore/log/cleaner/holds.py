@@ -56,7 +56,7 @@ class Hold:
 
 
 class Holds:
-    """It belongs to the thread that owns the logs. Any thread may drop a `Hold`."""
+    """It belongs to the thread that owns the logs. Any thread may take or drop a `Hold`."""
 
     def __init__(self) -> None:
         self._own: dict[TopicPartition, set[ref[Hold]]] = {}

@@ -8,7 +8,7 @@ calls `complete`. A directory has `.kafka_cleanshutdown` only after a clean shut
 import logging
 import os
 from collections import Counter, deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from itertools import islice
 
@@ -42,7 +42,7 @@ from kstore.log.storage.checkpoint_file import (
 )
 from kstore.log.storage.delay import Delays
 from kstore.log.storage.disk_space import NO_SPACE, RESERVE_BYTES, RESERVE_BYTES_PER_PARTITION
-from kstore.log.storage.log_dir import CHECKPOINTS, LogDir
+from kstore.log.storage.log_dir import CHECKPOINTS, DeletedFiles, LogDir
 from kstore.model import LONG_MAX
 from kstore.rate_limited_logger import RateLimitedLogger
 
@@ -60,6 +60,13 @@ FULL_DISK_RETENTION_MS = 1000
 CLOSING_THREADS = 32
 
 __all__ = ["CLEAN_SHUTDOWN_FILE", "IsStray", "LogManager"]
+
+
+def _take_unlinks(log_dir: LogDir, is_due: Callable[[DeletedFiles], bool]) -> list[Work]:
+    work: list[Work] = [UnlinkWork(log_dir, files) for files in log_dir.files_to_unlink if is_due(files)]
+    if work:
+        log_dir.files_to_unlink[:] = [files for files in log_dir.files_to_unlink if not is_due(files)]
+    return work
 
 
 class LogManager(LogTable):
@@ -106,6 +113,7 @@ class LogManager(LogTable):
         self.flushing: set[PartitionLog] = set()
         self._to_flush = FlushQueue(self.flushing)
         self._to_retain: deque[PartitionLog] = deque()
+        self._retention_rolls = False
         self._flush_delays: Delays[PartitionLog] = Delays()
         self._idle_segments = IdleSegments()
         self._to_release: list[PartitionLog] = []
@@ -165,6 +173,14 @@ class LogManager(LogTable):
         work += self._deletions(now_ms, monotonic_ms)
         return work
 
+    def begin_retention(self, logs: Iterable[PartitionLog]) -> None:
+        """Begins a round of retention for these logs without its interval, which a short program does not outlive.
+
+        Such a round also rolls the idle segments that are due.
+        """
+        self._retention_rolls = True
+        self._to_retain = deque(dict.fromkeys([*self._to_retain, *logs]))
+
     @property
     def has_pending_retention(self) -> bool:
         """True while `continue_retention` has logs left. Later ticks would do them too."""
@@ -173,7 +189,11 @@ class LogManager(LogTable):
     def continue_retention(self, now_ms: int) -> list[Work]:
         """Applies retention to the next logs of this round."""
         count = min(len(self._to_retain), self.RETENTIONS_PER_SLICE)
-        return self._delete_old_segments([self._to_retain.popleft() for _ in range(count)], now_ms)
+        logs = [self._to_retain.popleft() for _ in range(count)]
+        if self._retention_rolls:
+            self._retention_rolls = bool(self._to_retain)
+            IdleSegments().roll_due(filter(self._may_delete, logs), now_ms, 0)  # by the wall clock alone
+        return self._delete_old_segments(logs, now_ms)
 
     def _is_due(self, name: str, monotonic_ms: int) -> bool:
         if monotonic_ms < self._due[name]:
@@ -206,9 +226,7 @@ class LogManager(LogTable):
             if not log_dir.space.is_full:
                 continue
             work += self._delete_old_segments(self.logs_in(log_dir), now_ms)
-            for files in log_dir.files_to_unlink:
-                files.delay.end()
-            self._deleted.end_delays(log_dir)
+            self._end_delays(log_dir)
             if self._checkpoints.has_changed(log_dir, LOG_START_OFFSET_CHECKPOINT):
                 self._write_log_starts(log_dir)
         return work
@@ -224,6 +242,11 @@ class LogManager(LogTable):
                 self._checkpoints.write(log_dir, LOG_START_OFFSET_CHECKPOINT)
         except OSError as error:
             log_dir.io_error(f"writing {LOG_START_OFFSET_CHECKPOINT}", error)
+
+    def _end_delays(self, log_dir: LogDir) -> None:
+        for files in log_dir.files_to_unlink:
+            files.delay.end()
+        self._deleted.end_delays(log_dir)
 
     def _delete_old_segments(self, logs: Iterable[PartitionLog], now_ms: int) -> list[Work]:
         work: list[Work] = []
@@ -331,13 +354,12 @@ class LogManager(LogTable):
     def _deletions(self, now_ms: int, monotonic_ms: int) -> list[Work]:
         work: list[Work] = []
         for log_dir in self.live_dirs:
-            due = [files for files in log_dir.files_to_unlink if files.delay.is_over(now_ms, monotonic_ms)]
-            if due:
-                log_dir.files_to_unlink[:] = [
-                    files for files in log_dir.files_to_unlink if not files.delay.is_over(now_ms, monotonic_ms)
-                ]
-                work += [UnlinkWork(log_dir, files) for files in due]
+            work += _take_unlinks(log_dir, lambda files: files.delay.is_over(now_ms, monotonic_ms))
         return work + self._deleted.take_due(now_ms, monotonic_ms)
+
+    def unlink_now(self, log: PartitionLog) -> list[Work]:
+        """Work that removes the deleted files of a log without their delay."""
+        return _take_unlinks(log.log_dir, lambda files: files.directory is log.directory)
 
     def run_due(self, now_ms: int, monotonic_ms: int | None = None) -> int:
         """Does all work that is due in this thread, and returns how many pieces it was. For tests."""
@@ -352,16 +374,24 @@ class LogManager(LogTable):
 
     # --- stopping ---
 
-    def close(self, now_ms: int) -> list[str]:
+    def close(self, now_ms: int, *, unlinks: bool = False) -> list[str]:
         """Flushes and closes all logs, and writes the checkpoints and `.kafka_cleanshutdown`.
 
         A directory with an error gets no `.kafka_cleanshutdown`, so the next start recovers it. Returns these errors,
-        one for each directory that was online. All compactions must have ended before.
+        one for each directory that was online. All compactions must have ended before. With `unlinks` the files of
+        deleted segments and partitions are removed without their delay.
         """
         self.cleaner.stop()
         online = self.live_dirs
         with large_loans(online):
             not_closed = self._close_logs(now_ms)
+        if unlinks:
+            # This follows the flushes, which make the successor of a deleted active segment durable.
+            for log_dir in self.live_dirs:
+                self._end_delays(log_dir)
+            for piece in self._deletions(LONG_MAX, 0):
+                piece.run()
+                piece.complete(now_ms)
         if len(self.live_dirs) < len(self.dirs):
             end_incarnation(self.dirs)
         self.logs.clear()

@@ -7,11 +7,13 @@ import shutil
 import threading
 import time
 from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
 import kstore
+from kstore.embedded.readonly.segment import OpenSegment
 from tests.fix_broker import Client, StartBroker, batch
 from tests.fix_kafka import StartKafka
 from tests.golden.golden import GOLDEN, KRAFT, golden
@@ -242,20 +244,41 @@ def test_names_that_change_while_they_are_listed_are_listed_again(
 ) -> None:
     """A segment that was renamed meanwhile may be in the list under no name: its records were left out."""
     _, reader = segments
-    real, calls = os.listdir, []
+    real, calls = os.scandir, []
 
-    def torn(path: str) -> list[str]:
+    def torn(path: str) -> object:
         calls.append(path)
-        names = real(path)
+        names = {entry.name: entry for entry in real(path)}
         if len(calls) % 3 == 1:
             missing = sorted(name for name in names if name.endswith(".log"))[len(calls) % 2]
-            names.remove(missing)
-        return names
+            del names[missing]
+        return nullcontext(names.values())
 
-    monkeypatch.setattr(os, "listdir", torn)
+    monkeypatch.setattr(os, "scandir", torn)
     for _ in range(20):
         assert [record.offset for record in reader.read(0)] == list(range(200))
         assert reader.start_offset == 0
+
+
+def test_segment_that_is_replaced_under_its_name_is_opened_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The size of the old file made the new one look damaged."""
+    with kstore.Log.open(tmp_path, cleanup_policy="compact", background=False) as writer:
+        for key in "abc":
+            writer.append("value", key=key)
+        writer.compact()
+        reader, real = kstore.Log.open(tmp_path, readonly=True), OpenSegment.piece
+        segment, copy = min(Path(writer.path).glob("*.log")), tmp_path / "copy"
+        copy.write_bytes(segment.read_bytes()[segment.stat().st_size // 3 :])
+
+        def piece(*arguments):
+            if copy.exists():
+                copy.replace(segment)
+            return real(*arguments)
+
+        monkeypatch.setattr(OpenSegment, "piece", piece)
+        assert [record.key for record in reader] == [b"b", b"c"]
 
 
 def test_readonly_log_ignores_an_incomplete_last_batch(segments: tuple[kstore.Log, kstore.ReadonlyLog]) -> None:

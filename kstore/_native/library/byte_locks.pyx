@@ -1,0 +1,82 @@
+"""Shared locks on single bytes of a directory, each for as long as its object exists.
+
+All locks of one directory share one descriptor. It is native code, because a `__del__` in Python would swallow a
+KeyboardInterrupt, and because no other thread or signal handler may come between a count and its lock.
+"""
+
+cimport cython
+from libc.errno cimport errno
+from libc.stdint cimport int64_t
+from libc.string cimport memset
+from posix.fcntl cimport F_RDLCK, F_UNLCK, fcntl, flock
+
+from kstore._native.status cimport raise_status
+from kstore._native.storage.file cimport FileHandle, open_handle
+
+import os
+
+cdef extern from "<fcntl.h>":
+    enum: F_OFD_SETLK
+
+# (device, inode) -> the LockedDirectory, while it has a lock.
+cdef dict directories = {}
+
+
+@cython.final
+@cython.no_gc
+cdef class LockedDirectory:
+    cdef tuple key
+    cdef FileHandle handle
+    # Byte -> the number of its holders.
+    cdef dict counts
+
+    cdef int set_lock(self, short kind, int64_t byte) noexcept:
+        cdef flock request
+        memset(&request, 0, sizeof(request))
+        request.l_type, request.l_start, request.l_len = kind, byte, 1
+        return 0 if self.handle is None or fcntl(self.handle.fd, F_OFD_SETLK, &request) == 0 else -errno
+
+
+@cython.final
+@cython.no_gc
+cdef class ByteLocks:
+    """Locks the bytes with these numbers. Raises OSError."""
+
+    cdef LockedDirectory directory
+    cdef tuple numbers
+
+    def __cinit__(self, str path not None, tuple numbers not None):
+        status = os.stat(path)
+        key = (status.st_dev, status.st_ino)
+        cdef LockedDirectory directory = directories.get(key)
+        if directory is None:
+            directory = LockedDirectory.__new__(LockedDirectory)
+            directory.key, directory.counts = key, {}
+            directory.handle = open_handle(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+            directory = directories.setdefault(key, directory)
+        self.directory, self.numbers = directory, numbers
+        for byte in numbers:
+            directory.counts[byte] = directory.counts.get(byte, 0) + 1
+        for byte in numbers:
+            raise_status(directory.set_lock(F_RDLCK, byte), path)
+
+    def __dealloc__(self):
+        cdef LockedDirectory directory = self.directory
+        if directory is None or directory.handle is None:
+            return
+        for byte in self.numbers:
+            directory.counts[byte] -= 1
+            if not directory.counts[byte]:
+                del directory.counts[byte]
+                directory.set_lock(F_UNLCK, byte)
+        if not directory.counts:
+            directories.pop(directory.key, None)
+
+
+def _after_fork():
+    """Closes the descriptors in a forked child, which would otherwise end or prolong the locks of its parent."""
+    while directories:
+        (<LockedDirectory>directories.popitem()[1]).handle = None
+
+
+os.register_at_fork(after_in_child=_after_fork)

@@ -1,0 +1,84 @@
+"""Warns when compaction has removed a tombstone that a cursor has not read.
+
+The cleaner stores the highest offset of such a tombstone. It is harmless for a cursor that began after the values of
+its key were gone. So a cursor knows an offset below which no tombstone deserves a warning. Until its commits have
+reached that offset, it keeps it in a file beside its own, because earlier releases refuse a longer cursor file.
+"""
+
+import logging
+import os
+from contextlib import suppress
+
+from kstore.embedded.reading.places import stored_at
+from kstore.embedded.reading.source import Source
+from kstore.errors import NotCachedError
+from kstore.log.storage.checkpoint_file import replace_file
+from kstore.log.storage.directory import REMOVED_TOMBSTONE_FILE
+
+logger = logging.getLogger(__name__)
+
+# All releases accept this ending in a partition, and no name of a cursor has a plus.
+KNOWN_SUFFIX = "+known.cursor"
+
+
+class MissedTombstones:
+    """Without `wait` its methods raise NotCachedError instead of reading records or writing a file."""
+
+    def __init__(self, log: Source, cursor_path: str) -> None:
+        self._log = log
+        self._cursor_path = cursor_path
+        self._path = cursor_path + KNOWN_SUFFIX
+        self._known_offset = self._stored_offset = -1
+
+    def on_start(self, *, is_new: bool) -> None:
+        """`is_new` says that the cursor has read nothing, or that the program has chosen its place."""
+        self._stored_offset = _offset_in(self._path)
+        if is_new:
+            self._known_offset = max(self._log._clean_offset(), self._removed_offset() + 1)
+        else:
+            self._known_offset = max(self._known_offset, self._stored_offset)
+
+    def check(self, offset: int, wait: bool) -> None:
+        """To be called after the log was read from `offset` on."""
+        removed = self._removed_offset()
+        if removed < max(offset, self._known_offset):
+            return
+        if not wait:
+            raise NotCachedError("the place of a tombstone may have to be read from the disk")
+        record = stored_at(self._log, removed)
+        if removed >= self._log._bounds()[1] or (record is not None and record.value is not None):
+            return  # The offset is from before a truncation.
+        self._known_offset = removed + 1
+        logger.warning(
+            "%s: the cursor %s has missed tombstones that compaction has removed, offset=%d last_tombstone=%d. A table"
+            " that it fills may keep deleted keys: empty it and call cursor.reset(). A larger delete_retention_ms lets"
+            " a cursor rest longer",
+            self._log._topic_partition,
+            self._cursor_path,
+            offset,
+            removed,
+        )
+
+    def on_commit(self, offset: int, wait: bool) -> None:
+        wanted = self._known_offset if offset < self._known_offset else -1
+        if wanted == self._stored_offset:
+            return
+        if not wait:
+            raise NotCachedError(f"{self._path} has to be written")
+        with suppress(OSError):  # The commit matters more than a needless warning.
+            if wanted < 0:
+                os.unlink(self._path)
+            else:
+                replace_file(self._path, b"%d\n" % wanted)
+        self._stored_offset = wanted
+
+    def _removed_offset(self) -> int:
+        return _offset_in(f"{self._log.path}/{REMOVED_TOMBSTONE_FILE}")
+
+
+def _offset_in(path: str) -> int:
+    """-1 for a file that is missing or damaged."""
+    if os.access(path, os.F_OK):  # It is faster than an exception.
+        with suppress(OSError, ValueError), open(path, "rb", buffering=0) as file:
+            return int(file.read(32))
+    return -1

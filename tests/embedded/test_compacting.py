@@ -1,0 +1,93 @@
+"""`Log.compact` for a single log, a store and a broker."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+import kstore
+from tests.embedded.logs import first_segment, flip, offsets
+from tests.embedded.reading.test_isolation import Transactions
+from tests.embedded.test_short_programs import has_secret
+
+
+@pytest.fixture(params=[None, kstore.LogStore.open, kstore.Broker], ids=["log", "store", "broker"])
+def new_log(request, tmp_path):
+    def new_log(**options):
+        clock, options = kstore.ManualClock(), {"cleanup_policy": "compact", **options}
+        if request.param is None:
+            return stack.enter_context(kstore.Log.open(tmp_path, clock=clock, **options))
+        owner = stack.enter_context(request.param(tmp_path, clock=clock))
+        owner.create("t", **options)
+        return owner.log("t")
+
+    with ExitStack() as stack:
+        yield new_log
+
+
+def test_value_leaves_the_disk_at_once_and_its_tombstone_later(new_log):
+    log = new_log(min_cleanable_dirty_ratio=1.0)
+    log.compact()
+    log.extend([kstore.Message("secret", key="a"), kstore.Message(None, key="a"), kstore.Message("v", key="b")])
+    asyncio.run(kstore.AsyncLog(log).compact())
+    assert not has_secret(Path(log.path))
+    log.compact()
+    assert offsets(log) == [1, 2]
+    log._host.clock.advance(hours=25)
+    log.compact()
+    assert offsets(log) == [2]
+
+
+def test_minimum_lag_is_obeyed(new_log):
+    log = new_log(min_compaction_lag_ms=1000)
+    log.extend([kstore.Message("v", key="a")] * 2)
+    log.compact()
+    assert offsets(log) == [0, 1]
+    log._host.clock.advance(1001)
+    log.compact()
+    assert offsets(log) == [1]
+
+
+def test_open_transaction_displaces_nothing(new_log):
+    log = new_log()
+    log.append("v", key="key")
+    transactions = Transactions(log)
+    transactions.write(1)
+    log.compact()
+    assert offsets(log) == [0, 1]
+    transactions.end(1, commit=False)
+    log.compact()
+    assert offsets(log) == [0]
+
+
+def test_refusals_name_their_reason(new_log):
+    log = new_log(cleanup_policy="delete")
+    with pytest.raises(kstore.InvalidConfigError, match="cleanup_policy"):
+        log.compact()
+    log.close()
+    with pytest.raises(kstore.ClosedError):
+        log.compact()
+
+
+def test_damage_reaches_each_caller(new_log):
+    log = new_log()
+    log.extend([kstore.Message("value", key="a")] * 2)
+    flip(first_segment(log), 70)
+    for _ in range(2):
+        with pytest.raises(kstore.CorruptRecordError):
+            log.compact()
+    assert log.append("v", key="a") == 2
+
+
+def test_threads_compact_at_the_same_time(new_log):
+    log = new_log()
+
+    def update(number):
+        log.append(str(number), key="a")
+        log.compact()
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(update, range(12)))
+    assert offsets(log) == [11]
