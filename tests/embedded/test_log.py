@@ -581,7 +581,6 @@ def test_a_log_that_ends_behind_its_last_record_is_followed_in_peace(tmp_path: P
             log.flush()
             clock.advance(hours=1)
             log.tend()
-            log._partition.log.first_dirty_offset = -1
         assert [record.offset for record in log.read()] == [0]
         assert log.end_offset > 1
         looks: list[int] = []

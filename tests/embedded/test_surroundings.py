@@ -190,7 +190,7 @@ def test_compaction_leaves_no_rewritten_segment_open(request: pytest.FixtureRequ
     request.addfinalizer(lambda: discard(path))
     with kstore.Log.open(path, clock=clock, background=False, cleanup_policy="compact", segment_bytes=100) as log:
         for number in range(MAX_READ_FILES + 30):
-            log.append("value", key=str(number))
+            log.extend([kstore.Message("value", key=str(number))] * 2)
         log.flush()
         inode = first_segment(log).stat().st_ino
         clock.advance(seconds=20)
