@@ -222,6 +222,13 @@ bench-shares: $(VENV)/.test ## a share group, beside Kafka 4.4
 	@$(PYTHON) tests/setup/prepare.py packages jars
 	$(BIN)/python -m benchmarks.share_groups
 
+.PHONY: bench-compaction
+
+# About 20 minutes, as root. ONLY="twice random zstd transactions large" selects loads; the last one needs 18 GB of memory.
+bench-compaction: $(VENV)/.test ## compaction on a model of a cloud volume, beside Kafka 4.4
+	@$(PYTHON) tests/setup/prepare.py jars fuse
+	$(BIN)/python -m benchmarks.cloud_volume.compaction $(if $(ONLY),--only $(ONLY))
+
 # About ten minutes. ONLY=cpu, failover or change.
 bench-kraft: $(VENV)/.test ## brokers under a KRaft controller
 	@$(PYTHON) tests/setup/prepare.py packages jars

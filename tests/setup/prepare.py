@@ -5,7 +5,7 @@ by Maven where `mvn` is present. A missing compiler or Python.h is named with th
 Idempotent, and quick when there is nothing to do. Standard library only: it runs before the virtual
 environment exists.
 
-    python3 tests/setup/prepare.py [compiler] [packages] [jars] [clang] [podman]      (no argument: the first three)
+    python3 tests/setup/prepare.py [compiler] [packages] [jars] [clang] [podman] [fuse]  (no argument: the first three)
 """
 
 import os
@@ -31,6 +31,8 @@ PACKAGES: dict[str, Callable[[], bool]] = {
 }
 # Only for `make fuzz`.
 CLANG: dict[str, Callable[[], bool]] = {"clang": lambda: shutil.which("clang") is not None}
+# Only for the model of a cloud volume.
+FUSE: dict[str, Callable[[], bool]] = {"libfuse3-dev": lambda: Path("/usr/include/fuse3").exists()}
 # Only for `make image`.
 PODMAN: dict[str, Callable[[], bool]] = {
     "podman": lambda: shutil.which("podman") is not None,
@@ -132,6 +134,8 @@ def main(wanted: list[str]) -> int:
     if "clang" in wanted:
         install_packages(CLANG)
         install_packages(clang_runtime())
+    if "fuse" in wanted:
+        install_packages(FUSE)
     if "podman" in wanted:
         install_packages(PODMAN)
     if not wanted or "jars" in wanted:

@@ -1,0 +1,1 @@
+"""Loads on a model of a small cloud volume. They need root."""

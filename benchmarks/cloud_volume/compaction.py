@@ -1,0 +1,186 @@
+"""`make bench-compaction`: one partition is compacted on a cloud volume, by Kafka 4.4 and by kstore.
+
+librdkafka writes a table once, with two records for each key on average. In each round a new broker starts on a copy of
+that directory, which is not in the page cache. The clock runs from the change of `cleanup.policy` until the cleaner's
+checkpoint has the last sealed segment. Each broker has its default memory for keys.
+"""
+
+import argparse
+import os
+import random
+import shutil
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from statistics import median
+from typing import NamedTuple
+
+from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
+
+from benchmarks.cloud_volume.volume import Volume, cloud_volume
+from benchmarks.side_by_side.brokers import Broker, make_broker, remove
+from benchmarks.side_by_side.machine import memory_mb, process_times
+from benchmarks.side_by_side.statistics import ratio_of_pairs
+from kstore import __version__
+from kstore._native.batches.batch import iter_batches
+from kstore.log.storage.checkpoint_file import CLEANER_OFFSET_CHECKPOINT, read_offsets
+from kstore.model import TopicPartition
+from tests.judge.java import wait_until
+
+KAFKA = "kafka-4.4.0"
+TABLE = TopicPartition("table", 0)
+SETTINGS = {"log.cleaner.backoff.ms": "500", "transaction.state.log.num.partitions": "4"}
+COMPACTED = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.001"}
+TRANSACTION_RECORDS, ABORT_EACH = 2000, 10
+IDLE_CPUS = 0.1
+
+
+class Load(NamedTuple):
+    keys: int = 5_000_000
+    is_random: bool = False
+    codec: str = "none"
+    has_transactions: bool = False
+    sides: tuple[str, ...] = (KAFKA, "kstore")
+
+
+LOADS = {
+    "twice": Load(),
+    "random": Load(is_random=True),
+    "zstd": Load(is_random=True, codec="zstd"),
+    "transactions": Load(is_random=True, has_transactions=True),
+    "large": Load(keys=50_000_000, sides=("kstore",)),
+}
+
+
+class Cost(NamedTuple):
+    seconds: float
+    cpu_s: float
+    written_gb: float
+    added_mb: float
+    records_kept: int
+
+
+def records_of(load: Load) -> Iterator[tuple[bytes, bytes]]:
+    """Values have 80 bytes, which compress to about half."""
+    dice = random.Random(1)
+    values = [dice.randbytes(40).hex().encode() for _ in range(10_000)]
+    for number in range(2 * load.keys):
+        key = int(dice.random() * load.keys) if load.is_random else number * 7919 % load.keys
+        yield b"customer-%d" % key, values[number % len(values)]
+
+
+def write_table(load: Load, directory: Path) -> None:
+    broker = make_broker("kstore", directory, SETTINGS)
+    broker.start()
+    try:
+        client = {"bootstrap.servers": broker.bootstrap, "log_level": 0}
+        admin, topic = AdminClient(client), NewTopic(TABLE.topic, 1, 1, config={"segment.bytes": "100000000"})
+        admin.create_topics([topic])[TABLE.topic].result()
+        client |= {"linger.ms": 20, "batch.size": 65536, "compression.type": load.codec, "retry.backoff.ms": 1}
+        producer = Producer(client | ({"transactional.id": "table"} if load.has_transactions else {}))
+        if load.has_transactions:
+            producer.init_transactions()
+        for number, (key, value) in enumerate(records_of(load)):
+            if load.has_transactions and number % TRANSACTION_RECORDS == 0:
+                producer.begin_transaction()
+            send(producer, key, value)
+            if load.has_transactions and (number + 1) % TRANSACTION_RECORDS == 0:
+                producer.flush()
+                commits = number // TRANSACTION_RECORDS % ABORT_EACH
+                (producer.commit_transaction if commits else producer.abort_transaction)()
+        assert not producer.flush(120)
+    finally:
+        broker.stop()
+
+
+def send(producer: Producer, key: bytes, value: bytes) -> None:
+    while True:
+        try:
+            return producer.produce(TABLE.topic, value, key, TABLE.partition)
+        except BufferError:
+            producer.poll(0.01)
+
+
+def is_idle(broker: Broker) -> bool:
+    before = process_times(broker.pid).total
+    time.sleep(1)
+    return process_times(broker.pid).total - before < IDLE_CPUS
+
+
+def compact(broker: Broker, end_offset: int) -> None:
+    admin = AdminClient({"bootstrap.servers": broker.bootstrap, "log_level": 0})
+    entries = [ConfigEntry(*each, incremental_operation=AlterConfigOpType.SET) for each in COMPACTED.items()]
+    resource = ConfigResource("topic", TABLE.topic, incremental_configs=entries)
+    admin.incremental_alter_configs([resource])[resource].result()
+    checkpoint = str(broker.log_directory / CLEANER_OFFSET_CHECKPOINT)
+    wait_until(lambda: read_offsets(checkpoint).get(TABLE) == end_offset, timeout=1200, what="the table is compacted")
+
+
+def run_round(side: str, volume: Volume, source: Path) -> Cost:
+    *sealed, active = sorted((source / str(TABLE)).glob("*.log"))
+    directory = volume.path / "round"
+    # No broker writes into a sealed segment, so the copy shares those.
+    shutil.copytree(
+        source, directory, copy_function=lambda a, b: (os.link if Path(a) in sealed else shutil.copy2)(a, b)
+    )
+    broker, table = make_broker(side, directory, SETTINGS), directory / str(TABLE)
+    broker.start()
+    try:
+        wait_until(lambda: is_idle(broker), timeout=60, what="the broker has started")
+        volume.evict(table)
+        before = time.monotonic(), process_times(broker.pid).total, volume.written_bytes() / 1e9, memory_mb(broker.pid)
+        compact(broker, int(active.stem))
+        after = time.monotonic(), process_times(broker.pid).total, volume.written_bytes() / 1e9
+        spent = [b - a for a, b in zip(before, (*after, memory_mb(broker.pid, "VmHWM")), strict=True)]
+        return Cost(
+            *spent, sum(batch.count for path in table.glob("*.log") for batch in iter_batches(path.read_bytes()))
+        )
+    finally:
+        broker.kill()
+        remove(broker)
+
+
+def measure(load: Load, rounds: int) -> dict[str, list[Cost]]:
+    """The costs of each side, which take turns. All must keep the same number of records."""
+    costs: dict[str, list[Cost]] = {side: [] for side in load.sides}
+    with cloud_volume(3 + load.keys // 3_000_000) as volume:
+        write_table(load, volume.path / "source")
+        for side in load.sides * rounds:
+            costs[side].append(run_round(side, volume, volume.path / "source"))
+            print(f"  {side}: {text_of(costs[side][-1:])}", flush=True)
+    assert len({cost.records_kept for of_side in costs.values() for cost in of_side}) == 1, costs
+    return costs
+
+
+def text_of(costs: list[Cost]) -> str:
+    medians = map(median, zip(*costs, strict=True))
+    return "{:.1f} s, CPU {:.2f} s, written {:.3f} GB, memory +{:.0f} MB, {:,.0f} records".format(*medians)
+
+
+def ratios_of(theirs: list[Cost], ours: list[Cost]) -> str:
+    columns = zip(zip(*theirs, strict=True), zip(*ours, strict=True), strict=True)
+    return "time {:.2f}, CPU {:.2f}, written {:.2f}".format(
+        *(ratio_of_pairs(*each).median for each in list(columns)[:3])
+    )
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--only", nargs="+", choices=LOADS, default=list(LOADS))
+    options = parser.parse_args()
+    print(f"kstore {__version__}, medians of {options.rounds} rounds")
+    results = {}
+    for name in options.only:
+        costs = results[name] = measure(LOADS[name], options.rounds)
+        for side, of_side in costs.items():
+            print(f"{name}, {side}: {text_of(of_side)}")
+        if KAFKA in costs:
+            print(f"{name}, kstore / Kafka: {ratios_of(costs[KAFKA], costs['kstore'])}", flush=True)
+    if results.keys() >= {"twice", "large"}:
+        print(f"large / twice: {ratios_of(results['twice']['kstore'], results['large']['kstore'])}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,75 @@
+"""A real ext4 on a model of a small cloud volume (disk.c): 125 MB/s and 3,000 requests a second.
+
+The model limits dirty pages, but not the page cache, and keeps the written bytes in memory. No real volume was
+measured beside it.
+"""
+
+import os
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import NamedTuple
+
+from tests.judge.java import wait_until
+
+SECTOR_BYTES = 512
+SECTORS_WRITTEN = 6  # the column in /sys/block/*/stat
+QUEUE = {"max_sectors_kb": "256", "nr_requests": "32", "read_ahead_kb": "128", "write_cache": "write through"}
+# A machine with 4 GiB allows about 700 MB of dirty pages.
+DIRTY_LIMITS = {"strict_limit": "1", "max_bytes": "700000000"}
+NO_DIRTY_LIMITS = {"strict_limit": "0", "max_ratio": "100"}
+EXT4 = ("-q", "-T", "largefile", "-N", "60000", "-E", "nodiscard,assume_storage_prezeroed=1")
+
+
+class Volume(NamedTuple):
+    path: Path
+    block: Path
+
+    def written_bytes(self) -> int:
+        return int((self.block / "stat").read_text().split()[SECTORS_WRITTEN]) * SECTOR_BYTES
+
+    def evict(self, directory: Path) -> None:
+        """Writes all dirty pages, and drops the files of a directory from the page cache."""
+        run("sync", "-f", self.path)
+        for path in directory.iterdir():
+            with path.open("rb") as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def run(*command: str | Path) -> str:
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+
+
+def configure(directory: Path, values: dict[str, str]) -> None:
+    for name, value in values.items():
+        (directory / name).write_text(value)
+
+
+@contextmanager
+def cloud_volume(gigabytes: int) -> Iterator[Volume]:
+    if os.geteuid() != 0:
+        sys.exit("the model of a cloud volume needs root, because it mounts a loop device")
+    with ExitStack() as stack:
+        top = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        program, file, mount_point = top / "server", top / "file", top / "disk"
+        run("cc", "-O2", "-I/usr/include/fuse3", "-o", program, Path(__file__).with_name("disk.c"), "-lfuse3")
+        file.touch()
+        # Ctrl-C must not end the disk before its file system is unmounted.
+        server = subprocess.Popen(["nice", "-n", "-10", program, file, str(gigabytes)], start_new_session=True)
+        stack.enter_context(server)
+        stack.callback(run, "umount", "--lazy", file)
+        wait_until(lambda: file.stat().st_size > 0, timeout=30, what="the model of the volume is mounted")
+        device = run("losetup", "--find", "--show", "--direct-io=on", file)
+        stack.callback(run, "losetup", "--detach", device)
+        block = Path("/sys/block", Path(device).name)
+        configure(block / "queue", QUEUE)
+        run("mkfs.ext4", *EXT4, device)
+        mount_point.mkdir()
+        run("mount", "-o", "noatime", device, mount_point)
+        stack.callback(run, "umount", mount_point)
+        stack.callback(configure, block / "bdi", NO_DIRTY_LIMITS)
+        configure(block / "bdi", DIRTY_LIMITS)
+        yield Volume(mount_point, block)
