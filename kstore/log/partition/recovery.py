@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.partition.leader_epoch import LeaderEpochCache
 from kstore.log.partition.load_options import LoadOptions
-from kstore.log.producers.producer_replay import apply_header, replay, take_snapshot
+from kstore.log.producers.producer_replay import apply_header, end_compacted_transactions, replay, take_snapshot
 from kstore.log.producers.producer_state import ProducerState
 from kstore.log.segment.damaged_end import keep_damaged_end, keep_segment
 from kstore.log.segment.segment import Segment
@@ -81,6 +81,7 @@ class Recovery:
     def _load_state(self, state: ProducerState, offset: int, log_start_offset: int) -> None:
         """Loads the producer state before `offset` into `state`."""
         state.load_before(offset, log_start_offset, self.now_ms)
+        end_compacted_transactions(state, self.segments, log_start_offset)
         replay(state, self.segments, offset, now_ms=self.now_ms)
         # An open transaction may have started before the log start.
         state.map_end_offset = offset

@@ -4,8 +4,12 @@ Only batch headers are read, except for transaction markers. Batches are not che
 when it appended them (UnifiedLog.rebuildProducerState, ProducerAppendInfo.java; rule producer-state).
 """
 
+from collections.abc import Iterable
+from contextlib import suppress
+
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
+from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.producers.producer_entry import MAX_SEQUENCE, CompletedTxn
 from kstore.log.producers.producer_state import ProducerState
 from kstore.log.segment.segment import Segment
@@ -83,13 +87,36 @@ def apply_header(state: ProducerState, segment: Segment, header: Header, *, now_
     return None
 
 
+def _headers_near(segment: Segment, offset: int) -> Iterable[Header]:
+    """The headers from the last index entry that is not above `offset`."""
+    _, position = segment.offset_index.lookup(max(segment.base_offset, offset))
+    return segment.records.batch_headers(position, segment.size)
+
+
+def end_compacted_transactions(state: ProducerState, segments: Segments, log_start_offset: int) -> None:
+    """Ends the transactions of an old snapshot whose batches are gone, because their markers may be gone too.
+
+    Compaction removes no batch of an open transaction, and no marker before its batches.
+    """
+    for txn in [each for each in state.ongoing.values() if each.first_offset >= log_start_offset]:
+        headers = (
+            header
+            for segment in segments.between(txn.first_offset, state.map_end_offset)
+            for header in _headers_near(segment, txn.first_offset)
+        )
+        own = (each for each in headers if each.producer_id == txn.producer_id)
+        with suppress(CorruptRecordError, UnsupportedForMessageFormatError):  # Reads report the damage.
+            if not any(txn.first_offset <= each.base_offset < state.map_end_offset for each in own):
+                state.producers[txn.producer_id].current_txn_first_offset = -1
+                del state.ongoing[txn.first_offset]
+
+
 def replay(state: ProducerState, segments: Segments, end_offset: int, *, now_ms: int) -> None:
     """Adds all batches from `map_end_offset` up to `end_offset` to the state. Their producers count as active at
     `now_ms`, because the log does not have the time of an append."""
     for segment in segments.between(state.map_end_offset, end_offset):
         start_offset = max(segment.base_offset, state.map_end_offset)
-        _, position = segment.offset_index.lookup(start_offset)
-        for header in segment.records.batch_headers(position, segment.size):
+        for header in _headers_near(segment, start_offset):
             if header.base_offset >= end_offset:
                 break
             if header.last_offset >= start_offset and header.producer_id >= 0:
@@ -108,6 +135,7 @@ def rebuild_producer_state(
     was_empty = state.is_empty() and state.map_end_offset >= end_offset
     state.truncate_and_reload(log_start_offset, end_offset, now_ms)
     if end_offset > state.map_end_offset and not was_empty:
+        end_compacted_transactions(state, segments, log_start_offset)
         replay(state, segments, end_offset, now_ms=now_ms)
     state.map_end_offset = end_offset
 
