@@ -15,6 +15,7 @@ succeeds and frees space here too.
 
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 from typing import NamedTuple
 
 from kstore._native.codec.follower_fetch import FetchedPartition
@@ -35,6 +36,7 @@ from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.effects import NO_EFFECTS, Effect
+from kstore.replica.one_source import CopyDroppedError, prepare_copy
 from kstore.replica.partition import Partition
 from kstore.replica.throttle import ReplicationQuotas, is_listed
 from kstore.steps import Steps, finish
@@ -135,6 +137,7 @@ class Fetcher(FetcherCore):
         self.failed_partitions.discard(key)
         self.mark_changed(state)
         self._added.add(key)
+        self.after_copy(partition, state)
         if partition.log.must_flush:
             self._unflushed[key] = partition
 
@@ -184,6 +187,24 @@ class Fetcher(FetcherCore):
                 state.reports_start = False
                 self.mark_changed(state)
 
+    # --- unfinished copies (rule one-source) ---
+
+    def before_copy(self, partition: Partition, data: FetchedPartition, now_ms: int) -> None:
+        prepare_copy(
+            partition, high_watermark=data.high_watermark, log_start_offset=data.log_start_offset, now_ms=now_ms
+        )
+
+    def after_copy(self, partition: Partition, state: PartitionFetchState) -> None:
+        """The flush comes before the next fetch, so that no power cut makes an ISR member an unfinished copy."""
+        log, mark = partition.log, partition.log.copy_mark
+        if mark is not None and log.recovery_point >= mark.end_offset:
+            with suppress(KafkaStorageError):  # logged by the log directory; the mark has no effect any more
+                log.set_copy_mark(None)
+        elif mark is not None and log.log_end_offset >= mark.end_offset:
+            self._unflushed[partition.topic_partition] = partition
+            self.mark_changed(state)
+        state.is_copying = log.copy_mark is not None
+
     # --- errors ---
 
     def on_fetch_error(self, error_code: int, monotonic_ms: int) -> None:
@@ -223,7 +244,7 @@ class Fetcher(FetcherCore):
     ) -> None:
         key = partition.topic_partition
         if isinstance(error, DiskWaitError):
-            self._wait_for_disk(partition, state, data)
+            self._wait_for_disk(partition, state, data, error)
         elif isinstance(error, CorruptRecordError):
             # The records may have been damaged on their way, so they are fetched again.
             logger.error("%s: damaged records received, leader=%d: %s", key, self.leader_id, error)
@@ -237,9 +258,11 @@ class Fetcher(FetcherCore):
         else:
             self.mark_failed(key)
 
-    def _wait_for_disk(self, partition: Partition, state: PartitionFetchState, data: FetchedPartition) -> None:
+    def _wait_for_disk(
+        self, partition: Partition, state: PartitionFetchState, data: FetchedPartition, error: DiskWaitError
+    ) -> None:
         key, end_offset = partition.topic_partition, partition.log.log_end_offset
-        if data.records and end_offset != state.offset:
+        if data.records and end_offset != state.offset and not isinstance(error, CopyDroppedError):
             # The empty log has started again at the first batch (rule log-start-inside-batch). Keep the records,
             # because that offset is out of the leader's range.
             data.copy_records()
@@ -256,7 +279,10 @@ class Fetcher(FetcherCore):
 
     def truncate(self, partition: Partition, state: PartitionFetchState, data: FetchedPartition, now_ms: int) -> None:
         leader_end = EpochEndOffset(data.diverging_epoch, data.diverging_end_offset)
-        state.offset = partition.truncate_to_diverging(leader_end, now_ms=now_ms, wait=False)
+        try:
+            state.offset = partition.truncate_to_diverging(leader_end, now_ms=now_ms, wait=False)
+        finally:
+            state.is_copying = partition.log.copy_mark is not None
 
     # --- waiting for the disk ---
 
@@ -296,6 +322,8 @@ class Fetcher(FetcherCore):
         state = self._end_disk_wait(partition, error, monotonic_ms)
         if state is not None and error is not None:
             self._unflushed[partition.topic_partition] = partition
+        elif state is not None and state.is_copying:
+            self.after_copy(partition, state)
 
     def on_sync_ended(
         self, partition: Partition, error: KafkaError | None, *, now_ms: int, monotonic_ms: int

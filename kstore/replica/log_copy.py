@@ -78,8 +78,9 @@ def bytes_behind(source: PartitionLog, copy: PartitionLog, *, wait: bool = False
 
 def truncate_copy(source: PartitionLog, copy: PartitionLog, *, now_ms: int, wait: bool = True) -> None:
     """Truncates what the source does not have, or restarts the copy at the source's log start."""
-    if copy.log_end_offset < source.log_start_offset:
+    if copy.log_end_offset < source.log_start_offset or copy.generation != source.generation:
         copy.truncate_fully_and_start_at(source.log_start_offset, now_ms=now_ms, wait=wait)
+        copy.generation = source.generation
         return
     epoch = copy.latest_epoch
     if epoch < 0:

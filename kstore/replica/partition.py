@@ -62,7 +62,7 @@ class Partition(PartitionCore):
     (NO_LEADER). `leader_epoch` is the latest one from the controller. A leader that `awaits_epoch` accepts no records.
     """
 
-    __slots__ = ("leader_id",)
+    __slots__ = ("leader_id", "leader_since_epoch", "may_be_elected")
 
     def __init__(self, log: PartitionLog) -> None:
         self.log = log
@@ -70,6 +70,10 @@ class Partition(PartitionCore):
         self.leader: Leader | None = None
         self.leader_id = NO_LEADER
         self.leader_epoch = NO_EPOCH
+        # On a follower: the epoch since which `leader_id` is known to lead without a break, and whether this replica
+        # was in the ISR or an eligible leader when the current epoch began.
+        self.leader_since_epoch = NO_EPOCH
+        self.may_be_elected = True
         self.awaits_epoch = False
 
     # --- roles ---
@@ -92,6 +96,7 @@ class Partition(PartitionCore):
         Every election raises the epoch by one. If an epoch was missed, another broker may have led in it, and followers
         may have truncated their logs, so what is known of them no longer counts. Kafka keeps it.
         """
+        self.log.set_copy_mark(None)
         previous = self.leader if self.leader is not None and epoch == self.leader_epoch + 1 else None
         began: tuple[Effect, ...]
         if previous is None:
@@ -121,12 +126,14 @@ class Partition(PartitionCore):
         """Refuses records until the next epoch, because the last ones of this epoch may be lost (KIP-320)."""
         self.awaits_epoch = True
 
-    def become_follower(self, *, leader_id: int, epoch: int) -> tuple[Effect, ...]:
+    def become_follower(self, *, leader_id: int, epoch: int, may_be_elected: bool = True) -> tuple[Effect, ...]:
         """Follows `leader_id` from `epoch` on, or waits for a leader if `leader_id` is NO_LEADER. The log is not
         truncated here, only when a response of the leader says so (rule truncate-on-fetch)."""
         ended = self._end_role()
         self.leader = None
-        self.leader_id, self.leader_epoch = leader_id, epoch
+        if (leader_id, epoch) != (self.leader_id, self.leader_epoch + 1):
+            self.leader_since_epoch = epoch
+        self.leader_id, self.leader_epoch, self.may_be_elected = leader_id, epoch, may_be_elected
         if leader_id < 0:
             return ended
         if self.log.latest_epoch < 0 and self.log.log_end_offset > self.log.high_watermark:
@@ -172,6 +179,10 @@ class Partition(PartitionCore):
                 log.log_end_offset,
                 self.leader_epoch,
             )
+        # Compaction may have left the leader no record of our last epoch, and so none of its tombstones. Or the cut
+        # records have replaced older ones here (rule one-source).
+        if offset < (old_end := max(min(log.high_watermark, leader_end.end_offset), log.first_dirty_offset)):
+            log.mark_cut(old_end)
         log.truncate_to(offset, now_ms=now_ms, wait=wait)
         return log.log_end_offset
 

@@ -199,8 +199,12 @@ class Tasks:
         """Runs all due work on logs and waits for its end. For callers that have moved the clock."""
         await self.tend_logs()
         await self._finish_rest()
-        await self.clean_logs()
-        while self._cleanings:
+        while True:
+            await self.clean_logs()
+            await self._context.backend.answer_cleaner()
+            await self.clean_logs()
+            if not self._cleanings:
+                return
             await asyncio.gather(*self._cleanings, return_exceptions=True)
 
     async def clean_logs(self) -> None:

@@ -312,3 +312,12 @@ def test_leader_that_is_not_ready_is_logged_once_for_all_partitions(
         answer(fetcher, *(part(key.partition, error_code=UnknownLeaderEpochError.code) for key in KEYS))
     assert caplog.messages == ["orders-0: fetch failed, leader=1 error=UNKNOWN_LEADER_EPOCH"]
     assert all(state.delayed_until_ms > START for state in fetcher.fetch_states.values())
+
+
+def test_ignored_high_watermark_is_asked_for_again(fetcher: Fetcher, partitions: Any) -> None:
+    """The session would not repeat it, and the follower of an idle partition would never compact its last records."""
+    ask(fetcher)
+    partitions[KEYS[0]].become_follower(leader_id=1, epoch=5)
+    fetcher.add(partitions[KEYS[0]])
+    answer(fetcher, part(0, high_watermark=0))
+    assert ask(fetcher).session_epoch == 0

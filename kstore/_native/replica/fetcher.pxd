@@ -40,6 +40,8 @@ cdef class PartitionFetchState:
     cdef public int64_t leader_start
     cdef public int64_t bounds_asked_ms
     cdef public bint reports_start
+    # True if the log may have the mark of an unfinished copy.
+    cdef public bint is_copying
     # The last known `stored_start_offset` of the log.
     cdef int64_t stored_start
     cdef public FetchedPartition kept

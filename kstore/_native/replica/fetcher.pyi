@@ -21,6 +21,7 @@ class PartitionFetchState:
     leader_start: int
     bounds_asked_ms: int
     reports_start: bool
+    is_copying: bool
     requested: object | None
     kept: FetchedPartition | None
     @property
@@ -84,3 +85,11 @@ class FetcherCore:
     @abstractmethod
     def truncate(self, partition: Partition, state: PartitionFetchState, data: FetchedPartition, now_ms: int) -> None:
         """Truncates a log that has diverged from the leader's (rule truncate-on-fetch)."""
+
+    @abstractmethod
+    def before_copy(self, partition: Partition, data: FetchedPartition, now_ms: int) -> None:
+        """Prepares an empty log or an unfinished copy for the response, or raises (rule one-source)."""
+
+    @abstractmethod
+    def after_copy(self, partition: Partition, state: PartitionFetchState) -> None:
+        """Updates `is_copying`, and has a copy flushed that has reached its end."""

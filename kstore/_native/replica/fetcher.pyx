@@ -272,6 +272,9 @@ cdef class FetcherCore:
             state = None if of_topic is None else of_topic.get(data.partition_index)
             requested = None if state is None else state.requested
             if requested is None:
+                if state is not None and not (data.size or data.error_code) and state.topic_partition in self._added:
+                    # The leader sends a high watermark or log start only once in a session, and this one is ignored.
+                    self._session.on_error()
                 continue
             key = state.topic_partition
             partition = self._partitions(key)
@@ -317,6 +320,9 @@ cdef class FetcherCore:
         if state.offset != log.log_end_offset:
             raise AssertionError(f"{log} was fetched from {state.offset}, not from its end")
         cdef Py_ssize_t size = 0 if log.log_dir.space.is_full else data.size
+        if state.is_copying or start_offset == state.offset < data.high_watermark:
+            state.is_copying = True
+            self.before_copy(partition, data, now_ms)
         effects = partition.append_as_follower(
             data.buffer, state.leader_epoch, data.high_watermark, data.log_start_offset, now_ms, wait=False,
             position=data.position, size=size,
@@ -331,6 +337,8 @@ cdef class FetcherCore:
         if log.needs_flush():
             self._unflushed[partition.topic_partition] = partition
             self.mark_changed(state)
+        if state.is_copying:
+            self.after_copy(partition, state)
         self.bytes_in += size
         if log.has_follower_throttle:
             self.count_for_throttle(partition, size, monotonic_ms)

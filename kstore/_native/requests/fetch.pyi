@@ -53,6 +53,10 @@ class FetchHandlerCore:
         """Lets a thread read the missing data into the page cache. Returns PENDING."""
 
     @abstractmethod
+    def confirmed_offset(self, request: Request, partition: Partition, wanted: FetchPartition) -> int:
+        """The high watermark for a diverged consumer that names a log start, as another broker's cleaner does."""
+
+    @abstractmethod
     def is_log_end_query(self, request: Request, results: list[tuple[FetchPartition, FetchResult]]) -> bool:
         """True if the controller asks for the last epochs of logs, which has no quota."""
 

@@ -195,6 +195,8 @@ cdef class Fetch:
             self.must_respond = True
             result = new_result(wanted, partition.log)
             result.diverging_epoch = diverging
+            if self.payload.replica_id < 0 < wanted.log_start_offset:
+                result.high_watermark = self.handler.confirmed_offset(self.request, partition, wanted)
             return result
         self.on_accepted(partition, wanted)
         # The offsets are taken before the read, so that the response never claims more than was read (rule

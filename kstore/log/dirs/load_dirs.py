@@ -143,7 +143,8 @@ class LogDirLoader:
         """
         if source is None or not source.config.compact or not future.log_end_offset:
             return
-        if 0 <= source.first_dirty_offset <= future.log_end_offset:
+        is_whole = source.copy_mark is None and source.gap_offset < 0
+        if is_whole and 0 <= source.first_dirty_offset <= future.log_end_offset:
             return
         logger.info("%s: restarting the copy to %s", future.topic_partition, future.log_dir.path)
         with suppress(KafkaStorageError):
@@ -229,6 +230,10 @@ class LogDirLoader:
             )
             found.log_dir.record_lost_batches()
             log.recovered_from_crash = True
+        if self._has_other_replicas and log.log_end_offset < (
+            flushed := max(found.recovery_point, found.first_dirty_offset)
+        ):
+            log.mark_cut(min(flushed, high_watermark or flushed))
         return log
 
     def _load(self, found: PartitionDir) -> None:

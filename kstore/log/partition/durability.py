@@ -19,6 +19,7 @@ class Durability:
         "checkpoints",
         "cut_segment",
         "end_offset",
+        "has_copy_mark",
         "has_stale_epochs",
         "identity_change",
         "lock",
@@ -47,6 +48,8 @@ class Durability:
         self.identity_change = 0
         # This was the n-th partition directory created in its log directory; 0 if its name is durable.
         self.name_number = 0
+        # True if the identity includes `.kstore_copy`.
+        self.has_copy_mark = False
         # Content of `partition.metadata` that a job has to write.
         self.topic_id_file: bytes | None = None
         # Base offset of the last active segment whose transaction index was counted as a new name.

@@ -2,6 +2,7 @@
 
 from kstore._native.log.flush import FlushJobCore
 from kstore.log.storage.checkpoint_file import LEADER_EPOCH_CHECKPOINT
+from kstore.log.storage.copy_mark import COPY_FILE
 from kstore.log.storage.directory import PARTITION_METADATA
 from kstore.log.storage.disk_space import BLOCK_BYTES, SMALL_LOAN_BYTES
 from kstore.log.storage.log_dir import DISK_FAILURE_ERRNOS
@@ -48,6 +49,8 @@ class FlushJob(FlushJobCore):
         if durability.is_identity_unsynced:
             self.directory.sync_file(PARTITION_METADATA)
             self.directory.sync_file(LEADER_EPOCH_CHECKPOINT)
+            if durability.has_copy_mark:
+                self.directory.sync_file(COPY_FILE)
         self.directory.sync()
         # One fsync of the log directory is enough for all partition directories that were created before it.
         if durability.name_number > log_dir.partition_dirs_synced:

@@ -1,15 +1,19 @@
 """A replica from which a sealed segment was removed by hand: its indexes are there, and its `.log` file is not.
 
 The end of such a log is right, so replication would never fetch the missing records. The start writes the base offset
-of the segment into `.kstore_gap`. A follower truncates its log there, and fetches the rest again. A leader keeps its
-log, because no better one was elected (rule complete-data).
+of the segment into `.kstore_gap`. A follower truncates its log there, and fetches the rest again. It fetches a
+compacted log as a whole, because the leader may have removed the tombstones of earlier values (rule one-source). A
+leader keeps its log, because no better one was elected (rule complete-data).
 """
 
 import logging
 
 from kstore.log.partition.load_options import LoadOptions
+from kstore.log.storage.checkpoint_file import INT_MAX
+from kstore.log.storage.copy_mark import COPY_FILE, CopyMark
 from kstore.log.storage.directory import DELETED_SUFFIX, INDEX_SUFFIXES, LOG_SUFFIX, SWAP_SUFFIX, file_name, offset_of
 from kstore.log.storage.files import Directory
+from kstore.model import NO_LEADER
 
 logger = logging.getLogger(__name__)
 
@@ -62,4 +66,7 @@ def find_gap(options: LoadOptions, names: list[str]) -> int:
         logger.error("%s: records are lost, segments were removed, base_offsets=%s", options.topic_partition, removed)
     if removed or (options.marks_gap and GAP_FILE in names):
         options.log_dir.record_lost_batches()
+    if removed and options.marks_gap and options.config.compact:
+        # Segments at the end leave no gap, and the checkpoints may be too old to show that they were flushed.
+        options.directory.replace_file(COPY_FILE, CopyMark(NO_LEADER, INT_MAX, removed[-1]).encode())
     return mark_gap(options.directory, names, removed) if options.marks_gap else NO_GAP

@@ -24,6 +24,7 @@ from kstore.log.segment.segment import Segment, create_segment, roll_jitter
 from kstore.log.segment.segment_split import split_segment
 from kstore.log.segment.segments import Segments
 from kstore.log.storage.checkpoint_file import LEADER_EPOCH_CHECKPOINT, CorruptCheckpointError
+from kstore.log.storage.copy_mark import COPY_FILE, CopyMark, read_copy_mark
 from kstore.log.storage.directory import (
     CLEANED_SUFFIX,
     CLEANER_FILES,
@@ -76,6 +77,7 @@ class LoadedLog(NamedTuple):
     is_durable: bool
     has_unsynced_truncation: bool
     gap_offset: int
+    copy_mark: CopyMark | None
 
 
 def load(options: LoadOptions) -> LoadedLog:
@@ -153,6 +155,7 @@ def _load_once(options: LoadOptions) -> LoadedLog:
         options.is_durable and clean_shutdown and not is_new and not recovery.has_run and names is found,
         TRUNCATION_MARK in (directory.names() if recovery.has_run else names),
         gap_offset,
+        read_copy_mark(directory) if COPY_FILE in names or options.log_dir.has_lost_batches else None,
     )
 
 

@@ -32,12 +32,14 @@ class DeletedHead(NamedTuple):
 class LogState(LogCore):
     __slots__ = (
         "_truncations",
+        "copy_mark",
         "deleted_head",
         "directory",
         "durability",
         "first_dirty_offset",
         "future_segments",
         "gap_offset",
+        "generation",
         "last_flush_ms",
         "recovered_from_crash",
         "rewrite_lock",
@@ -98,6 +100,11 @@ class LogState(LogCore):
         self.recovered_from_crash = loaded.recovered_from_crash
         # The base offset of a segment that was removed by hand, or -1 (`gaps`).
         self.gap_offset = loaded.gap_offset
+        # Set while a follower lacks a part of the old records (rule one-source).
+        self.copy_mark = loaded.copy_mark
+        self.durability.has_copy_mark = loaded.copy_mark is not None
+        # How often the log began again in this process. A future replica has the number of the records that it copies.
+        self.generation = 0
 
         # Sets `config`, and `_rules`, which are derived from it.
         self.update_config(options.config)

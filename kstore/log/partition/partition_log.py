@@ -32,6 +32,7 @@ from kstore.log.storage.checkpoint_file import (
     LOG_START_OFFSET_CHECKPOINT,
     RECOVERY_POINT_CHECKPOINT,
 )
+from kstore.log.storage.copy_mark import COPY_FILE, CopyMark
 from kstore.log.storage.delay import Delay
 from kstore.log.storage.directory import (
     DELETED_HEAD_FILE,
@@ -44,7 +45,7 @@ from kstore.log.storage.directory import (
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import DeletedFiles, LogDir
-from kstore.model import TopicPartition, uuid_to_text
+from kstore.model import NO_LEADER, TopicPartition, uuid_to_text
 
 logger = logging.getLogger(__name__)
 
@@ -192,6 +193,42 @@ class PartitionLog(LogState):
         self.producer_state.copy_from(other.producer_state)
         self._update_first_unstable_offset()
         self.first_dirty_offset = other.first_dirty_offset
+        self.set_copy_mark(other.copy_mark)
+
+    # --- unfinished copies (rule one-source) ---
+
+    def set_copy_mark(self, mark: CopyMark | None) -> None:
+        """The next append or truncation waits until the change is durable. Raises KafkaStorageError."""
+        if mark == self.copy_mark:
+            return
+        try:
+            if mark is None:
+                self.directory.delete(COPY_FILE)
+            else:
+                with self.log_dir.space.loan():
+                    self.directory.replace_file(COPY_FILE, mark.encode(), sync=False)
+        except OSError as error:
+            raise self.log_dir.io_error(f"marking the copy of {self.topic_partition}", error) from error
+        self.copy_mark = mark
+        self.durability.has_copy_mark = mark is not None
+        self.durability.require_identity()
+        self.log_dir.unsynced_partitions[self.topic_partition] = None
+        self._unsynced = True
+
+    def mark_cut(self, end_offset: int) -> None:
+        """Notes that the log loses old records below `end_offset`. Raises KafkaStorageError."""
+        mark = self.copy_mark
+        if self.config.compact and (mark is None or mark.leader_id != NO_LEADER or mark.end_offset < end_offset):
+            end_offset = max(end_offset, mark.end_offset if mark else 0)
+            self.set_copy_mark(CopyMark(NO_LEADER, self.latest_epoch, end_offset))
+
+    def begin_again(self, offset: int, *, now_ms: int, wait: bool = True) -> None:
+        """As `truncate_fully_and_start_at`, for records that are fetched again. A future replica drops them too."""
+        self.generation += 1
+        self.deleted_head = None
+        with suppress(OSError):  # The first batch may have deleted records again, although it was trimmed here.
+            self.directory.delete(DELETED_HEAD_FILE)
+        self.truncate_fully_and_start_at(offset, now_ms=now_ms, wait=wait)
 
     # --- compaction ---
 
@@ -375,6 +412,9 @@ class PartitionLog(LogState):
             return
         if is_leader:
             logger.error("%s: leading without a removed segment, offset=%d", self.topic_partition, self.gap_offset)
+        elif self.config.compact:
+            # The log start is wrong if the first segment was removed, so the leader has to tell it.
+            self.begin_again(0, now_ms=now_ms)
         else:
             self.truncate_to(self.gap_offset, now_ms=now_ms)
         self.directory.delete(GAP_FILE)

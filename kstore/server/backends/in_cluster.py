@@ -1,6 +1,6 @@
 """The common part of the back ends that have other brokers: replicas follow leaders, and leaders watch their ISR."""
 
-from abc import ABC
+from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
 
 from kstore.cluster.image import BrokerImage
@@ -9,6 +9,7 @@ from kstore.log.dirs.incarnation import end_incarnation
 from kstore.model import TopicPartition
 from kstore.server.context import Context
 from kstore.server.metadata.backend import FollowerLag, MetadataBackend, Periodic, Status
+from kstore.server.replication.all_have_it import QUESTIONS_MS, AllHaveIt
 from kstore.server.replication.member import Member
 from kstore.server.replication.replica_fetchers import ReplicaFetchers
 from kstore.server.requests.effects import Replication
@@ -30,7 +31,15 @@ class ClusterBackend(MetadataBackend, ABC):
         context.replicas.is_elsewhere = self._is_known
         context.effects.replication = replication
         context.transactions.other_brokers = OtherBrokers(self._member, context.node_id, context.client_security)
+        self._all_have_it = AllHaveIt(context, context.transactions.other_brokers.ask, self.has_controller)
         return context.transactions.other_brokers
+
+    @abstractmethod
+    def has_controller(self) -> bool:
+        """True if this broker would learn of a new replica."""
+
+    async def answer_cleaner(self) -> None:
+        await self._all_have_it.answer_all()
 
     def _is_known(self, topic: str, index: int) -> bool:
         return self._member.image.has_partition(TopicPartition(topic, index))
@@ -45,7 +54,9 @@ class ClusterBackend(MetadataBackend, ABC):
 
     def periodic_tasks(self) -> Iterable[Periodic]:
         # The ISR is checked twice within replica.lag.time.max.ms (ReplicaManager.startup).
-        return [(max(self._context.config.replica_lag_time_max_ms // 2, 1), self.shrink_isrs)]
+        yield max(self._context.config.replica_lag_time_max_ms // 2, 1), self.shrink_isrs
+        if self._context.config.log_cleaner_enable:
+            yield QUESTIONS_MS, self._all_have_it.ask_replicas
 
     async def shrink_isrs(self) -> None:
         """Proposes to remove lagging replicas from the ISR."""
@@ -60,4 +71,9 @@ class ClusterBackend(MetadataBackend, ABC):
     def status(self) -> Status:
         fetchers = self._fetchers
         lags = [FollowerLag(partition, key.leader_id, key.number, lag) for partition, key, lag in fetchers.lags()]
-        return Status(lags=lags, max_lag=fetchers.max_lag, failed_partitions=fetchers.failed_partitions)
+        return Status(
+            lags=lags,
+            max_lag=fetchers.max_lag,
+            failed_partitions=fetchers.failed_partitions,
+            held_partitions=self._all_have_it.held_partitions(),
+        )

@@ -21,6 +21,7 @@ from kstore.errors import (
     RequestTimedOutError,
     UnknownTopicOrPartitionError,
 )
+from kstore.log.cleaner import deleted_head
 from kstore.model import TopicPartition
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from kstore.server.access.actions import DELETE_TOPIC
@@ -50,6 +51,8 @@ def handle(context: Context, request: Request) -> object:
     deletions = {key: begin(context, request, key, offset) for key, offset in offsets.items()}
     logs = [context.replicas.get(*key).log for key, each in deletions.items() if each.error is None]
     unstored = [log for log in logs if log.stored_start_offset < log.log_start_offset]
+    for log in unstored:
+        deleted_head.note(log, context.clock.now_ms())
     body = kept_body(request)
     go_on = partial(wait_for_followers, context, request, deletions, asked.timeout_ms, body)
     if not unstored:

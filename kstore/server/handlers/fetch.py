@@ -48,7 +48,7 @@ class FetchHandler(FetchHandlerCore):
     def authorize(self, request: Request, wanted: FetchPartition) -> str | None:
         """Requires Read on the topic, and returns the topic that is allowed.
 
-        The controller needs no Read to find the last epoch of a log, because it gets no records.
+        A broker needs no Read to find the last epoch or the high watermark of a log, because it gets no records.
         """
         if wanted.fetch_offset == BEYOND_LOG_END and may_be_from_broker(self.context, request):
             return None
@@ -116,6 +116,17 @@ class FetchHandler(FetchHandlerCore):
         response = fetch.respond_or_wait(deadline_ms - self.context.clock.monotonic_ms())
         if response is not PENDING:
             fetch.request.complete(response)
+
+    # --- questions of cleaners (rule all-have-it) ---
+
+    def confirmed_offset(self, request: Request, partition: Partition, wanted: FetchPartition) -> int:
+        """Another broker learns only of flushed records, because a power cut may take a tombstone again."""
+        log = partition.log
+        if wanted.fetch_offset != BEYOND_LOG_END or not may_be_from_broker(self.context, request):
+            return log.high_watermark
+        if log.recovery_point < wanted.log_start_offset <= log.high_watermark:
+            log.log_dir.unflushed_partitions.append(log.topic_partition)
+        return min(log.high_watermark, log.recovery_point)
 
     # --- quotas of clients ---
 

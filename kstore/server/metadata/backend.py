@@ -81,6 +81,7 @@ class Status(NamedTuple):
     lags: Sequence[FollowerLag] = ()
     max_lag: int = 0
     failed_partitions: int = 0
+    held_partitions: Mapping[int, int] = {}  # by the id of the broker that they wait for (rule all-have-it)
     zookeeper_session: SessionCounts | None = None
     metadata_offset: int | None = None  # under KRaft controllers
     reports_for_controller: bool = False  # one broker does, so that sums over the brokers are right
@@ -143,6 +144,9 @@ class MetadataBackend(ABC):
 
     @abstractmethod
     def periodic_tasks(self) -> Iterable[Periodic]: ...
+
+    async def answer_cleaner(self) -> None:  # noqa: B027
+        """Waits until the cleaner's questions to other replicas have their answers (rule all-have-it)."""
 
     def space_checks(self) -> Iterable[SpaceCheck]:
         """The checks of disks beside those of `log.dirs`."""

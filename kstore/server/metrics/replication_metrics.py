@@ -22,6 +22,7 @@ def replication_metrics(context: Context) -> Iterator[Metric]:
     yield from _partitions(context, status)
     yield from _in_sync_replicas(context)
     yield from _lags(status)
+    yield _held_partitions(status)
     yield from _controller(context, status)
     yield from _session(status)
     yield GaugeMetricFamily(
@@ -89,6 +90,17 @@ def _lags(status: Status) -> Iterator[Metric]:
         manager = GaugeMetricFamily(f"kafka_server_replicafetchermanager_{name}", text, labels=["clientid"])
         manager.add_metric([MANAGER], value)
         yield manager
+
+
+def _held_partitions(status: Status) -> Metric:
+    family = GaugeMetricFamily(
+        "kstore_cleaner_held_partitions",
+        "Compacted logs that keep expired tombstones or markers for the replica on another broker",
+        labels=["broker"],
+    )
+    for broker_id, count in sorted(status.held_partitions.items()):
+        family.add_metric([str(broker_id)], count)
+    return family
 
 
 def _controller(context: Context, status: Status) -> Iterator[Metric]:

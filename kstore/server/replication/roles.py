@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 from kstore.cluster.image import ClusterImage, PartitionImage
 from kstore.model import TopicPartition
 from kstore.server.metadata.catalog import log_config
+from kstore.server.metadata.lost_logs import may_be_elected
 from kstore.server.metadata.tiered import REASON, is_tiered
 
 if TYPE_CHECKING:
@@ -48,6 +49,7 @@ def take_role(
             topic_id=topic_id,
             config=config,
             leader_id=state.leader,
+            may_be_elected=may_be_elected(state, context.node_id),
             epoch=state.leader_epoch,
             is_new=is_new,
             now_ms=now_ms,

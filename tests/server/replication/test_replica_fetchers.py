@@ -22,7 +22,7 @@ class Replica:
     def __init__(self, topic_partition: TopicPartition) -> None:
         self.topic_partition = topic_partition
         self.leader_epoch = 0
-        self.log = SimpleNamespace(log_end_offset=0, must_flush=False)
+        self.log = SimpleNamespace(log_end_offset=0, must_flush=False, copy_mark=None)
 
 
 def test_partitions_that_a_fetcher_gave_up_can_be_removed() -> None:

@@ -304,6 +304,9 @@ class KraftBackend(ClusterBackend):
     async def reassignments(self) -> Mapping[TopicPartition, PartitionImage]:
         raise NotControllerError(ONLY_CONTROLLERS)
 
+    def has_controller(self) -> bool:
+        return self.member.lifecycle.has_controller
+
     def status(self) -> Status:
         image = self.member.image
         reassigning = {
@@ -318,7 +321,7 @@ class KraftBackend(ClusterBackend):
             ._replace(
                 reassigning=reassigning,
                 metadata_offset=self._applied.offset,
-                reports_for_controller=is_first and self.member.lifecycle.has_controller,
+                reports_for_controller=is_first and self.has_controller(),
             )
         )
 

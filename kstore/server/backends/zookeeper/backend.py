@@ -141,6 +141,9 @@ class ZooKeeperBackend(ClusterBackend):
     async def reassignments(self) -> Mapping[TopicPartition, PartitionImage]:
         return await self.member.controller.api.reassignments()
 
+    def has_controller(self) -> bool:
+        return self.member.is_confirmed and self.member.session.is_connected
+
     def status(self) -> Status:
         member = self.member
         return (
