@@ -76,6 +76,8 @@ class SimLoop(asyncio.AbstractEventLoop):
 
     def __init__(self) -> None:
         self.now = 0.0
+        # How far all wall clocks have jumped.
+        self.skipped_ms = 0
         self.ready: deque[Handle] = deque()
         self.timers: list[tuple[float, int, Handle]] = []
         self.handled = 0
@@ -269,7 +271,7 @@ class SimClock:
         self._process = process
 
     def now_ms(self) -> int:
-        return self.BASE_MS + int(self._loop.now * 1000) + self._process.clock_offset_ms
+        return self.BASE_MS + self._loop.skipped_ms + int(self._loop.now * 1000) + self._process.clock_offset_ms
 
     def monotonic_ms(self) -> int:
         return int(self._loop.now * 1000)

@@ -1,0 +1,15 @@
+"""A simulated cluster grows a year old (`tests/sim/year`)."""
+
+import gc
+
+import pytest
+
+from tests.aging.seeds import seeds
+from tests.sim.year.months import live
+
+
+@pytest.mark.parametrize("seed", seeds(4))
+def test_cluster_grows_a_year_old(seed: int) -> None:
+    outcome = live(seed)
+    gc.collect()
+    assert outcome.violation is None, "\n".join(outcome.story)
