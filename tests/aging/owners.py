@@ -9,6 +9,7 @@ import kstore
 from kstore.log.dirs.manager import LogManager
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
 from tests.fix_broker import Client
+from tests.judge.java import wait_until
 
 Result = TypeVar("Result")
 
@@ -47,6 +48,10 @@ class Owner:
 
     def delete_before(self, topic: str, offset: int) -> None:
         self.logs[topic].delete_before(offset)
+
+    def compact(self, topic: str) -> None:
+        self.logs[topic].compact()
+        wait_until(lambda: self.do(lambda: not self.manager.cleaner.in_progress), timeout=60, what="other cleanings")
 
     def kill(self) -> None:
         """Leaves the files as they are now."""

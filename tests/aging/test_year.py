@@ -82,7 +82,7 @@ class Year:
         if chance() < 0.05:
             topic.delete_some()
         if chance() < 0.04 and topic.model.config.compact:
-            topic.log.compact()
+            self.owner.compact(topic.name)
 
     def settle(self, *, is_crowded: bool = False) -> None:
         due_ms = self.clock.now_ms()
