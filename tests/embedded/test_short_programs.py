@@ -37,6 +37,11 @@ def test_retention_runs_in_tend_and_close(tmp_path, clock, background, tends):
         assert log.append("next") == 1
 
 
+def test_empty_log_is_not_from_the_future_of_a_manual_clock(tmp_path, caplog):
+    kstore.Log.open(tmp_path, clock=kstore.ManualClock(), retention_ms=DAY).close()
+    assert not caplog.text
+
+
 def test_async_close_does_retention(tmp_path, clock):
     async def main():
         await (await kstore.AsyncLog.open(tmp_path, clock=clock, retention_ms=DAY)).close()
