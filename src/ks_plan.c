@@ -162,13 +162,6 @@ int64_t ks_plan_records(struct ks_plan *plan, const uint8_t *header, const uint8
 
 /* --- batches --- */
 
-/* Without dirty keys most clean batches cannot change, and so need no decompression. */
-static bool may_change(const struct ks_plan *plan, const uint8_t *header) {
-    return !plan->only_looks_up || plan->map.size > 0 || plan->is_aborted ||
-           ks_batch_has(header, KS_CONTROL) || ks_batch_has(header, KS_DELETE_HORIZON) ||
-           ks_load64(header + KS_BATCH_BASE_OFFSET) < plan->rules.log_start_offset;
-}
-
 static void count_batch(struct ks_tally *tally, const uint8_t *header, bool is_owed) {
     int64_t timestamp = ks_load64(header + KS_BATCH_MAX_TIMESTAMP);
     tally->records += ks_load32(header + KS_BATCH_COUNT);
@@ -195,8 +188,7 @@ int64_t ks_plan_batch(struct ks_plan *plan, const uint8_t *header) {
             set_open(plan, producer_of(header), true);
         if (count == 0 && !is_owed)
             mark_batch(plan);
-        if (may_change(plan, header))
-            return KS_OK;
+        return KS_OK;
     }
     raise_to(&plan->tally->largest_record, ks_load32(header + KS_BATCH_LENGTH));
     plan->number += (uint64_t)count;

@@ -49,11 +49,14 @@ class Expiry:
         passed_ms = config.retention_ms + 1 if seconds is None else round(seconds * 1000)
         before = log.log_start_offset
 
-        def delete() -> None:
+        def delete() -> bool:
+            if log in node.context.replicas.logs.cleaner.in_progress:
+                return False
             log.delete_old_segments(node.host.clock.now_ms() + passed_ms)
             node.context.effects.fetches.activate(key)  # tells the followers of the new log start
+            return True
 
-        node.host.do(delete)
+        wait_for(f"the cleaning of {key} to end", lambda: node.host.do(delete))
         replicas = [each.context.replicas.partitions.get(key) for each in self._nodes.running]
         wait_for(
             f"the followers of {key} to delete the records",

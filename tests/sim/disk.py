@@ -161,7 +161,7 @@ def patched_methods() -> dict[str, Callable[..., Any]]:
         disks.check(self.path)
         path = os.path.join(self.path, name)
         disks.replaced.pop(path, None)
-        if name.endswith(TXN_INDEX_SUFFIX) and os.path.exists(path):
+        if name.endswith((LOG_SUFFIX, TXN_INDEX_SUFFIX)) and os.path.exists(path):
             disks.synced[path] = os.stat(path).st_size
 
     def sim_truncate_file(self: DiskDirectory, name: str, size: int) -> None:

@@ -64,6 +64,7 @@ class Task(NamedTuple):
     end_offset: int
     expiry_end_offset: int
     only_trims: bool = False
+    may_spill: bool = True
 
 
 def cleanable_part(log: PartitionLog, now_ms: int, end_offset: int = LONG_MAX) -> Cleanable:

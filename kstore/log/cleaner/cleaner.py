@@ -115,6 +115,8 @@ class LogCleaner:
         self.confirmations = Confirmations()
         self.in_progress: dict[PartitionLog, CleaningWork] = {}
         self.uncleanable: dict[PartitionLog, str] = {}
+        # The first base offset of each of them. It is tried again when retention has removed that segment.
+        self._failed_at: dict[PartitionLog, int] = {}
         self.holds = Holds()
         self._schedules: dict[PartitionLog, LogSchedule] = {}
         self._turns = Turns()
@@ -175,8 +177,7 @@ class LogCleaner:
         return None if task is None else self._start(log, task, now_ms, monotonic_ms)
 
     def deadlines(self, log: PartitionLog) -> Deadlines:
-        schedule = self._schedules.get(log)
-        return deadlines_of(log, LONG_MAX if schedule is None else schedule.next_horizon)
+        return deadlines_of(log, self._schedule_of(log).next_horizon if log in self._schedules else LONG_MAX)
 
     def _is_resting(self, now_ms: int, monotonic_ms: int) -> bool:
         return self._rest is not None and not self._rest.is_over(now_ms, monotonic_ms)
@@ -188,7 +189,10 @@ class LogCleaner:
 
     def _search(self, now_ms: int, monotonic_ms: int, only_with_max_lag: bool) -> None:
         self.last_run_ms = monotonic_ms
-        self.uncleanable = {log: why for log, why in self.uncleanable.items() if self.is_here(log)}
+        for log, base_offset in list(self._failed_at.items()):
+            if not self.is_here(log) or log.segments.first.base_offset != base_offset:
+                del self._failed_at[log]
+                self.uncleanable.pop(log, None)
         self._schedules = {log: schedule for log, schedule in self._schedules.items() if self.is_here(log)}
         self.max_dirty_ratio = 0.0
         due: dict[PartitionLog, Cleanable] = {}
@@ -305,6 +309,7 @@ class LogCleaner:
 
     def _set_aside(self, log: PartitionLog, error: Exception) -> None:
         self.uncleanable[log] = str(error)
+        self._failed_at[log] = log.segments.first.base_offset
         if isinstance(error, KstoreError):
             logger.error("%s: not cleaned until the next start: %s", log.topic_partition, error)
         else:
@@ -320,7 +325,6 @@ class LogCleaner:
             )
             return
         self._schedule_of(log).on_cleaned(task, stats, work.cleaning.now_ms)
-        log.first_dirty_offset = max(stats.end_offset, task.first_dirty_offset)
         work.has_more = stats.end_offset < task.end_offset
         if not stats.has_worked:
             return

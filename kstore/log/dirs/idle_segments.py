@@ -23,7 +23,8 @@ class IdleSegments:
     def __init__(self) -> None:
         self._delays: Delays[Segment] = Delays()
 
-    def roll_due(self, logs: Iterable[PartitionLog], now_ms: int, monotonic_ms: int) -> None:
+    def roll_due(self, logs: Iterable[PartitionLog], now_ms: int, monotonic_ms: int, *, rolls: bool = True) -> None:
+        """Without `rolls` it only notes the times of deletions, so that the logs show as late."""
         self._delays.begin_round()
         writes = 0
         for log in logs:
@@ -33,7 +34,8 @@ class IdleSegments:
             with isolated("%s: rolling an idle segment", log.topic_partition):
                 if has_head and writes < ROLLS_PER_CHECK:
                     writes += deleted_head.note(log, now_ms)
-                if self._is_due(log, now_ms, monotonic_ms) and writes < ROLLS_PER_CHECK and not log.postpone_roll():
+                is_due = rolls and self._is_due(log, now_ms, monotonic_ms)
+                if is_due and writes < ROLLS_PER_CHECK and not log.postpone_roll():
                     with suppress(KafkaStorageError):  # logged by the log directory, and tried again
                         log.roll(now_ms=now_ms)
                         writes += 1

@@ -151,8 +151,8 @@ class LogManager(LogTable):
         work += self.continue_retention(now_ms)
         if self._is_due("full_disk", monotonic_ms):
             work += self._free_space(now_ms)
-        if self._is_due("idle_segments", monotonic_ms) and self.cleaner.config.enable:
-            self._idle_segments.roll_due(self.logs.values(), now_ms, monotonic_ms)
+        if self._is_due("idle_segments", monotonic_ms):
+            self._idle_segments.roll_due(self.logs.values(), now_ms, monotonic_ms, rolls=self.cleaner.config.enable)
         if self._is_due("descriptors", monotonic_ms):
             self._to_release = list(self.logs.values())
         self._release_descriptors()

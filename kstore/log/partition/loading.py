@@ -9,7 +9,6 @@ A log that was closed cleanly costs one look at its last segment (LogLoader.scal
 """
 
 import logging
-from collections.abc import Callable
 from typing import NamedTuple
 
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
@@ -23,19 +22,16 @@ from kstore.log.producers.producer_state import ProducerState
 from kstore.log.segment.segment import Segment, create_segment, roll_jitter
 from kstore.log.segment.segment_split import split_segment
 from kstore.log.segment.segments import Segments
+from kstore.log.segment.swaps import end_reindex, finish_interrupted_work, to_reindex
 from kstore.log.storage.checkpoint_file import LEADER_EPOCH_CHECKPOINT, CorruptCheckpointError
+from kstore.log.storage.cleaner_notes import NO_NOTES, CleanerNotes, read_notes
 from kstore.log.storage.copy_mark import COPY_FILE, CopyMark, read_copy_mark
 from kstore.log.storage.directory import (
-    CLEANED_SUFFIX,
-    CLEANER_FILES,
-    DAMAGED_SUFFIX,
-    DELETED_SUFFIX,
+    CLEANER_NOTES_FILE,
     INDEX_SUFFIXES,
     LOG_SUFFIX,
     OFFSET_INDEX_SUFFIX,
     PARTITION_METADATA,
-    READER_SUFFIXES,
-    SWAP_SUFFIX,
     TIME_INDEX_SUFFIX,
     TRUNCATION_MARK,
     TXN_INDEX_SUFFIX,
@@ -47,19 +43,6 @@ from kstore.model import LONG_MAX
 
 logger = logging.getLogger(__name__)
 
-# Suffix of deleted snapshots of KRaft's metadata log. Their owner removes them.
-KRAFT_SNAPSHOT_DELETED = ".checkpoint.deleted"
-
-PLAIN_SUFFIXES = (
-    LOG_SUFFIX,
-    *INDEX_SUFFIXES,
-    ".snapshot",
-    "checkpoint",
-    PARTITION_METADATA,
-    *READER_SUFFIXES,
-    *CLEANER_FILES,
-)
-
 
 class LoadedLog(NamedTuple):
     """Everything that the files of a partition contain. `recovered_from_crash` is true after an unclean shutdown, and
@@ -68,6 +51,7 @@ class LoadedLog(NamedTuple):
     segments: Segments
     leader_epochs: LeaderEpochCache
     producer_state: ProducerState
+    cleaner_notes: CleanerNotes
     log_start_offset: int
     log_end_offset: int
     recovery_point: int
@@ -99,6 +83,8 @@ def _load_once(options: LoadOptions) -> LoadedLog:
     gap_offset = find_gap(options, found)
     names = finish_interrupted_work(directory, found)
     segments, damaged = _load_segments(directory, names, options.config, now_ms)
+    if reindexed := to_reindex(directory, names):
+        damaged = [segment for segment in segments if segment.base_offset in reindexed or segment in damaged]
     is_new = not len(segments)
     state = ProducerState(
         options.topic_partition, directory, expiration_ms=options.producer_id_expiration_ms, names=names
@@ -111,6 +97,8 @@ def _load_once(options: LoadOptions) -> LoadedLog:
     if not is_new:
         log_start_offset = _check_log_start(options, segments)
         log_end_offset = _recover_segments(options, recovery, damaged, log_start_offset)
+    if reindexed:
+        end_reindex(directory, reindexed)
     if log_end_offset < log_start_offset:
         logger.warning(
             "%s: deleting all segments, because their records were deleted before: log_end_offset=%d,"
@@ -146,6 +134,7 @@ def _load_once(options: LoadOptions) -> LoadedLog:
         segments,
         epochs,
         state,
+        read_notes(directory) if CLEANER_NOTES_FILE in names else NO_NOTES,
         log_start_offset,
         log_end_offset,
         log_end_offset if clean_shutdown else min(options.recovery_point, log_end_offset),
@@ -225,80 +214,6 @@ def _check_log_start(options: LoadOptions, segments: Segments) -> int:
         options.high_watermark,
     )
     return 0
-
-
-def finish_interrupted_work(directory: Directory, names: list[str]) -> list[str]:
-    """Finishes or drops compactions and splits that a crash interrupted. Returns the names of the remaining files.
-
-    - `.deleted` files are deleted.
-    - `.cleaned` files belong to an unfinished rewrite. They are deleted with every `.swap` file at or above them,
-      because a split renames its files from the highest offset down.
-    - Other `.swap` files belong to a finished rewrite and replace the segments in their offset range
-      (LogLoader.removeTempFilesAndCollectSwapFiles, KAFKA-6264).
-    """
-    if all(name.endswith(PLAIN_SUFFIXES) for name in names):
-        return names
-    gone = [n for n in names if n.endswith(DELETED_SUFFIX) and not n.endswith(KRAFT_SNAPSHOT_DELETED)]
-    cleaned = [name for name in names if name.endswith(CLEANED_SUFFIX)]
-    swaps = [name for name in names if name.endswith(SWAP_SUFFIX)]
-    first_cleaned = min((offset_of(name) for name in cleaned), default=LONG_MAX)
-    valid_swaps = [name for name in swaps if offset_of(name) < first_cleaned]
-    void_swaps = [name for name in swaps if name not in valid_swaps]
-    for name in [*gone, *void_swaps, *cleaned]:
-        if void_swaps and name == cleaned[0]:
-            directory.sync()  # a `.swap` that outlived its `.cleaned` would count
-        logger.info("%s: deleting left-over file %s", directory.path, name)
-        directory.delete(name)
-    if valid_swaps:
-        _finish_swap(directory, names, valid_swaps)
-    return directory.names()
-
-
-def withdraw_swaps(directory: Directory, sync_names: Callable[[], None]) -> None:
-    """Deletes the `.swap` files of a rewrite that has not replaced a segment yet. Raises OSError.
-
-    A start would take some segments of a rewrite for all of them. So a `.cleaned` file makes several void first.
-    """
-    swaps = [name for name in directory.names() if name.endswith(SWAP_SUFFIX)]
-    logs = [name for name in swaps if name.endswith(LOG_SUFFIX + SWAP_SUFFIX)]
-    guard = logs[0].removesuffix(SWAP_SUFFIX) + CLEANED_SUFFIX if len(logs) > 1 else None
-    if guard is not None:
-        directory.rename(logs[0], guard)
-        sync_names()
-    for name in swaps:
-        directory.delete(name)
-    if guard is not None:
-        sync_names()
-        directory.delete(guard)
-
-
-def _finish_swap(directory: Directory, names: list[str], swaps: list[str]) -> None:
-    """Replaces segments by the `.swap` files of a finished rewrite.
-
-    Only the `.log` files are kept. Their indexes are rebuilt, because some may be missing or already renamed.
-    """
-    start, end = LONG_MAX, -1
-    for name in swaps:
-        if name.endswith(LOG_SUFFIX + SWAP_SUFFIX):
-            base_offset = offset_of(name)
-            start = min(start, base_offset)
-            next_offset = base_offset + 1  # An empty segment also replaces the one of the same name.
-            for header in directory.open_records(name).batch_headers():
-                next_offset = header.last_offset + 1
-            end = max(end, next_offset)
-    for name in names:
-        if (
-            not name.endswith((SWAP_SUFFIX, DELETED_SUFFIX, CLEANED_SUFFIX, DAMAGED_SUFFIX))
-            and start <= offset_of(name) < end
-        ):
-            logger.info("%s: deleting %s, replaced by a finished rewrite", directory.path, name)
-            directory.delete(name)
-    for name in swaps:
-        if name.endswith(LOG_SUFFIX + SWAP_SUFFIX):
-            logger.info("%s: finishing the rewrite of %s", directory.path, name)
-            directory.rename(name, name.removesuffix(SWAP_SUFFIX))
-        else:
-            directory.delete(name)
 
 
 def _load_segments(

@@ -6,7 +6,6 @@ functions on this state, and `PartitionLog` offers them as methods. An underscor
 """
 
 from threading import Lock
-from typing import NamedTuple
 
 from kstore._native.log.log import LogCore
 from kstore.errors import OffsetOutOfRangeError
@@ -22,18 +21,11 @@ from kstore.log.storage.checkpoint_file import LOG_START_OFFSET_CHECKPOINT
 from kstore.model import LONG_MAX
 
 
-class DeletedHead(NamedTuple):
-    """The log start has been at `offset` or above since `since_ms` (`deleted_head`)."""
-
-    offset: int
-    since_ms: int
-
-
 class LogState(LogCore):
     __slots__ = (
         "_truncations",
+        "cleaner_notes",
         "copy_mark",
-        "deleted_head",
         "directory",
         "durability",
         "first_dirty_offset",
@@ -92,8 +84,8 @@ class LogState(LogCore):
         self.rewrite_lock = Lock()
         # Records below it are compacted; -1 if the log was never compacted. Changed by the cleaner and by truncation.
         self.first_dirty_offset = -1
-        # None until the log start is found inside a segment.
-        self.deleted_head: DeletedHead | None = None
+        # Changed by `store_cleaner_notes`.
+        self.cleaner_notes = loaded.cleaner_notes
         # Base offsets of the segments in which the last run of retention found a timestamp from the future.
         self.future_segments: tuple[int, ...] = ()
         # True if the last records may be lost.

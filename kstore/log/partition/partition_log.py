@@ -19,25 +19,27 @@ from kstore.log.partition.flush import wait_for_disk
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.gaps import GAP_FILE, NO_GAP
 from kstore.log.partition.load_options import LoadOptions
-from kstore.log.partition.loading import load, withdraw_swaps
+from kstore.log.partition.loading import load
 from kstore.log.partition.log_state import LogState
 from kstore.log.partition.retention import SegmentFacts, deletable_segments, future_segments
 from kstore.log.partition.wrong_offsets import UnexpectedAppendOffsetError
 from kstore.log.producers.producer_replay import rebuild_producer_state, take_snapshot
 from kstore.log.segment.segment import Segment, create_segment
 from kstore.log.segment.segment_reader import TimestampAndOffset
+from kstore.log.segment.swaps import withdraw_swaps
 from kstore.log.storage.checkpoint_file import (
     CLEANER_OFFSET_CHECKPOINT,
     HIGH_WATERMARK_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
     RECOVERY_POINT_CHECKPOINT,
 )
+from kstore.log.storage.cleaner_notes import NO_NOTES, CleanerNotes, write_notes
 from kstore.log.storage.copy_mark import COPY_FILE, CopyMark
 from kstore.log.storage.delay import Delay
 from kstore.log.storage.directory import (
-    DELETED_HEAD_FILE,
     DELETED_SUFFIX,
     PARTITION_METADATA,
+    REMOVED_TOMBSTONE_FILE,
     SWAP_SUFFIX,
     DiskDirectory,
     format_partition_metadata,
@@ -193,6 +195,9 @@ class PartitionLog(LogState):
         self.producer_state.copy_from(other.producer_state)
         self._update_first_unstable_offset()
         self.first_dirty_offset = other.first_dirty_offset
+        self.store_cleaner_notes(other.cleaner_notes)
+        if removed_tombstone := other.directory.read_file(REMOVED_TOMBSTONE_FILE):
+            self.directory.write_file(REMOVED_TOMBSTONE_FILE, removed_tombstone)
         self.set_copy_mark(other.copy_mark)
 
     # --- unfinished copies (rule one-source) ---
@@ -231,6 +236,11 @@ class PartitionLog(LogState):
         self.truncate_fully_and_start_at(offset, now_ms=now_ms, wait=wait)
 
     # --- compaction ---
+
+    def store_cleaner_notes(self, notes: CleanerNotes) -> None:
+        if notes != self.cleaner_notes:
+            self.cleaner_notes = notes
+            write_notes(self.directory, notes)
 
     def replace_segments(self, base_offsets: list[int], new: list[Segment], *, now_ms: int) -> None:
         """Replaces segments by `new`, whose files are durable and named `.swap`.
@@ -497,8 +507,7 @@ class PartitionLog(LogState):
             segment = create_segment(self.directory, offset, self.config, now_ms)
             self.segments.add(segment)
             self._active = segment
-            self.deleted_head = None
-            self.directory.delete(DELETED_HEAD_FILE)
+            self.store_cleaner_notes(NO_NOTES)
             self.leader_epoch_cache.clear()
             self.producer_state.truncate_fully_and_start_at(offset)
         except OSError as error:

@@ -64,6 +64,7 @@ class Recovery:
         self.has_run = False
         # True once offsets are missing within a segment, as compaction leaves them.
         self._has_gaps = False
+        self._log_start_offset = options.log_start_offset
 
     def rebuild_indexes(self, segment: Segment, log_start_offset: int) -> None:
         """Rebuilds missing or damaged indexes of a segment, up to its first damaged batch."""
@@ -185,7 +186,8 @@ class Recovery:
                     f" expected {next_offset} or more"
                 )
                 break
-            if batch.base_offset > next_offset and (position == 0 or next_offset > segment.base_offset):
+            is_gap = batch.base_offset > max(next_offset, self._log_start_offset)
+            if is_gap and (position == 0 or next_offset > segment.base_offset):
                 self._has_gaps = True
             segment.index_batch_header(position, batch.size_in_bytes, last_offset, batch.max_timestamp)
             position += batch.size_in_bytes

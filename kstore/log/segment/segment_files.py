@@ -74,8 +74,8 @@ class SegmentFiles(SegmentCore):
         self.max_index_bytes = max_index_bytes
         self.roll_jitter_ms = roll_jitter_ms
         self.created_ms = now_ms
-        # True if the segment is older than this process. `created_ms` is the time of the start then.
-        self.was_loaded = not writable
+        # True if the segment is older than this process, or a copy. `created_ms` says nothing of its records then.
+        self.was_loaded = not writable or bool(suffix)
         self.bytes_since_index_entry = 0
         # True once the indexes were rebuilt. If they still do not fit the log, the log is damaged.
         self._rebuilt = False
@@ -316,7 +316,8 @@ class SegmentFiles(SegmentCore):
         old_names = self.file_names()
         self.suffix = suffix
         self.txn_index.name = self._name(TXN_INDEX_SUFFIX)
-        for old_name, name in zip(old_names, self.file_names(), strict=True):
+        # The `.log` file is last, so that a kill leaves none under its final name without its transaction index.
+        for old_name, name in reversed(list(zip(old_names, self.file_names(), strict=True))):
             self._directory.rename(old_name, name)
         self.drop_handles()
 

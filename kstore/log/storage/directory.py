@@ -57,9 +57,11 @@ PARTITION_METADATA = "partition.metadata"
 TRUNCATION_MARK = ".kstore_truncated"
 # The highest offset of a tombstone that compaction has removed for its age, for cursors that have not read it.
 REMOVED_TOMBSTONE_FILE = ".kstore_removed_tombstone"
-# See `cleaner.deleted_head`.
-DELETED_HEAD_FILE = ".kstore_deleted"
-CLEANER_FILES = (REMOVED_TOMBSTONE_FILE, DELETED_HEAD_FILE)
+# See `cleaner_notes`.
+CLEANER_NOTES_FILE = ".kstore_cleaner"
+CLEANER_FILES = (REMOVED_TOMBSTONE_FILE, CLEANER_NOTES_FILE)
+# See `segment.swaps`.
+REINDEX_FILE = ".kstore_reindex"
 # The cursors and queues of the library. Kafka ignores these files.
 READER_SUFFIXES = (".cursor", ".queue")
 MAX_NAME = 255

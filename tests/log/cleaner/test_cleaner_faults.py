@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 
 import pytest
 
+from kstore.log.cleaner import deleted_head
 from kstore.log.cleaner.cleaner import LogCleaner
 from kstore.log.cleaner.cleaning import rewrite
 from kstore.log.cleaner.config import CleanerConfig
@@ -17,10 +18,12 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.directory import DiskDirectory
 from tests.log.build import NOW, TP, append, batch, batches_of, crash, marker, open_log
 from tests.log.cleaner.compacted import COMPACT, clean, committed_records, latest, records_of, roll, write
+from tests.log.cleaner.test_cleaner import transaction
 from tests.log.memory_directory import MemoryDirectory
 from tests.log.memory_log import MemoryLog
 from tests.log.test_log_faults import FailNth
 from tests.log.test_power_loss import Moment
+from tests.marks import slow
 
 Log = TypeVar("Log", bound=PartitionLog)
 DAY = 24 * 60 * 60 * 1000
@@ -137,7 +140,7 @@ def test_failure_of_any_operation_keeps_the_latest_records(code: int, and_all_af
             is_sound(again, before, where)
         clean(again, now_ms=NOW + 3)
         assert latest(committed_records(again)).items() >= before[0].items(), where  # type: ignore[index]
-    assert went_on == 0 if code == errno.EIO else went_on > counted.seen // 4
+    assert went_on == 1 if code == errno.EIO else went_on > counted.seen // 4  # the notes may fail
 
 
 def test_a_cleaning_that_finds_no_descriptor_takes_nothing_offline() -> None:
@@ -243,6 +246,36 @@ def test_kill_at_any_moment_of_a_cleaning_keeps_the_latest_records() -> None:
         is_sound(again, before, f"moment {number}")
 
 
+def test_two_power_losses_during_a_trim_show_no_aborted_record() -> None:
+    """The copy keeps aborted records, so it must never be without its transaction index."""
+    log = MemoryLog.create(TP, CONFIG._replace(segment_ms=1), now_ms=NOW)
+    write(log, [(b"k", b"deleted"), (b"k", b"committed")])
+    transaction(log, 8, [(b"k", b"no")], commit=False)
+    roll(log)
+    log.maybe_increment_log_start_offset(1)
+    deleted_head.note(log, NOW)
+    before, choose = say(log), random.Random(1)
+    for moment in moments(log) * 4:
+        directory, second = moment.after_power_loss(choose), []
+        directory.fault = lambda *_, directory=directory, second=second: second.append(Moment(directory, 4))
+        is_sound(opened(directory, 4), before, "first")
+        for each in choose.choices(second, k=8):
+            is_sound(opened(each.after_power_loss(choose), 4), before, "second")
+    assert [record.value for record in records_of(log)] == [b"committed", b"no"]
+
+
+def test_record_is_not_displaced_on_the_word_of_an_unflushed_marker() -> None:
+    log = MemoryLog.create(TP, CONFIG, now_ms=NOW)
+    write(log, [(b"k", b"old")])
+    write(log, [(b"k", b"new")], producer_id=8, producer_epoch=0, base_sequence=0, is_transactional=True)
+    roll(log)
+    append(log, marker(8, commit=True), origin="coordinator")
+    log.maybe_increment_high_watermark(log.log_end_offset)
+    cleaning(log)
+    log.memory.crash()
+    assert latest(committed_records(opened(log.memory, log.recovery_point))) == {b"k": b"new"}
+
+
 class WatchedDirectory(DiskDirectory):
     """Saves a copy of itself before each operation that changes its files."""
 
@@ -287,6 +320,7 @@ class WatchedDirectory(DiskDirectory):
         super().set_modified_ms(name, modified_ms)
 
 
+@pytest.mark.parametrize("copies", ["whole", slow("split")], indirect=True)
 def test_kill_at_any_moment_leaves_a_recoverable_directory(tmp_path: Path) -> None:
     (tmp_path / "topic-0").mkdir()
     directory = WatchedDirectory(str(tmp_path / "topic-0"))

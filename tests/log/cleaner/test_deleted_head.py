@@ -1,9 +1,11 @@
 """Records below the log start leave the files after `segment.ms`, also if later records share their segment."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from kstore.log.cleaner import schedule
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from tests.log.build import NOW, TP
@@ -62,4 +64,17 @@ def test_daily_deletions_cause_one_copy_in_segment_ms(tmp_path: Path) -> None:
         copies.add(log.segments.first)
         assert b"<%d>" % (day - 7) not in stored(tmp_path)
     assert len(copies) == 4
+    manager.close(NOW)
+
+
+def test_trim_waits_for_room(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    manager = opened(tmp_path)
+    log = manager.get_or_create(TP, now_ms=NOW)
+    write(log, [(None, b"secret"), (None, bytes(1000))])
+    log.maybe_increment_log_start_offset(1)
+    disk = SimpleNamespace(margin=100)
+    monkeypatch.setattr(schedule, "FileSystemSize", lambda _: disk)
+    for day, disk.available in [(0, 0), (8, 1000), (9, 2000)]:
+        run_day(manager, day)
+        assert (b"secret" in stored(tmp_path)) == (day < 9)
     manager.close(NOW)

@@ -4,6 +4,7 @@ import pytest
 
 from kstore.log.cleaner.cleaner import LogCleaner
 from kstore.log.cleaner.config import CleanerConfig
+from kstore.log.storage.directory import CLEANER_NOTES_FILE
 from tests.log.build import NOW, TP, batches_of
 from tests.log.cleaner.compacted import COMPACT, clean, cleaner_of, items_of, roll, write
 from tests.log.cleaner.test_cleaner import DAY, transaction
@@ -102,3 +103,30 @@ def test_idle_log_loses_its_markers_and_small_segments_and_then_rests() -> None:
     assert [each.base_offset for each in batches_of(log)] == [198, 199]
     assert len(log.segments) == 2
     assert runs[4:] == [0] * 4
+
+
+@pytest.mark.parametrize("has_notes", [True, False])
+def test_start_reads_a_clean_log_only_without_its_notes(has_notes: bool) -> None:
+    clean(log := log_with((b"a", None)))
+    if not has_notes:
+        log.directory.truncate_file(CLEANER_NOTES_FILE, log.directory.size_of(CLEANER_NOTES_FILE) - 2)
+    log.memory.sync_all()
+    log = log.crash(now_ms=NOW)
+    log.first_dirty_offset = 1
+    log.maybe_increment_high_watermark(1)
+    cleaner = cleaner_of(log)
+    assert [cleaner.run_due(NOW + 1), cleaner.run_due(LATER)] == [not has_notes, 1]
+    assert not items_of(log)
+
+
+def test_damaged_log_is_cleaned_again_when_its_damage_is_deleted() -> None:
+    log = log_with((b"a", b"1"))
+    log.memory.files[f"{0:020d}.log"].data[-1] ^= 1
+    write(log, [(b"b", b"1"), (b"b", b"2")])
+    roll(log)
+    cleaner = clean(log)
+    assert cleaner.uncleanable
+    log.maybe_increment_log_start_offset(1)
+    log.delete_old_segments(NOW)
+    cleaner.run_due(LATER)
+    assert (cleaner.uncleanable, items_of(log)) == ({}, [(2, b"b", b"2")])

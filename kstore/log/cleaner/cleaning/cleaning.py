@@ -21,6 +21,7 @@ from kstore.log.cleaner.steps import CleaningStats, Slices
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.transaction_index import LAST_OFFSET, AbortedTxn
 from kstore.log.storage.directory import (
+    LOG_SUFFIX,
     OFFSET_INDEX_SUFFIX,
     REMOVED_TOMBSTONE_FILE,
     TIME_INDEX_SUFFIX,
@@ -37,6 +38,7 @@ class Cleaning:
 
     def __init__(self, log: PartitionLog, task: Task, config: CleanerConfig, *, slice_size: int, now_ms: int) -> None:
         """Takes a snapshot of the log's state. To be called in the thread that owns the log."""
+        assert not task.only_trims or task.end_offset == log.log_start_offset
         self._log = log
         self._directory = log.directory
         self._config = log.config
@@ -63,6 +65,10 @@ class Cleaning:
         # Copy the transaction indexes of all segments, because a marker comes after the records of its transaction,
         # perhaps in the active segment.
         self._txn_indexes = [each.txn_index.copy() for each in log.segments if each.txn_index.may_have_entries]
+        # The marker that commits a record of the part may not be flushed yet. If a power cut took it, the record would
+        # be aborted after it has displaced another one.
+        unflushed = log.segments.between(log.recovery_point, log.high_watermark) if log.producer_state.producers else []
+        self._unflushed = [file_name(segment.base_offset, LOG_SUFFIX) for segment in unflushed]
         self.rewrite: Rewrite | None = None
         self.stats: CleaningStats | None = None
         self._steps = self._run()
@@ -80,7 +86,7 @@ class Cleaning:
 
     def _run(self) -> Generator[str, None, None]:
         aborted = sorted({txn for index in self._txn_indexes for txn in index.entries()}, key=LAST_OFFSET)
-        plan = yield from self._planning.run(self._rules._replace(aborted=aborted))
+        plan = yield from self._planning.run(self._rules._replace(aborted=aborted), may_spill=self.task.may_spill)
         free_markers = plan.free_abort_markers()
         aborted = [txn for txn in aborted if txn.last_offset not in free_markers]
         outcomes = {s: plan.outcome(s.base_offset) for s in self._sources if s.base_offset < self._planning.end_offset}
@@ -99,7 +105,7 @@ class Cleaning:
         index_size = max(self._size_of(source, OFFSET_INDEX_SUFFIX), self._size_of(source, TIME_INDEX_SUFFIX))
         oldest, youngest = outcome.min_timestamp, outcome.max_timestamp
         if source.size and youngest < 0:
-            oldest = youngest = self._directory.modified_ms(source.name)
+            oldest = -LONG_MAX  # the age of its first record is unknown, so a merge could put off retention for ever
         index_size = index_size * size // max(1, source.size)
         return Group(source.base_offset, source.end_offset, size, index_size, oldest, youngest, outcome.is_changed)
 
@@ -116,6 +122,10 @@ class Cleaning:
         old = [source.base_offset for source in members]
         self.rewrite = Rewrite(self._log, old, truncations=self.truncations, now_ms=self.now_ms)
         with closing(self.rewrite) as rewrite:
+            if self._unflushed:
+                rewrite.sync_files(self._unflushed)
+                rewrite.sync_names()
+                self._unflushed = []
             rewrite.begin_segment(group.base_offset)
             for source, outcome in members.items():
                 if outcome.most_bytes or not outcome.is_changed:

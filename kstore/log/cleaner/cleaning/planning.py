@@ -31,9 +31,9 @@ class Planning:
         self.map_used = 0.0
         self.scratch_bytes = 0
 
-    def run(self, rules: Rules) -> Generator[str, None, Plan]:
+    def run(self, rules: Rules, *, may_spill: bool = True) -> Generator[str, None, Plan]:
         try:
-            return (yield from self._attempt(rules, may_spill=True))
+            return (yield from self._attempt(rules, may_spill=may_spill))
         except ScratchError as error:
             path = self._reader.directory.path
             logger.warning("%s: compaction takes several runs, because it has no scratch file: %s", path, error)

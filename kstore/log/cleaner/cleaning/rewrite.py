@@ -17,9 +17,9 @@ from functools import partial
 
 from kstore._native.batches.batch import RecordBatch
 from kstore.log.cleaner.steps import RENAME, SWAP, WAIT, LogTruncatedError, SyncFailedError
-from kstore.log.partition.loading import withdraw_swaps
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.segment import Segment
+from kstore.log.segment.swaps import withdraw_swaps
 from kstore.log.segment.transaction_index import AbortedTxn
 from kstore.log.storage.directory import CLEANED_SUFFIX, SEGMENT_SUFFIXES, SWAP_SUFFIX, file_name
 from kstore.log.storage.log_dir import OUT_OF_DESCRIPTORS
@@ -93,8 +93,8 @@ class Rewrite:
 
     def close(self) -> None:
         """Deletes unfinished files. A deleted `.swap` must not reappear after a power loss: a start would use it."""
-        if self._is_in_place:
-            return
+        if self._is_in_place or (self._has_sync_failed and len(self.new) > 1):
+            return  # without an fsync only the next start can withdraw several segments
         if any(segment.suffix == SWAP_SUFFIX for segment in self.new):
             with self._log.rewrite_lock:
                 withdraw_swaps(self._directory, self.sync_names)
@@ -113,8 +113,7 @@ class Rewrite:
         records_name, *index_names = segment.file_names()
         self._directory.set_modified_ms(records_name, modified_ms)
         self._sync(segment.records.flush)
-        for name in index_names:
-            self._sync(partial(self._directory.sync_file, name))
+        self.sync_files(index_names)
         segment.become_sealed()
 
     def _try_sync_names(self) -> bool:
@@ -126,6 +125,10 @@ class Rewrite:
                 raise
             return False
         return True
+
+    def sync_files(self, names: list[str]) -> None:
+        for name in names:
+            self._sync(partial(self._directory.sync_file, name))
 
     def sync_names(self) -> None:
         self._sync(self._directory.sync)

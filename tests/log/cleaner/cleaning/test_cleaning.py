@@ -118,3 +118,12 @@ def test_offset_of_an_expired_tombstone_is_stored(make_log, retention_ms: int, s
     clean(log, now_ms=NOW + 2 * DAY)
     assert log.directory.read_file(REMOVED_TOMBSTONE_FILE) == stored
     assert offsets_of(log) == ([3] if stored else [1, 3])
+
+
+def test_segments_without_timestamps_are_not_merged_under_retention(make_log) -> None:
+    log = make_log(**COMPACT._replace(cleanup_policy=("compact", "delete"), retention_ms=2 * NOW)._asdict())
+    for key in (b"a", b"b"):
+        write(log, [(key, b"1")], timestamp=-1)
+        roll(log)
+    clean(log)
+    assert log.segments.base_offsets == [0, 1, 2]
