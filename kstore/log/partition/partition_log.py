@@ -230,9 +230,6 @@ class PartitionLog(LogState):
     def begin_again(self, offset: int, *, now_ms: int, wait: bool = True) -> None:
         """As `truncate_fully_and_start_at`, for records that are fetched again. A future replica drops them too."""
         self.generation += 1
-        self.deleted_head = None
-        with suppress(OSError):  # The first batch may have deleted records again, although it was trimmed here.
-            self.directory.delete(DELETED_HEAD_FILE)
         self.truncate_fully_and_start_at(offset, now_ms=now_ms, wait=wait)
 
     # --- compaction ---
