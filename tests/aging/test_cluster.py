@@ -8,7 +8,7 @@ from tests.aging.seeds import seeds
 from tests.sim.year.months import live
 
 
-@pytest.mark.parametrize("seed", seeds(4))
+@pytest.mark.parametrize("seed", seeds(8))
 def test_cluster_grows_a_year_old(seed: int) -> None:
     outcome = live(seed)
     gc.collect()

@@ -17,3 +17,9 @@ def test_tombstone_waits_for_an_absent_replica(start_quorum: StartQuorum, tmp_pa
         check_tombstone_waits(leader, follower)
         eventually(lambda: not has_key(follower), wanted=bool)
         assert errors_of(leader, follower) == []
+
+
+def test_kafka_confirms_a_tombstone(start_quorum: StartQuorum, tmp_path: Path) -> None:
+    quorum = start_quorum()
+    with running(kstore_member(tmp_path, 1, quorum, CLEANER), quorum.kafka_broker(tmp_path / "kafka", 2)) as members:
+        check_tombstone_waits(*members)

@@ -7,11 +7,13 @@ import pytest
 from kstore._native.batches.batch import iter_batches
 from kstore.errors import NotLeaderOrFollowerError
 from kstore.log.config import LogConfig
+from kstore.log.dirs.manager import LogManager
 from kstore.log.storage.copy_mark import COPY_FILE
+from kstore.model import NO_LEADER
 from kstore.protocol.messages.fetch import FetchResponse
 from kstore.replica.log_copy import truncate_copy
 from tests.fix_broker import batch
-from tests.replica.pair import NOW, START, Broker
+from tests.replica.pair import KEY, NOW, START, Broker
 
 COMPACT = LogConfig(cleanup_policy=("compact",))
 LEADER, OTHER, EPOCH, END = 1, 2, 5, 4
@@ -133,3 +135,34 @@ def test_future_replica_begins_again_with_its_source_and_gets_the_mark(half: Fol
     assert future.content() == b""
     future.log.copy_state_from(half.log)
     assert (future.directory / COPY_FILE).read_bytes() == b"2 6 4\n"
+
+
+@pytest.mark.parametrize("has_other_replicas", [False, True])
+def test_start_marks_a_replica_that_has_lost_flushed_records(tmp_path: Path, has_other_replicas: bool) -> None:
+    def load() -> LogManager:
+        logs = LogManager([str(tmp_path)], COMPACT)
+        logs.load(NOW, has_other_replicas=has_other_replicas)
+        return logs
+
+    logs = load()
+    log = logs.get_or_create(KEY, now_ms=NOW)
+    log.append_as_follower(stored(0, LEADER) + stored(1, LEADER), leader_epoch=0, now_ms=NOW)
+    log.update_high_watermark(2)
+    logs.close(NOW)
+    (segment,) = tmp_path.glob("*/*.log")
+    segment.write_bytes(stored(0, LEADER))
+    load().close(NOW)
+    logs = load()
+    assert logs.logs[KEY].copy_mark == ((NO_LEADER, 0, 2) if has_other_replicas else None)
+    logs.close(NOW)
+
+
+@pytest.mark.parametrize(("may_be_elected", "kept"), [(False, 0), (True, 2)])
+def test_log_with_a_gap_is_fetched_as_a_whole(half: Follower, may_be_elected: bool, kept: int) -> None:
+    half.copy_to(END)
+    half.receive(high_watermark=END)
+    half.log.gap_offset = 2
+    half.log.settle_gap(is_leader=False, now_ms=NOW)
+    half.turn_to(OTHER, EPOCH + 1, may_be_elected=may_be_elected)
+    assert half.log.log_end_offset == 2
+    assert half.copy_to(END) == [LEADER] * kept + [OTHER] * (END - kept)

@@ -227,7 +227,7 @@ class PartitionLog(LogState):
             end_offset = max(end_offset, mark.end_offset if mark else 0)
             self.set_copy_mark(CopyMark(NO_LEADER, self.latest_epoch, end_offset))
 
-    def begin_again(self, offset: int, *, now_ms: int, wait: bool = True) -> None:
+    def begin_again(self, offset: int, *, now_ms: int, wait: bool) -> None:
         """As `truncate_fully_and_start_at`, for records that are fetched again. A future replica drops them too."""
         self.generation += 1
         self.truncate_fully_and_start_at(offset, now_ms=now_ms, wait=wait)
@@ -419,10 +419,8 @@ class PartitionLog(LogState):
             return
         if is_leader:
             logger.error("%s: leading without a removed segment, offset=%d", self.topic_partition, self.gap_offset)
-        elif self.config.compact:
-            # The log start is wrong if the first segment was removed, so the leader has to tell it.
-            self.begin_again(0, now_ms=now_ms)
         else:
+            self.mark_cut(max(self.high_watermark, self.gap_offset + 1))
             self.truncate_to(self.gap_offset, now_ms=now_ms)
         self.directory.delete(GAP_FILE)
         self.directory.sync()

@@ -710,7 +710,7 @@ MUTANTS = (
         "server.handlers.fetch:FetchHandler.confirmed_offset",
         "if wanted.fetch_offset != BEYOND_LOG_END",
         "if True",
-        ("tests/aging/test_cluster.py",),
+        ("tests/sim/test_all_have_it.py",),
     ),
     Mutant(
         "one-source/1",
@@ -724,8 +724,8 @@ MUTANTS = (
         "one-source/2",
         "a compacted log is fetched from a removed segment on",
         "log.partition.partition_log:PartitionLog.settle_gap",
-        "elif self.config.compact:",
-        "elif False:",
+        "self.mark_cut(max(self.high_watermark, self.gap_offset + 1))",
+        "pass",
         ("tests/aging/test_cluster.py",),
     ),
     Mutant(
@@ -734,7 +734,7 @@ MUTANTS = (
         "log.partition.partition_log:PartitionLog.mark_cut",
         "if self.config.compact and",
         "if False and",
-        ("tests/aging/test_cluster.py",),
+        ("tests/replica/test_one_source.py",),
     ),
     Mutant(
         "start-before-response",

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from unittest.mock import patch
 
 from tests.aging.model import DAY
 from tests.sim.broker import SimBroker
@@ -63,9 +64,14 @@ def copy_during_cleaning(cluster: AgingCluster) -> None:
     """The leader has fetched expired tombstones, and a copy begins while it removes their values."""
     cluster.take_down(broker := cluster.follower())
     end_offset = _delete_keys(cluster)
-    with cluster.slow_cleaner(broker):
+    broker.start()
+    cluster.until(lambda: broker.has_started, "the start")
+    assert broker.app is not None
+    with patch.object(broker.app.logs.cleaner, "take", return_value=None):
         cluster.settle()
         cluster.age(3)
+    with cluster.slow_cleaner(broker):
+        cluster.age(0)
         cluster.elect(broker)
         _begin_copy(cluster, end_offset)
     cluster.age(0)
