@@ -692,8 +692,8 @@ MUTANTS = (
         "own-run-first",
         "the first cleaning after a start removes fetched tombstones together with their values",
         "log.cleaner.schedule:LogSchedule.take_task",
-        "part.end_offset, expiry_end_offset)",
-        "part.end_offset, part.end_offset if self._revisit_ms < 0 else expiry_end_offset)",
+        "part.end_offset, expiry_end_offset,",
+        "part.end_offset, part.end_offset if self._revisit_ms < 0 else expiry_end_offset,",
         ("tests/aging/test_cluster.py",),
     ),
     Mutant(
