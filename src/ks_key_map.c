@@ -91,6 +91,14 @@ static inline struct ks_key *find(const struct ks_key_map *map, const struct ks_
     return &map->entries[slot];
 }
 
+void ks_key_map_prefetch(const struct ks_key_map *map, const struct ks_key *key) {
+    enum { SLOTS_IN_CACHE_LINE = 3 };
+    uint32_t slot = spread(key->hash[map->order], map->slots);
+    __builtin_prefetch(&map->entries[slot]);
+    if (map->slots - slot > SLOTS_IN_CACHE_LINE)
+        __builtin_prefetch(&map->entries[slot + SLOTS_IN_CACHE_LINE]);
+}
+
 bool ks_key_map_put(struct ks_key_map *map, struct ks_marks *marks, const struct ks_key *key) {
     struct ks_key *entry = find(map, key);
     if (!is_free(entry))
@@ -134,7 +142,7 @@ int64_t ks_key_map_merge(struct ks_key_map *map, struct ks_marks *marks, const u
     for (; p < limit; p += sizeof key) {
         if (limit - p > PREFETCH_AHEAD) {
             memcpy(&key, p + PREFETCH_AHEAD, sizeof key);
-            __builtin_prefetch(&map->entries[spread(key.hash[map->order], map->slots)]);
+            ks_key_map_prefetch(map, &key);
         }
         memcpy(&key, p, sizeof key);
         if (number_of(&key) >= marks->room)

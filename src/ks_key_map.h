@@ -36,6 +36,8 @@ struct ks_key_map {
 
 struct ks_key ks_key_of(const uint8_t *secret, const uint8_t *p, size_t size, uint64_t number);
 
+void ks_key_map_prefetch(const struct ks_key_map *map, const struct ks_key *key);
+
 /* Stores a record that is later than all in the map. False, with nothing done, if a new key finds no room. */
 bool ks_key_map_put(struct ks_key_map *map, struct ks_marks *marks, const struct ks_key *key);
 

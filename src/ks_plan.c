@@ -124,7 +124,8 @@ static int64_t plan_control_record(struct ks_plan *plan, const uint8_t *header,
     return KS_OK;
 }
 
-static int64_t plan_record(struct ks_plan *plan, const uint8_t *header, const struct ks_record *record) {
+static int64_t plan_record(struct ks_plan *plan, const uint8_t *header, const struct ks_record *record,
+                           const struct ks_key *key) {
     if (plan->offset < plan->start_offset || plan->offset >= plan->end_offset)
         return KS_OK;
     if (ks_batch_has(header, KS_CONTROL))
@@ -135,29 +136,56 @@ static int64_t plan_record(struct ks_plan *plan, const uint8_t *header, const st
         ks_mark(&plan->marks, plan->number);
         return KS_OK;
     }
-    struct ks_key key = ks_key_of(plan->secret, record->key, (size_t)record->key_size, plan->number);
     if (plan->only_looks_up)
-        ks_key_map_look_up(&plan->map, &plan->marks, &key);
-    else if (!ks_key_map_put(&plan->map, &plan->marks, &key))
+        ks_key_map_look_up(&plan->map, &plan->marks, key);
+    else if (!ks_key_map_put(&plan->map, &plan->marks, key))
         return KS_MAP_FULL;
     if (record->value == NULL && !ks_is_marked(&plan->marks, plan->number) && expire(plan, header))
         plan->tally->expired_tombstone = plan->offset;
     return KS_OK;
 }
 
+/* The next records, whose slots are on their way into the cache. A search would mostly wait for memory. */
+enum { READ_AHEAD = 16 };
+struct read_ahead {
+    struct ks_record records[READ_AHEAD];
+    struct ks_key keys[READ_AHEAD];
+};
+
+/* Returns how many there are, or KS_ERECORD. */
+static int read_ahead(const struct ks_plan *plan, const uint8_t *p, const uint8_t *limit,
+                      struct read_ahead *next) {
+    int count = 0;
+    for (; p < limit && count < READ_AHEAD; count++) {
+        struct ks_record *record = &next->records[count];
+        p = ks_record_read(p, limit, record);
+        if (p == NULL || record->offset_delta < 0 || count == plan->unread)
+            return KS_ERECORD;
+        if (record->key == NULL)
+            continue;
+        uint64_t number = plan->number + (uint64_t)count;
+        next->keys[count] = ks_key_of(plan->secret, record->key, (size_t)record->key_size, number);
+        ks_key_map_prefetch(&plan->map, &next->keys[count]);
+    }
+    return count;
+}
+
 int64_t ks_plan_records(struct ks_plan *plan, const uint8_t *header, const uint8_t **p,
                         const uint8_t *limit) {
-    struct ks_record record;
-    for (; *p < limit; *p = record.end, plan->number++, plan->unread--) {
-        if (plan->unread == 0 || ks_record_read(*p, limit, &record) == NULL || record.offset_delta < 0)
-            return KS_ERECORD;
-        plan->offset = ks_add64(ks_load64(header + KS_BATCH_BASE_OFFSET), record.offset_delta);
-        raise_to(&plan->tally->largest_record, record.end - *p);
-        int64_t status = plan_record(plan, header, &record);
-        if (status != KS_OK)
-            return status;
+    struct read_ahead next;
+    int count;
+    while ((count = read_ahead(plan, *p, limit, &next)) > 0) {
+        for (int i = 0; i < count; i++, plan->number++, plan->unread--) {
+            const struct ks_record *record = &next.records[i];
+            plan->offset = ks_add64(ks_load64(header + KS_BATCH_BASE_OFFSET), record->offset_delta);
+            raise_to(&plan->tally->largest_record, record->end - *p);
+            int64_t status = plan_record(plan, header, record, &next.keys[i]);
+            if (status != KS_OK)
+                return status;
+            *p = record->end;
+        }
     }
-    return KS_OK;
+    return count;
 }
 
 /* --- batches --- */

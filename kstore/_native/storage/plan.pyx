@@ -8,7 +8,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from libc.stdint cimport INT32_MAX, INT64_MAX, uint8_t
 from libc.stdlib cimport free, realloc
 from libc.string cimport memcpy, memset
-from posix.mman cimport MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, PROT_READ, PROT_WRITE, mmap, munmap
+from posix cimport mman
 
 import os
 from collections import namedtuple
@@ -84,11 +84,13 @@ cdef class Plan:
         self.load_factor = load_factor
         self.all_slots = min(slots, INT32_MAX)
         # The allocator would keep this memory after the cleaning, once for each thread that has run one.
-        cdef void *entries = mmap(
-            NULL, self.all_slots * sizeof(ks_key), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0
+        cdef size_t size = self.all_slots * sizeof(ks_key)
+        cdef void *entries = mman.mmap(
+            NULL, size, mman.PROT_READ | mman.PROT_WRITE, mman.MAP_PRIVATE | mman.MAP_ANONYMOUS, -1, 0
         )
-        if entries == MAP_FAILED:
+        if entries == mman.MAP_FAILED:
             raise MemoryError
+        mman.madvise(entries, size, mman.MADV_HUGEPAGE)  # searches go all over the map
         self.c.map.entries = <ks_key *> entries
         self.c.map.order = KS_BY_PIECE
         self.use_slots(self.all_slots)
@@ -240,7 +242,7 @@ cdef class Plan:
 
     cdef void free_map(self) noexcept:
         if self.c.map.entries != NULL:
-            munmap(self.c.map.entries, self.all_slots * sizeof(ks_key))
+            mman.munmap(self.c.map.entries, self.all_slots * sizeof(ks_key))
             self.c.map.entries = NULL
 
     # --- results ---

@@ -10,8 +10,8 @@ from array import array
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
-from zlib import crc32
 
+from kstore._native.checksum import crc32c
 from kstore._native.storage.plan import ENTRY_SIZE, Plan
 from kstore.log.cleaner.steps import Slices
 from kstore.log.storage.files import Directory, ScratchFile
@@ -55,7 +55,7 @@ class Scratch:
                 file.append(piece)
             self.size += len(piece)
             spill.positions.append(self.size)
-            spill.crcs.append(crc32(piece))
+            spill.crcs.append(crc32c(piece))
             self._slices.count(len(piece))
             yield from self._slices.end_if_full()
         self._spills.append(spill)
@@ -77,7 +77,7 @@ class Scratch:
         for spill in self._spills:
             with self._opened() as file:
                 piece = file.read(spill.positions[index], spill.size_of(index))
-                if crc32(piece) != spill.crcs[index]:
+                if crc32c(piece) != spill.crcs[index]:
                     raise OSError(errno.EIO, f"wrong CRC at position {spill.positions[index]}")
             if not self._plan.merge(piece, mask, value, only_looks_up=spill.is_clean):
                 return False
