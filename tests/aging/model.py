@@ -39,7 +39,7 @@ class Model:
     def __init__(self, config: LogConfig) -> None:
         self.config = config
         self.records: dict[int, Written] = {}
-        self.deleted_before = 0
+        self.deleted_before = self._checked_start = 0
         # Producer id -> the offsets of its open transaction.
         self.open: dict[int, list[int]] = {}
         self._latest: dict[bytes, int] = {}
@@ -86,15 +86,30 @@ class Model:
             if record.is_committed and start_offset <= offset < end_offset
         )
 
-    def check_start(self, start_offset: int, now_ms: int) -> None:
-        """No deletion is undone, and retention by time has taken no record that is young and live."""
+    def check_start(self, start_offset: int, now_ms: int, size: int = LONG_MAX) -> None:
+        """No deletion is undone, and retention has taken no record that is young and live."""
         assert start_offset >= self.deleted_before, f"the deletion before {self.deleted_before} is undone"
-        if self.config.delete and self.config.retention_bytes >= 0:
+        checked, self._checked_start = self._checked_start, start_offset
+        if self.config.delete and 0 <= self.config.retention_bytes <= (LONG_MAX if self.config.compact else size):
             return
         for offset in self._latest.values() if self.config.compact else self.records:
             record = self.records[offset]
-            if self.deleted_before <= offset < start_offset and record.value is not None:
+            if max(checked, self.deleted_before) <= offset < start_offset and record.value is not None:
                 assert now_ms - record.timestamp_ms > self._retention_ms, f"offset {offset} was deleted early"
+
+    def check_nothing_left_early(self, stored_offsets: set[int], start_offset: int, now_ms: int) -> None:
+        """Each record stays for the minimum lag, and the last tombstone of a key for `delete.retention.ms` more."""
+        for offset, record in self.records.items():
+            if offset >= start_offset and offset not in stored_offsets:
+                is_last = self._latest.get(record.key) == offset
+                least_ms = self.config.min_compaction_lag_ms + is_last * self.config.delete_retention_ms
+                assert self.config.compact, f"offset {offset} is lost"
+                assert now_ms - record.timestamp_ms >= least_ms, f"offset {offset} was compacted early"
+
+    def check_expired(self, stored_offsets: Iterable[int], due_ms: int) -> None:
+        """Retention waits for no transaction and no reader."""
+        oldest_ms = due_ms - self._retention_ms - self.config.segment_ms
+        assert not [offset for offset in stored_offsets if self.records[offset].timestamp_ms < oldest_ms]
 
     def check_deadlines(self, stored_offsets: Iterable[int], due_ms: int, now_ms: int) -> None:
         """The background work has run from `due_ms` to `now_ms`, with no open transaction and no absent replica.

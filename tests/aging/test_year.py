@@ -141,11 +141,11 @@ class Year:
         self.owner.start()
         for topic in self.topics:
             topic.write(2)
+        if self.random.random() < 0.5:
+            self.owner.opened.tend()
         self.owner.opened.close()
         for topic in self.topics:
-            stored = [topic.model.records[offset] for offset in topic.stored_offsets()]
-            late = [each for each in stored if each.reason == "expired" and each.deadline_ms < topic.now_ms]
-            assert not late, "a short run has left expired records"
+            topic.model.check_expired(topic.stored_offsets(), topic.now_ms)
         self.owner.start()
 
     def rest(self) -> None:

@@ -11,6 +11,7 @@ import kstore
 from kstore._native.batches.builder import BatchBuilder
 from kstore.embedded.options import log_config, topic_configs
 from kstore.log.partition.append import COORDINATOR
+from kstore.model import LONG_MAX
 from tests.aging.model import DAY, HOUR, Model, Table, offsets_in, table_of
 from tests.aging.owners import Owner
 from tests.log.build import marker
@@ -146,7 +147,8 @@ class Topic:
 
     def check_table(self) -> None:
         start_offset = self.log.start_offset
-        self.model.check_start(start_offset, self.now_ms)
+        self.model.check_start(start_offset, self.now_ms, self.log._partition.log.size_in_bytes)
+        self.model.check_nothing_left_early(set(self.stored_offsets()), start_offset, self.now_ms)
         assert table_of(pairs(self.log.read(isolation="read_committed"))) == self.model.table(start_offset)
 
     def stored_offsets(self) -> list[int]:
@@ -157,7 +159,9 @@ class Topic:
         return bool(self.model.open) or self.paused is not None
 
     def check_deadlines(self, due_ms: int) -> None:
-        if not self.is_held:
+        if self.is_held:
+            self.model.check_expired(self.stored_offsets(), due_ms)
+        else:
             self.model.check_deadlines(self.stored_offsets(), due_ms, self.now_ms)
 
     def check_size(self) -> None:
@@ -165,8 +169,9 @@ class Topic:
         config, files = self.model.config, list(Path(self.log.path).iterdir())
         assert not any(VALUE in file.read_bytes() for file in files if ".log" not in file.name)
         size = sum(file.stat().st_size for file in files)
-        live = 0 if config.delete else self.keys
+        live = 0 if config.delete else len(self.model.table(self.log.start_offset))
         assert size <= 2 * live * RECORD_BYTES + 4000, f"{size} bytes for {live} keys"
         dirty = len(self.log._partition.log.segments.above(self.log._partition.log.first_dirty_offset))
+        assert not dirty or config.delete or config.max_compaction_lag_ms == LONG_MAX
         segments = 6 + dirty + 4 * size // config.segment_bytes
         assert len(files) <= 5 * segments, f"{len(files)} files for {size} bytes"
