@@ -67,7 +67,9 @@ class Compacting:
             raise KafkaStorageError(f"compacting {log.topic_partition}: {cleaner.uncleanable[log]}")
         if self._work is not None and self._work.cleaning.stats is None:
             raise KafkaStorageError(f"compacting {log.topic_partition} was cancelled, because the log has changed")
-        limits = cleaner.holds.limits(log, self._clock.now_ms())
-        if limits.end_offset < self._end_offset:
+        now_ms = self._clock.now_ms()
+        limits = cleaner.holds.limits(log, now_ms)
+        holds_tombstones = limits.clean_offset < log.first_dirty_offset and log.cleaner_notes.next_horizon <= now_ms
+        if limits.end_offset < self._end_offset or holds_tombstones:
             warn_of_hold(log, limits)
         return self._logs.unlink_now(log)

@@ -250,10 +250,10 @@ class Log(LogCallsCore, QueueSource, Closable):
     def _clean_offset(self) -> int:
         return self._partition.log.first_dirty_offset
 
-    def _limit_compaction(self, is_stable: bool) -> tuple[int, object]:
+    def _limit_compaction(self, is_stable: bool, until: int) -> tuple[int, object]:
         log = self._partition.log
         end_offset = log.last_stable_offset if is_stable else log.high_watermark
-        return end_offset, self._host.logs.cleaner.holds.take(log, end_offset)
+        return end_offset, self._host.logs.cleaner.holds.take(log, min(end_offset, until))
 
     def _bounds(self) -> tuple[int, int]:
         log = self._partition.log

@@ -49,7 +49,7 @@ class Tending(Guard):
         self._tender.reset_lock()
 
     def tend(self, *, is_background: bool = False) -> None:
-        """Does the work that is due. For a call of the program, retention is always due.
+        """Does the work that is due. For a call of the program, retention and a search of the cleaner always are.
 
         Before the first append the background thread compacts only logs with a time limit, because the directory may be
         a broker's, whose `log.cleaner.*` are not known here.
@@ -124,13 +124,14 @@ class Tending(Guard):
 
     def _begin_retention(self) -> None:
         self._has_retained = True
+        self.logs.cleaner.end_rest()
         self.logs.begin_retention(self._logs_with_known_policy())
 
     def _retain_all(self) -> None:
         """Does retention for `close`. The lock is held."""
         self._begin_retention()
         while self.logs.has_pending_retention:
-            self._do(self.due())
+            self._do(self.logs.continue_retention(self.clock.now_ms()))
 
     # --- compaction ---
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 import kstore
+from kstore.log.cleaner.cleaning.rewrite import Rewrite
 from tests.embedded.logs import first_segment, flip, offsets
 from tests.embedded.reading.test_isolation import Transactions
 from tests.embedded.test_short_programs import has_secret
@@ -91,3 +92,57 @@ def test_threads_compact_at_the_same_time(new_log):
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(update, range(12)))
     assert offsets(log) == [11]
+
+
+@pytest.mark.parametrize("readonly", [False, True])
+def test_read_with_an_earlier_end_keeps_its_keys(new_log, readonly):
+    log = new_log(segment_bytes=100)
+    for _ in range(4):
+        log.append("v", key="a")
+    records = (kstore.Log.open(log.path, readonly=True) if readonly else log).read(until=1)
+    log.compact()
+    assert [record.offset for record in records] == [0]
+
+
+def test_error_of_a_read_holds_nothing_back(new_log):
+    log = new_log()
+    with pytest.raises(kstore.OffsetOutOfRangeError) as kept:
+        log.read(1000)
+    log.extend([kstore.Message("v", key="a")] * 2)
+    log.compact()
+    assert offsets(log) == [1], kept
+
+
+def test_truncation_cancels_it_with_an_error_of_the_library(new_log, monkeypatch):
+    log = new_log()
+    for _ in range(3):
+        log.append("v", key="a")
+    with ThreadPoolExecutor(1) as other:
+        monkeypatch.setattr(Rewrite, "sync_files", lambda *_: other.submit(log.truncate_to, 2).result())
+        with pytest.raises(kstore.KafkaStorageError, match="cancelled"):
+            log.compact()
+    assert offsets(log) == [0, 1]
+
+
+def test_cursor_warns_of_a_tombstone_below_one_that_was_truncated(new_log, caplog):
+    log = new_log(delete_retention_ms=0)
+    log.append("v", key="a")
+    cursor = log.cursor("copy")
+    assert len(list(cursor.read())) == 1
+    cursor.commit()
+    for keys in ("xyz", "a"):
+        log.truncate_to(1)
+        log.extend([kstore.Message(None, key=key) for key in keys])
+        log.compact()
+        log.compact()
+    assert list(log.cursor("copy").read()) == []
+    assert "has missed tombstones" in caplog.text
+
+
+def test_tend_compacts_although_the_last_search_was_just_now(tmp_path):
+    with kstore.Log.open(tmp_path, cleanup_policy="compact", segment_bytes=100, background=False) as log:
+        log.tend()
+        for _ in range(3):
+            log.append("v", key="a")
+        log.tend()
+        assert offsets(log) == [1, 2]

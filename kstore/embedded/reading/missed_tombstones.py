@@ -36,7 +36,8 @@ class MissedTombstones:
         if is_new:
             self._known_offset = max(self._log._clean_offset(), self._removed_offset() + 1)
         else:
-            self._known_offset = max(self._known_offset, self._stored_offset)
+            # A truncation may have lowered the end.
+            self._known_offset = min(max(self._known_offset, self._stored_offset), self._log._bounds()[1])
 
     def check(self, offset: int, wait: bool) -> None:
         """To be called after the log was read from `offset` on."""

@@ -16,8 +16,11 @@ def progress_from(log: Source, place: Place, isolation: Isolation, *, follows: b
     # The watch comes first, so that it notices a truncation right after the check.
     watch = log._truncation_watch(min(place.offset, log._bounds()[1]))
     hold = None if follows else log._hold()
-    end_offset = check_place(log, place)
-    return Progress(log, place.offset, None if follows else end_offset, find_committed, watch, hold)
+    try:
+        end_offset = check_place(log, place)
+        return Progress(log, place.offset, None if follows else end_offset, find_committed, watch, hold)
+    finally:
+        del hold  # the traceback of an error would keep it
 
 
 def check_place(log: Source, place: Place) -> int:

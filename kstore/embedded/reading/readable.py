@@ -192,8 +192,8 @@ class ReadableLog(Source):
 
     def _reading(self, offset: int | None, until: int | None, isolation: Isolation = READ_UNCOMMITTED) -> Progress:
         find_committed = self._isolate(isolation)
-        hold = self._hold()
-        return Progress(self, *self._range(offset, until), find_committed, hold=hold)
+        offset, until, hold = self._held_range(offset, until)
+        return Progress(self, offset, until, find_committed, hold=hold)
 
     def _following(self, offset: int | None, isolation: Isolation) -> Progress:
         find_committed = self._isolate(isolation)

@@ -51,8 +51,7 @@ class Scan:
     def _fix(self, log: Source, offset: int | None, until: int | None) -> Range:
         log._isolate(self._isolation)  # It raises for an unknown one.
         is_stable = self._isolation == READ_COMMITTED
-        hold = log._hold(is_stable=is_stable)
-        offset, until = log._range(offset, until)
+        offset, until, hold = log._held_range(offset, until, is_stable=is_stable)
         watch = log._truncation_watch(until)
         if self._since_ms > 0:
             # No search finds the end for `before`, because timestamps need not increase.

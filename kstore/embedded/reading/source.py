@@ -16,6 +16,12 @@ from kstore.log.producers.producer_replay import CONTROL
 from kstore.model import LONG_MAX, TopicPartition
 
 
+def _end_within(until: float | None, least: int, most: int) -> int:
+    if isinstance(until, float):
+        until = ceil(max(least, min(until, most)))
+    return most if until is None else max(least, min(offset_of("until", until), most))
+
+
 class ReadHold:
     """Keeps compaction below `end_offset` until it is dropped or its log is closed (`log/cleaner/holds.py`)."""
 
@@ -93,14 +99,26 @@ class Source(ABC):
         """An offset below which the log is compacted."""
 
     @abstractmethod
-    def _limit_compaction(self, is_stable: bool) -> tuple[int, object]:
-        """An offset that is not above the end, and an object during whose life compaction stays below it."""
+    def _limit_compaction(self, is_stable: bool, until: int) -> tuple[int, object]:
+        """An offset that is not above the end, and an object during whose life compaction stays below both it and
+        `until`."""
 
-    def _hold(self, *, is_stable: bool = False) -> ReadHold:
+    def _hold(self, until: int | None = None, *, is_stable: bool = False) -> ReadHold:
         """To be called before a read fixes its end. With `is_stable` it ends before the transactions open now."""
         hold = ReadHold()
-        hold.end_offset, self._holds[ref(hold, self._holds.pop)] = self._limit_compaction(is_stable)
+        hold.end_offset, limit = self._limit_compaction(is_stable, _end_within(until, 0, LONG_MAX))
+        # The log owns the limit, so that its `close` ends it too.
+        self._holds[ref(hold, self._holds.pop)] = limit
         return hold
+
+    def _held_range(
+        self, offset: int | None, until: int | None, *, is_stable: bool = False
+    ) -> tuple[int, int, ReadHold]:
+        hold = self._hold(until, is_stable=is_stable)
+        try:
+            return *self._range(offset, until), hold
+        finally:
+            del hold  # the traceback of an error would keep it
 
     def _isolate(self, isolation: Isolation, end_offset: int = LONG_MAX) -> FindCommitted | None:
         """The function that finds committed records for `read_committed`; None for `read_uncommitted`."""
@@ -114,9 +132,7 @@ class Source(ABC):
         start, end = self._bounds()
         offset = start if offset is None else offset_of("offset", offset)
         reader.check_range(self._topic_partition, offset, start, end)
-        if isinstance(until, float):
-            until = ceil(max(offset, min(until, end)))
-        return offset, end if until is None else max(offset, min(offset_of("until", until), end))
+        return offset, _end_within(until, offset, end)
 
     def _record_at(self, offset: int) -> Record | None:
         """None if the offset has no record. Raises OffsetOutOfRangeError below the start, CorruptRecordError."""

@@ -169,7 +169,7 @@ class ReadonlyLog(QueueSource, Closable):
         except OSError:
             return 0
 
-    def _limit_compaction(self, is_stable: bool) -> tuple[int, object]:
+    def _limit_compaction(self, is_stable: bool, until: int) -> tuple[int, object]:
         """The start of the last segment serves as the end, because compaction takes whole segments."""
         name, clean_offset, bases = self._topic_partition, self._clean_offset(), self._names().bases
         end_offset = bases[-1] if bases else 0
@@ -177,7 +177,8 @@ class ReadonlyLog(QueueSource, Closable):
             if is_stable:
                 scan = TransactionScan(self, self._path, LONG_MAX)
                 end_offset = self._look(lambda _: scan.stable_offset_before(end_offset))
-            locks = ByteLocks(self._root, (byte_of(name, END, end_offset), byte_of(name, CLEAN, clean_offset)))
+            limits = byte_of(name, END, min(end_offset, until)), byte_of(name, CLEAN, clean_offset)
+            locks = ByteLocks(self._root, limits)
         except OSError:
             locks = None  # The read goes on as beside Kafka, and warns if compaction passes it.
         return max(end_offset, clean_offset), locks

@@ -134,6 +134,9 @@ class LogCleaner:
         """Changes the cleaner's configuration. The new rate applies at once, the rest to the next cleaning."""
         self.config = config
         self.throttle.bytes_per_second = config.io_max_bytes_per_second
+        self.end_rest()
+
+    def end_rest(self) -> None:
         self._rest = None
 
     def stop(self) -> None:
@@ -277,10 +280,14 @@ class LogCleaner:
             return
         if self.is_stale(work):
             logger.info("%s: cleaning cancelled", log.topic_partition)
+            if not isinstance(error, KafkaStorageError):
+                work.error = None  # the change of the log has caused it
             return
         if error is None:
             if cleaning.stats is not None:  # otherwise it was cancelled for a reason that has passed
                 self._on_cleaned(work, cleaning.stats._replace(elapsed_ms=work.elapsed_ms))
+            if cleaning.task.only_trims:
+                return  # trims are too rare to starve retention
             try:
                 # Apply retention now, because it has skipped this log during the cleaning.
                 log.delete_old_segments(now_ms, wait=False)

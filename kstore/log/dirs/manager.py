@@ -69,6 +69,11 @@ def _take_unlinks(log_dir: LogDir, is_due: Callable[[DeletedFiles], bool]) -> li
     return work
 
 
+def _may_have_old_data(log: PartitionLog) -> bool:
+    has_limit = log.config.compact or max(log.config.retention_ms, log.config.retention_bytes) >= 0
+    return has_limit or log.log_start_offset > log.segments.first.base_offset
+
+
 class LogManager(LogTable):
     """The logs of a broker, with their flushes, retention, checkpoints and deletions."""
 
@@ -179,7 +184,7 @@ class LogManager(LogTable):
         Such a round also rolls the idle segments that are due.
         """
         self._retention_rolls = True
-        self._to_retain = deque(dict.fromkeys([*self._to_retain, *logs]))
+        self._to_retain = deque(dict.fromkeys([*self._to_retain, *filter(_may_have_old_data, logs)]))
 
     @property
     def has_pending_retention(self) -> bool:

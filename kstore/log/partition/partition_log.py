@@ -551,6 +551,10 @@ class PartitionLog(LogState):
         self.log_end_offset = end_offset
         self.log_start_offset = log_start_offset
         self.recovery_point = min(self.recovery_point, end_offset)
+        if self.first_dirty_offset >= 0:
+            with suppress(OSError, ValueError):  # A cut offset would hide the lower ones that follow from cursors.
+                if int(self.directory.read_file(REMOVED_TOMBSTONE_FILE) or b"") >= end_offset:
+                    self.directory.delete(REMOVED_TOMBSTONE_FILE)
         self.first_dirty_offset = min(self.first_dirty_offset, self._active.base_offset)
         self.leader_epoch_cache.truncate_from_end(end_offset)
         try:
