@@ -120,7 +120,6 @@ class ReplicaManager:
         leader_id: int,
         epoch: int,
         is_new: bool,
-        may_be_elected: bool,
         now_ms: int,
     ) -> tuple[Effect, ...]:
         """As `become_leader`, for a partition that `leader_id` leads, or that has no leader now (NO_LEADER)."""
@@ -131,7 +130,7 @@ class ReplicaManager:
             if leader_id != NO_LEADER:
                 log.settle_gap(is_leader=False, now_ms=now_ms)
             partition = self.partitions.get(topic_partition) or Partition(log)
-            effects = partition.become_follower(leader_id=leader_id, epoch=epoch, may_be_elected=may_be_elected)
+            effects = partition.become_follower(leader_id=leader_id, epoch=epoch)
         except (KafkaError, OSError) as error:
             return self._go_offline(topic_partition, error)
         return self._add(partition, effects)

@@ -62,7 +62,7 @@ class Partition(PartitionCore):
     (NO_LEADER). `leader_epoch` is the latest one from the controller. A leader that `awaits_epoch` accepts no records.
     """
 
-    __slots__ = ("leader_id", "leader_since_epoch", "may_be_elected")
+    __slots__ = ("is_adding", "leader_id", "leader_since_epoch", "may_be_elected")
 
     def __init__(self, log: PartitionLog) -> None:
         self.log = log
@@ -70,10 +70,11 @@ class Partition(PartitionCore):
         self.leader: Leader | None = None
         self.leader_id = NO_LEADER
         self.leader_epoch = NO_EPOCH
-        # On a follower: the epoch since which `leader_id` is known to lead without a break, and whether this replica
-        # was in the ISR or an eligible leader when the current epoch began.
+        # On a follower: the epoch since which `leader_id` is known to lead without a break.
         self.leader_since_epoch = NO_EPOCH
+        # From the latest metadata (`one_source.take_standing`).
         self.may_be_elected = True
+        self.is_adding = False
         self.awaits_epoch = False
 
     # --- roles ---
@@ -126,14 +127,14 @@ class Partition(PartitionCore):
         """Refuses records until the next epoch, because the last ones of this epoch may be lost (KIP-320)."""
         self.awaits_epoch = True
 
-    def become_follower(self, *, leader_id: int, epoch: int, may_be_elected: bool = True) -> tuple[Effect, ...]:
+    def become_follower(self, *, leader_id: int, epoch: int) -> tuple[Effect, ...]:
         """Follows `leader_id` from `epoch` on, or waits for a leader if `leader_id` is NO_LEADER. The log is not
         truncated here, only when a response of the leader says so (rule truncate-on-fetch)."""
         ended = self._end_role()
         self.leader = None
         if (leader_id, epoch) != (self.leader_id, self.leader_epoch + 1):
             self.leader_since_epoch = epoch
-        self.leader_id, self.leader_epoch, self.may_be_elected = leader_id, epoch, may_be_elected
+        self.leader_id, self.leader_epoch = leader_id, epoch
         if leader_id < 0:
             return ended
         if self.log.latest_epoch < 0 and self.log.log_end_offset > self.log.high_watermark:

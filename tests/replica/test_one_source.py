@@ -12,6 +12,7 @@ from kstore.log.storage.copy_mark import COPY_FILE
 from kstore.model import NO_LEADER
 from kstore.protocol.messages.fetch import FetchResponse
 from kstore.replica.log_copy import truncate_copy
+from kstore.replica.one_source import take_standing
 from tests.fix_broker import batch
 from tests.replica.pair import KEY, NOW, START, Broker
 
@@ -32,8 +33,9 @@ class Follower(Broker):
         super().open(clean_shutdown=clean_shutdown)
         self.log.update_config(COMPACT)
 
-    def turn_to(self, leader: int, epoch: int, *, may_be_elected: bool = False) -> None:
-        self.partition.become_follower(leader_id=leader, epoch=epoch, may_be_elected=may_be_elected)
+    def turn_to(self, leader: int, epoch: int, *, may_be_elected: bool = False, is_adding: bool = False) -> None:
+        self.partition.become_follower(leader_id=leader, epoch=epoch)
+        take_standing(self.partition, is_adding=is_adding, may_be_elected=may_be_elected)
         self.fetcher.add(self.partition)
 
     def receive(self, **fields: object) -> None:
@@ -134,7 +136,7 @@ def test_future_replica_begins_again_with_its_source_and_gets_the_mark(half: Fol
     truncate_copy(half.log, future.log, now_ms=NOW)
     assert future.content() == b""
     future.log.copy_state_from(half.log)
-    assert (future.directory / COPY_FILE).read_bytes() == b"2 6 4\n"
+    assert (future.directory / COPY_FILE).read_bytes().strip() == b"2 6 4"
 
 
 @pytest.mark.parametrize("has_other_replicas", [False, True])
@@ -166,3 +168,24 @@ def test_log_with_a_gap_is_fetched_as_a_whole(half: Follower, may_be_elected: bo
     half.turn_to(OTHER, EPOCH + 1, may_be_elected=may_be_elected)
     assert half.log.log_end_offset == 2
     assert half.copy_to(END) == [LEADER] * kept + [OTHER] * (END - kept)
+
+
+@pytest.mark.parametrize(("was_adding", "kept"), [(False, 0), (True, END)])
+def test_added_replica_drops_only_the_log_of_an_earlier_assignment(tmp_path: Path, was_adding: bool, kept: int) -> None:
+    follower = Follower(tmp_path, 3)
+    follower.turn_to(LEADER, EPOCH, is_adding=was_adding)
+    follower.copy_to(END)
+    follower.restart(END)
+    follower.turn_to(OTHER, EPOCH + 3, is_adding=True)
+    copied = follower.copy_to(6, high_watermark=6)
+    assert copied == [LEADER] * kept + [OTHER] * (6 - kept)
+    follower.restart(6)
+    follower.turn_to(LEADER, EPOCH + 6, is_adding=True)
+    assert follower.copy_to(7, high_watermark=7) == [*copied, LEADER]
+
+
+def test_log_that_starts_beyond_its_mark_gets_a_new_one(half: Follower) -> None:
+    half.log.truncate_fully_and_start_at(END, now_ms=NOW)
+    half.turn_to(LEADER, EPOCH + 1)
+    half.copy_to(END + 1, high_watermark=9)
+    assert half.log.copy_mark == (LEADER, EPOCH + 1, 9)

@@ -79,3 +79,16 @@ def test_broker_without_zookeeper_confirms_nothing() -> None:
         assert not is_confirmed(cluster, broker, 0)
 
     run(story)
+
+
+def test_replicas_that_always_lag_confirm_a_part() -> None:
+    def story(cluster: AgingCluster) -> None:
+        end_offset, broker = write(cluster), cluster.leader()
+        assert not is_confirmed(cluster, broker, end_offset)
+        cluster.age(0)
+        assert broker.app is not None
+        question = broker.app.logs.cleaner.confirmations.ask(broker.app.logs.logs[TABLE], write(cluster))
+        cluster.until(lambda: question.is_confirmed is not None, "the answer")
+        assert (question.is_confirmed, question.offset) == (True, end_offset)
+
+    run(story)

@@ -21,6 +21,7 @@ from kstore.log.config import LogConfig
 from kstore.log.dirs.checkpoints import Checkpoints
 from kstore.log.dirs.parallel import run_all
 from kstore.log.dirs.strays import IsStray, Stray, read_topic_id
+from kstore.log.partition.flush import wait_for_disk
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import (
     CLEANER_OFFSET_CHECKPOINT,
@@ -234,6 +235,9 @@ class LogDirLoader:
             flushed := max(found.recovery_point, found.first_dirty_offset)
         ):
             log.mark_cut(min(flushed, high_watermark or flushed))
+        if (mark := log.copy_mark) is not None and mark.is_cut:
+            log.set_copy_mark(mark._replace(leader_epoch=min(mark.leader_epoch, log.latest_epoch)))
+            wait_for_disk(log, wait=True)  # before the checkpoints forget the loss
         return log
 
     def _load(self, found: PartitionDir) -> None:

@@ -67,6 +67,7 @@ def find_gap(options: LoadOptions, names: list[str]) -> int:
     if removed or (options.marks_gap and GAP_FILE in names):
         options.log_dir.record_lost_batches()
     if removed and options.marks_gap and options.config.compact:
-        # Segments at the end leave no gap, and the checkpoints may be too old to show that they were flushed.
-        options.directory.replace_file(COPY_FILE, CopyMark(NO_LEADER, INT_MAX, removed[-1]).encode())
+        # Segments at the end leave no gap, and the checkpoints may be too old to show that they were flushed. The
+        # epoch is lowered when the log is loaded.
+        options.directory.replace_file(COPY_FILE, CopyMark(NO_LEADER, INT_MAX, removed[-1] + 1).encode())
     return mark_gap(options.directory, names, removed) if options.marks_gap else NO_GAP

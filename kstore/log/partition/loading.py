@@ -25,7 +25,7 @@ from kstore.log.segment.segments import Segments
 from kstore.log.segment.swaps import end_reindex, finish_interrupted_work, to_reindex
 from kstore.log.storage.checkpoint_file import LEADER_EPOCH_CHECKPOINT, CorruptCheckpointError
 from kstore.log.storage.cleaner_notes import NO_NOTES, CleanerNotes, read_notes
-from kstore.log.storage.copy_mark import COPY_FILE, CopyMark, read_copy_mark
+from kstore.log.storage.copy_mark import COPY_FILE, SETTLED_FILE, CopyMark, read_copy_mark
 from kstore.log.storage.directory import (
     CLEANER_NOTES_FILE,
     INDEX_SUFFIXES,
@@ -62,6 +62,7 @@ class LoadedLog(NamedTuple):
     has_unsynced_truncation: bool
     gap_offset: int
     copy_mark: CopyMark | None
+    is_settled: bool
 
 
 def load(options: LoadOptions) -> LoadedLog:
@@ -145,6 +146,7 @@ def _load_once(options: LoadOptions) -> LoadedLog:
         TRUNCATION_MARK in (directory.names() if recovery.has_run else names),
         gap_offset,
         read_copy_mark(directory) if COPY_FILE in names or options.log_dir.has_lost_batches else None,
+        SETTLED_FILE in names,
     )
 
 

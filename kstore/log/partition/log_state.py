@@ -32,6 +32,7 @@ class LogState(LogCore):
         "future_segments",
         "gap_offset",
         "generation",
+        "is_settled",
         "last_flush_ms",
         "recovered_from_crash",
         "rewrite_lock",
@@ -95,6 +96,8 @@ class LogState(LogCore):
         # Set while a follower lacks a part of the old records (rule one-source).
         self.copy_mark = loaded.copy_mark
         self.durability.has_copy_mark = loaded.copy_mark is not None
+        # True if the directory has `.kstore_settled`.
+        self.is_settled = loaded.is_settled
         # How often the log began again in this process. A future replica has the number of the records that it copies.
         self.generation = 0
 

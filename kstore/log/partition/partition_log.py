@@ -34,7 +34,7 @@ from kstore.log.storage.checkpoint_file import (
     RECOVERY_POINT_CHECKPOINT,
 )
 from kstore.log.storage.cleaner_notes import NO_NOTES, CleanerNotes, write_notes
-from kstore.log.storage.copy_mark import COPY_FILE, CopyMark
+from kstore.log.storage.copy_mark import COPY_FILE, SETTLED_FILE, CopyMark
 from kstore.log.storage.delay import Delay
 from kstore.log.storage.directory import (
     DELETED_SUFFIX,
@@ -198,7 +198,10 @@ class PartitionLog(LogState):
         self.store_cleaner_notes(other.cleaner_notes)
         if removed_tombstone := other.directory.read_file(REMOVED_TOMBSTONE_FILE):
             self.directory.write_file(REMOVED_TOMBSTONE_FILE, removed_tombstone)
+        self.set_settled(other.is_settled)
         self.set_copy_mark(other.copy_mark)
+        if self.copy_mark is not None:
+            wait_for_disk(self, wait=True)
 
     # --- unfinished copies (rule one-source) ---
 
@@ -211,7 +214,7 @@ class PartitionLog(LogState):
                 self.directory.delete(COPY_FILE)
             else:
                 with self.log_dir.space.loan():
-                    self.directory.replace_file(COPY_FILE, mark.encode(), sync=False)
+                    self.directory.append_file(COPY_FILE, mark.encode(), 0)
         except OSError as error:
             raise self.log_dir.io_error(f"marking the copy of {self.topic_partition}", error) from error
         self.copy_mark = mark
@@ -220,10 +223,24 @@ class PartitionLog(LogState):
         self.log_dir.unsynced_partitions[self.topic_partition] = None
         self._unsynced = True
 
+    def set_settled(self, is_settled: bool) -> None:
+        """Raises KafkaStorageError."""
+        if is_settled == self.is_settled:
+            return
+        try:
+            if is_settled:
+                self.directory.write_file(SETTLED_FILE, b"")
+            else:
+                self.directory.delete(SETTLED_FILE)
+        except OSError as error:
+            raise self.log_dir.io_error(f"marking the replica of {self.topic_partition}", error) from error
+        self.is_settled = is_settled
+        self.durability.on_names_changed()
+
     def mark_cut(self, end_offset: int) -> None:
         """Notes that the log loses old records below `end_offset`. Raises KafkaStorageError."""
         mark = self.copy_mark
-        if self.config.compact and (mark is None or mark.leader_id != NO_LEADER or mark.end_offset < end_offset):
+        if self.config.compact and (mark is None or not mark.is_cut or mark.end_offset < end_offset):
             end_offset = max(end_offset, mark.end_offset if mark else 0)
             self.set_copy_mark(CopyMark(NO_LEADER, self.latest_epoch, end_offset))
 

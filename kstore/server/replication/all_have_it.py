@@ -32,7 +32,7 @@ PARTITIONS_PER_REQUEST = 500
 WARNING_S = 300
 # A hold has ended if the cleaner has not asked again for this long after its backoff.
 HOLD_SLACK_MS = 300_000
-DENIED = "error=TOPIC_AUTHORIZATION_FAILED: beside Kafka, brokers need Read on this topic"
+DENIED = "error=TOPIC_AUTHORIZATION_FAILED: beside Kafka, brokers need Read on this topic, otherwise ClusterAction"
 
 # Sends a request in a version to a broker. Raises BrokerUnreachableError, also after a time-out.
 Send = Callable[[int, FetchRequest, int], Awaitable[FetchResponse]]
@@ -46,11 +46,14 @@ class Poll(NamedTuple):
     leader_epoch: int
     peers: frozenset[int]
     refusals: dict[int, str | None]
+    high_watermarks: list[int]
 
 
 class Hold(NamedTuple):
     broker_ids: list[int]
     monotonic_ms: int
+    # The offset of the first question that was refused.
+    offset: int
 
 
 class AllHaveIt:
@@ -69,6 +72,10 @@ class AllHaveIt:
         questions = self._confirmations.take_questions()
         if questions:
             self._forget_old_holds()
+            if not self._has_controller():
+                self._rarely.log(
+                    None, logging.WARNING, "tombstones and markers are kept: no contact with the controller"
+                )
         polls: dict[int, list[Poll]] = {}
         for question in questions:
             poll = self._poll_for(question)
@@ -108,7 +115,7 @@ class AllHaveIt:
         if partition.log is not question.log or state.leader_epoch < partition.leader_epoch:
             return None
         peers = frozenset(state.replicas) - {context.node_id}
-        return Poll(question, question.log.topic_id, partition.leader_epoch, peers, {})
+        return Poll(question, question.log.topic_id, partition.leader_epoch, peers, {}, [])
 
     async def _ask(self, peer: int, polls: list[Poll]) -> None:
         results: dict[tuple[bytes, int], FetchResponse.PartitionData] = {}
@@ -124,18 +131,22 @@ class AllHaveIt:
         for poll in polls:
             result = results.get((poll.topic_id, poll.question.log.topic_partition.partition))
             poll.refusals[peer] = silence if result is None else _refusal(result, poll.question)
+            poll.high_watermarks.append(-1 if result is None or result.error_code else result.high_watermark)
             if len(poll.refusals) == len(poll.peers):
                 self._answer(poll)
 
     def _answer(self, poll: Poll) -> None:
         key, current = poll.question.log.topic_partition, self._poll_for(poll.question)
         holders = [peer for peer, reason in poll.refusals.items() if reason is not None]
+        earlier = self._holds.pop(key, None)
+        if holders and earlier is not None and min(poll.high_watermarks) >= earlier.offset:
+            # A replica that always lags confirms a part. Smaller steps do not count, because each costs a cleaning.
+            holders, poll.question.offset = [], min(poll.high_watermarks)
         self._confirmations.answer(
             poll.question, is_confirmed=not holders and current is not None and current.peers <= poll.peers
         )
-        earlier = self._holds.pop(key, None)
         if holders:
-            self._holds[key] = Hold(holders, self._context.clock.monotonic_ms())
+            self._holds[key] = Hold(holders, self._context.clock.monotonic_ms(), (earlier or poll.question).offset)
         for peer in holders:
             # A single no is normal, for example during an election or a flush.
             if earlier is not None and peer in earlier.broker_ids:

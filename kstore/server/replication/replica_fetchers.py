@@ -31,6 +31,9 @@ FLUSH_WAIT_MS = 50
 CANCEL_AFTER_MS = 10
 # For this time after a new partition, more are expected.
 ADDING_MS = 1000
+# The pause between two writes of log starts, for each partition of the broker. A write covers all of them, and the
+# leader's retention causes one too.
+STORE_PAUSE_S = 0.0002
 
 
 class FetcherKey(NamedTuple):
@@ -150,6 +153,7 @@ class FetchTask:
             quotas=context.replicas.quotas,
         )
         self._stopped = False
+        self._next_store_s = 0.0
         self._is_fetching = False
         self._was_cancelled = False
         self._cancellation: asyncio.TimerHandle | None = None
@@ -226,6 +230,13 @@ class FetchTask:
         for partition in self.fetcher.take_blocked():
             self._context.flusher.when_writable(partition, partial(self._on_sync, partition))
         if starts := {each: each.log.log_start_offset for each in self.fetcher.take_unstored()}:
+            loop = self._context.loop
+            due_s = max(loop.time(), self._next_store_s)
+            self._next_store_s = due_s + STORE_PAUSE_S * len(self._context.replicas.partitions)
+            loop.call_at(due_s, self._store, starts)
+
+    def _store(self, starts: dict[Partition, int]) -> None:
+        if not self._stopped:
             self._context.log_starts.store([each.log for each in starts], partial(self._on_stored, starts))
 
     def _on_stored(self, starts: dict[Partition, int]) -> None:

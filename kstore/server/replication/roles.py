@@ -4,7 +4,9 @@ import logging
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import ClusterImage, PartitionImage
+from kstore.errors import KafkaStorageError
 from kstore.model import TopicPartition
+from kstore.replica.one_source import take_standing
 from kstore.server.metadata.catalog import log_config
 from kstore.server.metadata.lost_logs import may_be_elected
 from kstore.server.metadata.tiered import REASON, is_tiered
@@ -49,15 +51,28 @@ def take_role(
             topic_id=topic_id,
             config=config,
             leader_id=state.leader,
-            may_be_elected=may_be_elected(state, context.node_id),
             epoch=state.leader_epoch,
             is_new=is_new,
             now_ms=now_ms,
         )
+    update_standing(context, key, state)
     context.effects.deliver(effects)
     if key not in replicas.offline:
         isr = list(state.isr)
         log.info("%s: new state, leader=%d leader_epoch=%d isr=%s", key, state.leader, state.leader_epoch, isr)
+
+
+def update_standing(context: "CoreContext", key: TopicPartition, state: PartitionImage) -> None:
+    """To be called for each new state, and before the replica fetches in it (rule one-source)."""
+    partition, node_id = context.replicas.partitions.get(key), context.node_id
+    if partition is None:
+        return
+    try:
+        take_standing(
+            partition, is_adding=node_id in state.adding_replicas, may_be_elected=may_be_elected(state, node_id)
+        )
+    except KafkaStorageError as error:
+        log.error("%s: the log of an earlier assignment is continued, and may have deleted keys: %s", key, error)
 
 
 def later_epoch_in_log(context: "CoreContext", key: TopicPartition, topic_id: bytes, leader_epoch: int) -> int | None:

@@ -77,6 +77,18 @@ def copy_during_cleaning(cluster: AgingCluster) -> None:
     cluster.age(0)
 
 
+def removed_replica_returns(cluster: AgingCluster) -> None:
+    """No cleaner waits for a replica that was removed while it was away. Its directory stays."""
+    replicas = [each.id for each in cluster.replicas()]
+    cluster.take_down(broker := cluster.follower())
+    cluster.admin.reassign(TABLE, [each for each in replicas if each != broker.id])
+    cluster.until(lambda: broker not in cluster.replicas(), "the removal")
+    _delete_keys(cluster)
+    cluster.settle()
+    cluster.admin.reassign(TABLE, replicas)
+    cluster.until(lambda: broker in cluster.replicas(), "the new assignment")
+
+
 def removed_segment(cluster: AgingCluster) -> None:
     """The replica loses tombstones that the others have removed, and still has their values."""
     with cluster.slow_cleaner(broker := cluster.follower()):
@@ -97,7 +109,7 @@ def _delete_keys(cluster: AgingCluster) -> int:
 
 
 def _begin_copy(cluster: AgingCluster, end_offset: int) -> None:
-    """A new or wiped replica copies the table up to about this offset, and is killed."""
+    """A new or wiped replica copies the table up to about this offset, and is killed or loses its power."""
     broker = cluster.follower()
     if cluster.choose.random() < 0.5:
         cluster.take_down(broker)
@@ -109,7 +121,7 @@ def _begin_copy(cluster: AgingCluster, end_offset: int) -> None:
         cluster.admin.reassign(TABLE, [*staying, broker.id])
     cluster.until(lambda: _log_end(broker) >= end_offset - 8, "the copy")
     cluster.trace(f"{broker.name} is killed, its copy ends at {_log_end(broker)}")
-    broker.kill()
+    cluster.choose.choice((broker.kill, broker.kill, broker.lose_power))()
 
 
 def _log_end(broker: SimBroker) -> int:
@@ -125,6 +137,7 @@ MONTHS: tuple[Month, ...] = (
     power_cut_after_return,
     copy_from_two_leaders,
     copy_during_cleaning,
+    removed_replica_returns,
     removed_segment,
 )
 

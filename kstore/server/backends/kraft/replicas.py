@@ -15,7 +15,7 @@ from kstore.log.dirs.manager import IsStray
 from kstore.model import TopicPartition
 from kstore.server.context import Context
 from kstore.server.metadata.lost_logs import may_be_elected
-from kstore.server.replication.roles import later_epoch_in_log, take_role
+from kstore.server.replication.roles import later_epoch_in_log, take_role, update_standing
 from kstore.server.time_slices import TimeSlices
 
 log = logging.getLogger(__name__)
@@ -96,6 +96,7 @@ async def apply_partitions(
 def _apply(context: Context, image: ClusterImage, key: TopicPartition, state: PartitionImage) -> None:
     held, topic_id = context.replicas.partitions.get(key), image.topics[key.topic].id
     if held is not None and held.leader_epoch == state.leader_epoch:
+        update_standing(context, key, state)
         if held.leader is not None:
             if state.partition_epoch > held.leader.partition_epoch:
                 context.replicas.isr_expands += len(state.isr) > len(held.leader.isr)

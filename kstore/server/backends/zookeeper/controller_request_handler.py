@@ -96,7 +96,12 @@ class ControllerRequestHandler:
                 return NONE
             return StaleControllerEpochError.code
         decided = PartitionImage(
-            tuple(state.replicas), tuple(state.isr), state.leader, state.leader_epoch, state.partition_epoch
+            tuple(state.replicas),
+            tuple(state.isr),
+            state.leader,
+            state.leader_epoch,
+            state.partition_epoch,
+            adding_replicas=tuple(state.adding_replicas),
         )
         take_role(context, self._broker.image, key, topic_id, decided, is_new=state.is_new)
         is_changing = state.adding_replicas or state.removing_replicas
