@@ -11,7 +11,15 @@ import logging
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.storage.checkpoint_file import INT_MAX
 from kstore.log.storage.copy_mark import COPY_FILE, CopyMark
-from kstore.log.storage.directory import DELETED_SUFFIX, INDEX_SUFFIXES, LOG_SUFFIX, SWAP_SUFFIX, file_name, offset_of
+from kstore.log.storage.directory import (
+    DELETED_SUFFIX,
+    INDEX_SUFFIXES,
+    LOG_SUFFIX,
+    SWAP_SUFFIX,
+    TXN_INDEX_SUFFIX,
+    file_name,
+    offset_of,
+)
 from kstore.log.storage.files import Directory
 from kstore.model import NO_LEADER
 
@@ -62,6 +70,10 @@ def find_gap(options: LoadOptions, names: list[str]) -> int:
     Raises OSError.
     """
     removed = removed_segments(names, options.log_start_offset)
+    if removed:
+        # Release 0.2.0 leaves an empty transaction index behind when it deletes or merges the segment.
+        telling = [name for name in names if not name.endswith(TXN_INDEX_SUFFIX) or options.directory.size_of(name)]
+        removed = removed_segments(telling, options.log_start_offset)
     if removed:
         logger.error("%s: records are lost, segments were removed, base_offsets=%s", options.topic_partition, removed)
     if removed or (options.marks_gap and GAP_FILE in names):

@@ -306,7 +306,7 @@ class SegmentFiles(SegmentCore):
     def file_names(self) -> list[str]:
         """Names of the files that this segment has, or should have."""
         names = [self._name(kind) for kind in (LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX)]
-        if self.txn_index.exists:
+        if self.txn_index.may_have_file:
             names.append(self.txn_index.name)
         return names
 

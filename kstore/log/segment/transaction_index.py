@@ -1,6 +1,6 @@
 """Transaction index: the aborted transactions whose marker lies in one segment.
 
-A fetch response at read_committed lists the aborted transactions of its range. The file exists only if there is an
+A fetch response at read_committed lists the aborted transactions of its range. The file is created with the first
 entry. Entries increase in last offset, which is the offset of the marker (TransactionIndex.java, AbortedTxn.java).
 
     version i16 = 0 | producer id i64 | first offset i64 | last offset i64 | last stable offset i64
@@ -44,12 +44,14 @@ class TransactionIndex:
     its marker and readers need it.
     """
 
-    __slots__ = ("_entries", "_store", "_torn_bytes", "_written", "base_offset", "name")
+    __slots__ = ("_entries", "_store", "_torn_bytes", "_written", "base_offset", "may_have_file", "name")
 
     def __init__(self, store: TxnIndexStore, name: str, base_offset: int, *, exists: bool) -> None:
         self._store = store
         self.name = name
         self.base_offset = base_offset
+        # Unlike `exists`, this is also true for the empty file that a truncation or a failed write leaves.
+        self.may_have_file = exists
         self._entries: list[AbortedTxn] | None = None if exists else []
         self._written = 0
         self._torn_bytes = 0
@@ -92,6 +94,7 @@ class TransactionIndex:
         if entries is None or self._written == len(entries):
             return
         content = b"".join(ENTRY.pack(VERSION, *txn) for txn in entries[self._written :])
+        self.may_have_file = True
         self._store.append_file(self.name, content, self._written * ENTRY.size)
         self._written = len(entries)
 
@@ -120,6 +123,7 @@ class TransactionIndex:
 
     def reset(self) -> None:
         self._store.delete(self.name)
+        self.may_have_file = False
         self._entries = []
         self._written = self._torn_bytes = 0
 

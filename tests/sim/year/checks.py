@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from kstore._native.batches.batch import iter_batches
+from kstore.log.partition.gaps import removed_segments
 from kstore.log.partition.partition_log import TXN_COMMITTED, PartitionLog
 from tests.aging.model import Model, Table, offsets_in, table_of
 from tests.sim.transactions import aborted_offsets
@@ -30,6 +31,7 @@ def committed_table(log: PartitionLog) -> Table:
 
 def check_table(log: PartitionLog, model: Model, now_ms: int) -> None:
     model.check_start(log.log_start_offset, now_ms)
+    assert not removed_segments(log.directory.names(), -1), "an index has outlived its segment"
     found, expected = committed_table(log), model.table(log.log_start_offset)
     assert found.keys() <= expected.keys(), f"deleted keys are back: {sorted(found.keys() - expected.keys())}"
     assert found == expected, f"wrong values: {[key for key in expected if found.get(key) != expected[key]]}"
