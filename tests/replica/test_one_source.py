@@ -8,7 +8,10 @@ from kstore._native.batches.batch import iter_batches
 from kstore.errors import NotLeaderOrFollowerError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
+from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.copy_mark import COPY_FILE
+from kstore.log.storage.directory import LOG_SUFFIX, file_name
+from kstore.log.storage.log_dir import LogDir
 from kstore.model import NO_LEADER
 from kstore.protocol.messages.fetch import FetchResponse
 from kstore.replica.log_copy import truncate_copy
@@ -189,3 +192,16 @@ def test_log_that_starts_beyond_its_mark_gets_a_new_one(half: Follower) -> None:
     half.turn_to(LEADER, EPOCH + 1)
     half.copy_to(END + 1, high_watermark=9)
     assert half.log.copy_mark == (LEADER, EPOCH + 1, 9)
+
+
+@pytest.mark.parametrize(("case", "end_offset"), [("power cut", 1), ("kill", 3), ("leader", 3), ("compacted", 3)])
+def test_follower_fetches_a_gap_that_a_power_cut_may_have_left(tmp_path: Path, case: str, end_offset: int) -> None:
+    for offset in (0, 2):
+        (tmp_path / file_name(offset, LOG_SUFFIX)).write_bytes(stored(offset, LEADER))
+    log_dir = LogDir(str(tmp_path))
+    log_dir.may_have_lost_pages = case != "kill"
+    log = PartitionLog.open(str(tmp_path), KEY, COMPACT, log_dir=log_dir, clean_shutdown=False, now_ms=NOW)
+    log.first_dirty_offset = 2 if case == "compacted" else -1
+    log.settle_gap(is_leader=case == "leader", now_ms=NOW)
+    assert log.log_end_offset == end_offset
+    log.close()

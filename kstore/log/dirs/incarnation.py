@@ -92,6 +92,7 @@ class Incarnation:
                 is_formatted = log_dir.failure is None and os.path.exists(f"{log_dir.path}/{META_PROPERTIES}")
                 # `rm -r *` leaves the files whose names begin with a dot.
                 self._proofs[log_dir] = self._keep(log_dir) if is_formatted else Proof()
+                log_dir.may_have_lost_pages = self._proofs[log_dir] == Proof()
             except OSError as error:
                 self._proofs[log_dir] = Proof()
                 log_dir.fail("reading its incarnation", error)

@@ -63,6 +63,7 @@ class LoadedLog(NamedTuple):
     gap_offset: int
     copy_mark: CopyMark | None
     is_settled: bool
+    doubtful_gaps: tuple[range, ...]
 
 
 def load(options: LoadOptions) -> LoadedLog:
@@ -147,6 +148,7 @@ def _load_once(options: LoadOptions) -> LoadedLog:
         gap_offset,
         read_copy_mark(directory) if COPY_FILE in names or options.log_dir.has_lost_batches else None,
         SETTLED_FILE in names,
+        recovery.doubtful_gaps,
     )
 
 

@@ -27,6 +27,7 @@ class LogState(LogCore):
         "cleaner_notes",
         "copy_mark",
         "directory",
+        "doubtful_gaps",
         "durability",
         "first_dirty_offset",
         "future_segments",
@@ -93,6 +94,8 @@ class LogState(LogCore):
         self.recovered_from_crash = loaded.recovered_from_crash
         # The base offset of a segment that was removed by hand, or -1 (`gaps`).
         self.gap_offset = loaded.gap_offset
+        # Offsets that a power cut may have taken (`Recovery`). A follower fetches them again.
+        self.doubtful_gaps = loaded.doubtful_gaps
         # Set while a follower lacks a part of the old records (rule one-source).
         self.copy_mark = loaded.copy_mark
         self.durability.has_copy_mark = loaded.copy_mark is not None

@@ -432,6 +432,10 @@ class PartitionLog(LogState):
 
         Raises KafkaError, OSError.
         """
+        known_offset = max(self.first_dirty_offset, self.log_start_offset)
+        if not is_leader and (gaps := [gap for gap in self.doubtful_gaps if gap.stop > known_offset]):
+            self.truncate_to(max(gaps[0].start, known_offset), now_ms=now_ms)
+        self.doubtful_gaps = ()
         if self.gap_offset == NO_GAP:
             return
         if is_leader:

@@ -64,6 +64,8 @@ class Recovery:
         self.has_run = False
         # True once offsets are missing within a segment, as compaction leaves them.
         self._has_gaps = False
+        # The offsets between unflushed segments that either compaction or a crash of the machine has removed.
+        self.doubtful_gaps: tuple[range, ...] = ()
         self._log_start_offset = options.log_start_offset
 
     def rebuild_indexes(self, segment: Segment, log_start_offset: int) -> None:
@@ -157,7 +159,11 @@ class Recovery:
         A power loss may keep the name of a segment and lose the records before it. Compaction also removes offsets, but
         then within segments too.
         """
-        if not following or following[0].base_offset <= end_offset or self.config.compact or self._has_gaps:
+        if not following or following[0].base_offset <= end_offset:
+            return False
+        if self.config.compact or self._has_gaps:
+            if self.log_dir.may_have_lost_pages:
+                self.doubtful_gaps += (range(end_offset, following[0].base_offset),)
             return False
         logger.warning(
             "%s: records at offsets %d to %d are lost", self.topic_partition, end_offset, following[0].base_offset - 1

@@ -93,6 +93,7 @@ class LogDir(LogDirCore):
         "files_to_unlink",
         "has_flush_interval",
         "has_lost_batches",
+        "may_have_lost_pages",
         "needs_descriptors",
         "partition_dirs_created",
         "partition_dirs_synced",
@@ -106,6 +107,8 @@ class LogDir(LogDirCore):
         self.failure: str | None = None
         # True if the start found whole batches missing, or removed some.
         self.has_lost_batches = False
+        # True if a broker in a cluster cannot prove that its machine has kept the unflushed data.
+        self.may_have_lost_pages = False
         self.unsynced_partitions: dict[TopicPartition, None] = {}
         self.partition_dirs_created = 0
         self.partition_dirs_synced = 0
