@@ -6,11 +6,19 @@ KSTORE_PROFILE=1   keep frame pointers, for perf
 KSTORE_UNOPTIMIZED=1  -O0, for the fastest build (the simulator's mutants)
 """
 
+import sys
+
+# This comes before the other imports, because they may fail too, for example in the old Python of macOS.
+if sys.platform != "linux":
+    sys.exit(
+        "kstore needs Linux. On macOS and Windows, use its container image: run `docker build -t kstore .` in a clone, "
+        "and then `docker run -p 9092:9092 kstore` (docs/container.md)."
+    )
+
 import gc
 import os
 import re
 import subprocess
-import sys
 from datetime import UTC, datetime
 from itertools import count
 from pathlib import Path
@@ -226,8 +234,6 @@ if __name__ == "__main__":
                     "obj_deps": {"": core_headers},
                 },
             )
-        ]
-        if core_sources
-        else [],
+        ],
         ext_modules=[extension(source) for source in modules + helpers],
     )
