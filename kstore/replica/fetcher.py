@@ -39,7 +39,7 @@ from kstore.replica.effects import NO_EFFECTS, Effect
 from kstore.replica.one_source import CopyDroppedError, prepare_copy
 from kstore.replica.partition import Partition
 from kstore.replica.throttle import ReplicationQuotas, is_listed
-from kstore.steps import Steps, finish
+from kstore.steps import Steps
 
 logger = logging.getLogger(__name__)
 
@@ -401,12 +401,6 @@ class Fetcher(FetcherCore):
             replica_id=self.broker_id,
             topics=[ListOffsetsRequest.ListOffsetsTopic(name=name, partitions=parts) for name, parts in topics.items()],
         )
-
-    def on_bounds(
-        self, starts: ListOffsetsResponse, ends: ListOffsetsResponse, *, now_ms: int, monotonic_ms: int
-    ) -> None:
-        """Fits each log to the bounds in the two responses, and fetches it again (rule follower-out-of-range)."""
-        finish(self.on_bounds_in_steps(starts, ends, now_ms=now_ms, monotonic_ms=monotonic_ms))
 
     def on_bounds_in_steps(
         self, starts: ListOffsetsResponse, ends: ListOffsetsResponse, *, now_ms: int, monotonic_ms: int

@@ -18,6 +18,7 @@ from kstore.replica.effects import (
     LeadershipEnded,
 )
 from kstore.replica.truncation import truncation_offset
+from kstore.steps import finish
 from tests.replica.pair import ID, KEY, LAG, NOW, START, Broker, as_message, as_received
 
 
@@ -318,7 +319,7 @@ def test_follower_out_of_range_fits_its_log_to_leader(
         topic = ListOffsetsResponse.ListOffsetsTopicResponse(name="orders", partitions=[part])
         return ListOffsetsResponse(topics=[topic])
 
-    two.fetcher.on_bounds(offsets(start), offsets(end), now_ms=NOW, monotonic_ms=START)
+    finish(two.fetcher.on_bounds_in_steps(offsets(start), offsets(end), now_ms=NOW, monotonic_ms=START))
     assert (two.log.log_start_offset, two.log.log_end_offset) == expected
     assert two.fetcher.fetch_states[KEY].offset == expected[1]
 
