@@ -53,7 +53,10 @@ class Refusals:
             self._counts.clear()
 
     def lines(self, topics: Collection[str], first: str | None = None) -> list[str]:
-        """`topics` exist now, so their Metadata has only come before their creation. Topic `first` comes first."""
+        """Returns a sentence for each refusal, at most MAX_SHOWN, beginning with those of topic `first`.
+
+        Metadata errors about unknown topics are left out for `topics`, because these exist by now.
+        """
         with self._lock:
             counts = self._counts.copy()
         shown = [

@@ -157,7 +157,7 @@ def test_garbage_of_all_kinds(target):
 
 
 @pytest.mark.parametrize("api_version", [3, slow(4)])
-def test_a_header_of_a_million_tagged_fields_is_refused(target, api_version):
+def test_broker_survives_a_million_tagged_fields_in_bounded_memory(target, api_version):
     """Twenty million tagged fields in the header of a request took a whole Kafka (CVE-2026-111115)."""
     header = encode_request_header(18, api_version, 1, "c")[:-1]
     count = 1_000_000

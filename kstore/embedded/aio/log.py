@@ -295,8 +295,7 @@ class AsyncLog(AsyncReadonlyLog):
         log, end_offset = self._log, self._log.end_offset
         while log.flushed_offset < end_offset <= log.end_offset:
             running = self._flushing
-            # Start a new flush also if the last one is done. `_flushed` removes that only in the next iteration of the
-            # loop, which an await of it does not reach.
+            # A finished flush stays in `_flushing` until the next turn of the loop, so check `done()`.
             if running is None or running.done():
                 running = self._flushing = asyncio.ensure_future(in_thread(log.flush))
                 running.add_done_callback(self._flushed)

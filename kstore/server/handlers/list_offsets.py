@@ -148,8 +148,10 @@ class Search:
         return missing
 
     def look_up(self, topic: str, part: ListOffsetsRequest.ListOffsetsPartition, *, wait: bool) -> tuple[int, int, int]:
-        """Finds (timestamp, offset, leader epoch) in one partition; all -1 if no record is that late, or nothing is
-        tiered. Raises NotCachedError."""
+        """Finds (timestamp, offset, leader epoch) in one partition; all -1 if no record is that late.
+
+        A request for a tiered offset gets -1 too, because kstore has no tiered storage. Raises NotCachedError.
+        """
         timestamp: int = part.timestamp
         if timestamp < 0 and self.version < SPECIAL_FROM.get(timestamp, 2**15):
             raise UnsupportedVersionError(f"timestamp {timestamp} has no meaning in version {self.version}")

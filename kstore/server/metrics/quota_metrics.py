@@ -1,4 +1,7 @@
-"""Byte rates and pauses of the clients that have a quota. A label is empty if all its names share the counter."""
+"""Byte rates and pauses of the clients that have a quota.
+
+The label `user` is empty if all users share the counter, and likewise `client_id`.
+"""
 
 from collections.abc import Iterator
 from typing import NamedTuple

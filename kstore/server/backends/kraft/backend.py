@@ -248,7 +248,7 @@ class KraftBackend(ClusterBackend):
 
     @property
     def controller_id(self) -> int:
-        """Any live broker, because all forward (KRaftMetadataCache)."""
+        """Any live broker, because each forwards admin requests to the controller (KRaftMetadataCache)."""
         node_id, brokers = self._context.node_id, self.live_brokers
         return node_id if node_id in brokers else min(brokers, default=-1)
 
