@@ -29,6 +29,8 @@ CLUSTER_ONLY = "cluster"
 KRAFT_ONLY = "kraft"
 # The text of the page names these among the refused keys.
 REFUSED_IN_CLUSTER = ("zookeeper.metadata.migration.enable",)
+# The table of Kafka's keys has the defaults of 3.9, in which these protocols were previews.
+DEFAULTS_OF_KAFKA_4 = ("group.consumer.migration.policy", "group.share.partition.max.record.locks")
 
 CHANGED_BY = {"ro": "restart", "broker": "each broker", "cluster": "cluster"}
 
@@ -71,7 +73,9 @@ def notes_on(key: ConfigKey) -> str:
         notes.append("only under KRaft controllers")
     if key.name == "group.coordinator.rebalance.protocols":
         notes.append("without ZooKeeper the default is `classic,consumer`")
-    if key.name in OWN_DEFAULTS:
+    if key.name in DEFAULTS_OF_KAFKA_4:
+        notes.append(f"as in Kafka 4; the default of 3.9 is `{default}`")
+    elif key.name in OWN_DEFAULTS:
         notes.append(f"Kafka's default: `{default}`")
     if "3" in mode.split(","):
         notes.append("defined in Kafka 3 only")
@@ -151,6 +155,8 @@ def api_note(key: int) -> str:
     name = api_name(key)
     if "DelegationToken" in name:
         return "always refused"
+    if name.startswith("StreamsGroup"):
+        return "always refused; not listed with ZooKeeper"
     return "not with ZooKeeper" if key in KRAFT_APIS else ""
 
 
