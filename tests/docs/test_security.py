@@ -1,4 +1,4 @@
-"""The closed broker of docs/security.md. tests/security/test_rolling_changes.py has the steps for a cluster."""
+"""The secured broker of docs/security.md. tests/security/test_rolling_changes.py has the steps for a cluster."""
 
 import os
 import re
