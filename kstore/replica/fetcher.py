@@ -405,7 +405,10 @@ class Fetcher(FetcherCore):
     def on_bounds_in_steps(
         self, starts: ListOffsetsResponse, ends: ListOffsetsResponse, *, now_ms: int, monotonic_ms: int
     ) -> Steps[None]:
-        """Partitions may be added and removed between the steps."""
+        """Fits each log to the bounds in the two responses, and fetches it again (rule follower-out-of-range).
+
+        Partitions may be added and removed between the steps.
+        """
         self.last_response_ms = monotonic_ms
         first, last = _offsets_in(starts), _offsets_in(ends)
         for topic_partition, state in list(self.fetch_states.items()):
