@@ -9,7 +9,7 @@ def round_with(ratio: float) -> Round:
 
 def test_only_a_round_that_exceeds_a_limit_is_repeated() -> None:
     assert len(run_rounds(lambda: round_with(10), None)) == 1
-    ratios = [13, 10, 14]
+    ratios = [16, 10, 17]
     rounds = run_rounds(lambda: round_with(ratios.pop()), None)
     assert (len(rounds), faults(*medians(rounds)["create"])) == (3, ["CPU"])
 

@@ -5,7 +5,8 @@ from statistics import mean, median
 from typing import NamedTuple
 
 FACTOR = 10
-MAX_CPU_RATIO = 12
+# Linear work reaches 12 through noise and caches. A square has 100.
+MAX_CPU_RATIO = 15
 MAX_SILENCE_S = 0.25
 # A smaller CPU time counts as this one, because a timer or a garbage collection of a broker can double it.
 MIN_CPU_S = 0.02
