@@ -35,6 +35,7 @@ from kstore.model import TopicPartition
 from kstore.protocol.schema import Message
 from kstore.replica.manager import ReplicaManager
 from kstore.replica.partition import Partition
+from kstore.server.backends.standalone.keep_mark import has_keep_mark
 from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_check
 from kstore.server.backends.standalone.topics import Topics
 from kstore.server.config.server_config import ServerConfig
@@ -59,7 +60,7 @@ class StoreHost(LocalHost):
     def __init__(self, name: str, directory: str, clock: Clock, undo: ExitStack, *, background: bool) -> None:
         """Opens or creates the store. `undo` gets the calls that release the directory again."""
         now_ms = clock.now_ms()
-        self.config = config_of(directory, DEFAULTS)
+        self.config = config_of(directory, (*DEFAULTS, "log.cleanup.policy=") if has_keep_mark(directory) else DEFAULTS)
         limit_read_files()
         # Resolve the path once, because the program may change a link in it while the store is open.
         paths = [os.path.realpath(directory)]

@@ -85,6 +85,20 @@ def test_store_keeps_a_topic_that_its_broker_compacts_by_default(tmp_path):
     assert has_secret(tmp_path)
 
 
+def test_store_follows_the_default_policy_of_a_broker_that_has_not_compacted_yet(tmp_path):
+    clock = kstore.ManualClock()
+    with kstore.Broker(tmp_path, clock=clock, config={"log.cleanup.policy": "compact"}) as broker:
+        broker.create("t", retention_ms=DAY)
+        broker.log("t").append("secret", key="k")
+    with kstore.LogStore.open(tmp_path, clock=clock) as store:
+        clock.advance(days=10)
+        store.tend()
+    assert has_secret(tmp_path)
+    kstore.Broker(tmp_path, clock=clock).close()
+    kstore.LogStore.open(tmp_path, clock=clock).close()
+    assert not has_secret(tmp_path)
+
+
 def test_broker_keeps_its_interval(tmp_path):
     with kstore.Broker(tmp_path, clock=kstore.ManualClock()) as broker:
         broker.log("t").append("secret", timestamp_ms=broker.clock.now_ms() - 30 * DAY)

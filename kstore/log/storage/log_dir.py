@@ -30,6 +30,7 @@ logger = logging.getLogger(__name__)
 
 # See `dirs.incarnation`.
 INCARNATION_FILE = ".kstore_incarnation"
+KEEP_FILE = ".kstore_keep"
 
 # The checkpoint files in the order in which they are written, because a start uses log start offsets only up to the
 # high watermark.

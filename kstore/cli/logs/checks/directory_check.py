@@ -34,7 +34,7 @@ from kstore.log.storage.directory import (
     parse_partition_dir_name,
 )
 from kstore.log.storage.disk_space import PROBE_FILE, RESERVE_FILE
-from kstore.log.storage.log_dir import INCARNATION_FILE
+from kstore.log.storage.log_dir import INCARNATION_FILE, KEEP_FILE
 from kstore.model import TopicPartition, uuid_to_text
 
 SIDE_DIRS = {
@@ -47,6 +47,7 @@ KNOWN_ROOT_FILES = {
     "cleaner-offset-checkpoint",
     ".kafka_cleanshutdown",
     INCARNATION_FILE,
+    KEEP_FILE,
     RESERVE_FILE,
     PROBE_FILE,
     BOOTSTRAP_CHECKPOINT,

@@ -24,6 +24,7 @@ from kstore.protocol.messages.metadata_records import FeatureLevelRecord, Produc
 from kstore.protocol.schema import Message
 from kstore.server.apis import APIS, Apis
 from kstore.server.backends.standalone.access_stores import MetadataAcls, MetadataUsers
+from kstore.server.backends.standalone.keep_mark import set_keep_mark
 from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_check
 from kstore.server.backends.standalone.metadata_snapshot import write_snapshot
 from kstore.server.backends.standalone.quota_store import MetadataQuotas
@@ -95,6 +96,8 @@ class StandaloneBackend(MetadataBackend):
         log_lost(lost_logs(logs, self.metadata.image.topics.values()))
         logs.set_aside_strays()
         await self._topics.start(self._topics.first_records)
+        for log_dir in logs.live_dirs:
+            set_keep_mark(log_dir.path, keeps=not self._context.config.default_log_config.delete)
         accept_connections()
 
     def close(self) -> list[str]:
