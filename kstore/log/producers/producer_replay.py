@@ -4,7 +4,7 @@ Only batch headers are read, except for transaction markers. Batches are not che
 when it appended them (UnifiedLog.rebuildProducerState, ProducerAppendInfo.java; rule producer-state).
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterator
 from contextlib import suppress
 
 from kstore._native.batches.batch import RecordBatch
@@ -16,6 +16,7 @@ from kstore.log.segment.segment import Segment
 from kstore.log.segment.segments import Segments
 from kstore.log.storage.files import Header
 from kstore.log.storage.log_dir import LogDir
+from kstore.model import LONG_MAX
 
 TRANSACTIONAL = 0x10
 CONTROL = 0x20
@@ -65,9 +66,7 @@ def apply_batch(
 def apply_header(state: ProducerState, segment: Segment, header: Header, *, now_ms: int) -> CompletedTxn | None:
     """Like `apply_batch`, but reads only the header, and the whole batch only for a marker."""
     if header.attributes & CONTROL:
-        if header.size_in_bytes > LARGEST_MARKER:
-            return None
-        batch = segment.records.read_batch(header.position)
+        batch = _read_marker(segment, header)
         return None if batch is None else apply_batch(state, batch, now_ms=now_ms)
     sequence = header.base_sequence
     if sequence >= 0:
@@ -87,44 +86,63 @@ def apply_header(state: ProducerState, segment: Segment, header: Header, *, now_
     return None
 
 
-def _headers_near(segment: Segment, offset: int) -> Iterable[Header]:
-    """The headers from the last index entry that is not above `offset`."""
-    _, position = segment.offset_index.lookup(max(segment.base_offset, offset))
-    return segment.records.batch_headers(position, segment.size)
+def _read_marker(segment: Segment, header: Header) -> RecordBatch | None:
+    is_marker = header.attributes & CONTROL and header.size_in_bytes <= LARGEST_MARKER
+    return segment.records.read_batch(header.position) if is_marker else None
+
+
+def _headers(segments: Segments, start_offset: int, end_offset: int) -> Iterator[tuple[Segment, Header]]:
+    """The batches that have offsets in [start_offset, end_offset)."""
+    for segment in segments.between(start_offset, end_offset):
+        first_offset = max(segment.base_offset, start_offset)
+        # Recovery may not have rebuilt the indexes of later segments yet.
+        position = segment.offset_index.lookup(first_offset)[1] if first_offset > segment.base_offset else 0
+        for header in segment.records.batch_headers(position, segment.size):
+            if header.base_offset >= end_offset:
+                break
+            if header.last_offset >= first_offset:
+                yield segment, header
+            if header.last_offset + 1 >= end_offset:
+                break  # The bytes after `end_offset` may be damaged, so they are not read.
 
 
 def end_compacted_transactions(state: ProducerState, segments: Segments, log_start_offset: int) -> None:
     """Ends the transactions of an old snapshot whose batches are gone, because their markers may be gone too.
 
-    Compaction removes no batch of an open transaction, and no marker before its batches.
+    Compaction removes no batch of an open transaction, and no marker before its batches. The log start may pass an open
+    transaction, so one that began below it also needs a place where its marker may have been.
     """
-    for txn in [each for each in state.ongoing.values() if each.first_offset >= log_start_offset]:
-        headers = (
-            header
-            for segment in segments.between(txn.first_offset, state.map_end_offset)
-            for header in _headers_near(segment, txn.first_offset)
-        )
-        own = (each for each in headers if each.producer_id == txn.producer_id)
+    end_offset = state.map_end_offset
+    for txn in list(state.ongoing.values()):
+        start_offset = max(txn.first_offset, log_start_offset)
         with suppress(CorruptRecordError, UnsupportedForMessageFormatError):  # Reads report the damage.
-            if not any(txn.first_offset <= each.base_offset < state.map_end_offset for each in own):
+            if any(each.producer_id == txn.producer_id for _, each in _headers(segments, start_offset, end_offset)):
+                continue
+            if txn.first_offset >= log_start_offset or _may_lack_marker(segments, txn.producer_id, end_offset):
                 state.producers[txn.producer_id].current_txn_first_offset = -1
                 del state.ongoing[txn.first_offset]
+
+
+def _may_lack_marker(segments: Segments, producer_id: int, offset: int) -> bool:
+    """True if the producer's first batch from `offset` on is an emptied marker, or offsets are missing before it."""
+    for segment, header in _headers(segments, offset, LONG_MAX):
+        if header.base_offset > offset:
+            return True
+        if header.producer_id == producer_id:
+            batch = _read_marker(segment, header)
+            return batch is not None and batch.control_record() is None
+        offset = header.last_offset + 1
+    return offset < segments.active.base_offset
 
 
 def replay(state: ProducerState, segments: Segments, end_offset: int, *, now_ms: int) -> None:
     """Adds all batches from `map_end_offset` up to `end_offset` to the state. Their producers count as active at
     `now_ms`, because the log does not have the time of an append."""
-    for segment in segments.between(state.map_end_offset, end_offset):
-        start_offset = max(segment.base_offset, state.map_end_offset)
-        for header in _headers_near(segment, start_offset):
-            if header.base_offset >= end_offset:
-                break
-            if header.last_offset >= start_offset and header.producer_id >= 0:
-                completed = apply_header(state, segment, header, now_ms=now_ms)
-                if completed is not None:
-                    state.complete(completed)
-            if header.last_offset + 1 >= end_offset:
-                break  # The bytes after `end_offset` may be damaged, so they are not read.
+    for segment, header in _headers(segments, state.map_end_offset, end_offset):
+        if header.producer_id >= 0:
+            completed = apply_header(state, segment, header, now_ms=now_ms)
+            if completed is not None:
+                state.complete(completed)
     state.map_end_offset = max(state.map_end_offset, end_offset)
 
 
