@@ -11,6 +11,7 @@ from kstore.errors import BrokerUnreachableError, FencedLeaderEpochError, NotCon
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.server.backends.kraft import observer, quorum
+from kstore.server.backends.kraft.backend import KraftBackend
 from kstore.server.config.cluster.controllers import ControllerAddress, Controllers
 
 LEADER, STANDBY, EPOCH = 100, 101, 3
@@ -26,7 +27,7 @@ class Cluster:
         self.routes = {OWN: cycle([LEADER]), RELAY: cycle([LEADER]), OTHER: cycle([STANDBY])}
         self.routes[SHARED] = cycle([LEADER, STANDBY])
         self.is_dynamic = is_dynamic
-        self.fetches = 0
+        self.fetches = self.high_watermark = 0
         monkeypatch.setattr(quorum.BrokerClient, "to", self.connect)
         monkeypatch.setattr(observer, "RETRY_S", 0)
         self.quorum = quorum.Quorum(Controllers(addresses, voters, "CONTROLLER", "PLAINTEXT"), 1, lambda: None)
@@ -58,7 +59,7 @@ class Cluster:
             code = FencedLeaderEpochError.code
         self.fetches += code == 0
         leader = FetchResponse.LeaderIdAndEpoch(leader_id=LEADER, leader_epoch=EPOCH)
-        result = FetchResponse.PartitionData(error_code=code, current_leader=leader)
+        result = FetchResponse.PartitionData(error_code=code, current_leader=leader, high_watermark=self.high_watermark)
         return FetchResponse(
             responses=[FetchResponse.FetchableTopicResponse(partitions=[result])],
             node_endpoints=[FetchResponse.NodeEndpoint(node_id=LEADER, host=OWN.host, port=OWN.port)],
@@ -104,3 +105,21 @@ def test_shared_address_serves_if_the_leaders_own_one_cannot_be_reached(monkeypa
         return [(await cluster.quorum.ask("heartbeat", object(), 0, 1000)).error_code for _ in range(3)]
 
     assert asyncio.run(run()) == [NotControllerError.code, 0, 0]
+
+
+@pytest.mark.parametrize("case", ["current", "stuck", "behind", "no heartbeats"])
+def test_contact_with_the_controller_needs_current_metadata(monkeypatch, case):
+    async def run():
+        cluster = Cluster(monkeypatch, (OWN,), {}, is_dynamic=True)
+        lifecycle = SimpleNamespace(has_controller=case != "no heartbeats")
+        backend = SimpleNamespace(member=SimpleNamespace(lifecycle=lifecycle, observer=cluster.observer))
+        loop = asyncio.get_running_loop()
+        monkeypatch.setattr(loop, "time", lambda: 100)
+        cluster.observer.follower.replay.offset = 4
+        cluster.high_watermark = 6 if case == "behind" else 5
+        await cluster.follow()
+        if case == "stuck":
+            monkeypatch.setattr(loop, "time", lambda: 100 + observer.CURRENT_S)
+        return KraftBackend.has_controller(backend)
+
+    assert asyncio.run(run()) == (case == "current")

@@ -305,7 +305,7 @@ class KraftBackend(ClusterBackend):
         raise NotControllerError(ONLY_CONTROLLERS)
 
     def has_controller(self) -> bool:
-        return self.member.lifecycle.has_controller
+        return self.member.lifecycle.has_controller and self.member.observer.is_current
 
     def status(self) -> Status:
         image = self.member.image
@@ -321,7 +321,7 @@ class KraftBackend(ClusterBackend):
             ._replace(
                 reassigning=reassigning,
                 metadata_offset=self._applied.offset,
-                reports_for_controller=is_first and self.has_controller(),
+                reports_for_controller=is_first and self.member.lifecycle.has_controller,
             )
         )
 

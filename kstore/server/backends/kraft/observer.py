@@ -8,6 +8,7 @@ the leader's own addresses have failed.
 """
 
 import logging
+from asyncio.events import get_running_loop
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Mapping
 
@@ -32,6 +33,8 @@ HIGHEST_FETCH_VERSION = 18
 FETCH_SNAPSHOT_VERSION = 1
 MAX_WAIT_MS = 500
 MAX_BYTES = 1024 * 1024
+# The metadata counts as current for this long after a fetch that has brought all of it.
+CURRENT_S = 10
 # The errors of a voter that is not the leader of the requested epoch.
 OTHER_LEADER = error_codes("FENCED_LEADER_EPOCH", "NOT_LEADER_OR_FOLLOWER", "UNKNOWN_LEADER_EPOCH")
 
@@ -59,6 +62,12 @@ class Observer:
         self._has_tried_leader = False
         # The error of the last response as a whole, such as INCONSISTENT_CLUSTER_ID.
         self.error_code = 0
+        self._current_until_s = 0.0
+
+    @property
+    def is_current(self) -> bool:
+        """True if all that was committed `CURRENT_S` ago has taken effect."""
+        return get_running_loop().time() < self._current_until_s
 
     async def run(self) -> None:
         """Never returns. Raises the errors of MetadataFollower."""
@@ -86,6 +95,7 @@ class Observer:
         version = min([HIGHEST_FETCH_VERSION, *offered])
         is_first = True
         while True:
+            asked_s = get_running_loop().time()
             response = await self._quorum.ask_at(
                 address, PURPOSE, self._request(), version, MAX_WAIT_MS + QUICK_TIMEOUT_MS
             )
@@ -105,6 +115,9 @@ class Observer:
                 self._untried = []
             self._quorum.on_leader(result.current_leader.leader_id, address)
             await self._take(address, result)
+            replay = self.follower.replay
+            if 0 < result.high_watermark <= replay.offset + 1 and not replay.in_transaction:
+                self._current_until_s = asked_s + CURRENT_S
 
     def _request(self) -> FetchRequest:
         position = FetchRequest.FetchPartition(
