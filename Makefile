@@ -14,10 +14,10 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/*/*.p[xy][dx]) setup.py pyproject.toml
 
 .DEFAULT_GOAL := build
-.PHONY: help build run test judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos year sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-shares bench-kraft bench-console bench-fixtures bench-growth bench-churn bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
+.PHONY: help build run test peers judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos year sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-shares bench-kraft bench-console bench-fixtures bench-growth bench-churn bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "make %-18s %s\n", $$1, $$2}' Makefile
+	@awk -F ':.*## ' '/^### /{print "\n" substr($$0, 5)} /^[a-z0-9-]+:.*## /{printf "make %-18s %s\n", $$1, $$2}' Makefile
 
 $(VENV)/.created: pyproject.toml
 	@$(PYTHON) tests/setup/prepare.py compiler
@@ -55,9 +55,16 @@ run: build ## starts a broker: PORT=n DATA=dir
 	@echo "  kcat -C -b 127.0.0.1:$(PORT) -t greetings -e"
 	@$(BIN)/kstore-server --data-dir $(DATA) --port $(PORT)
 
+clean: ## removes everything that was built
+	rm -rf build $(VENV) *.egg-info kstore/_native/*.so kstore/_native/*/*.so
+
+### Tests
+
 # tests/setup/prepare.py installs what is missing. KSTORE_CACHE names a cache of Kafka's jars to share between clones.
-judges: $(VENV)/.test
+peers: $(VENV)/.test
 	@$(PYTHON) tests/setup/prepare.py packages jars
+
+judges: peers
 	@$(BIN)/python -m tests.judge.class_archives
 
 # Four workers keep two cores busy, because many tests wait for other processes. Without bytecode each of them would
@@ -82,11 +89,7 @@ test-fast: $(VENV)/.test ## the unit tests, in under a minute
 	    tests/_native tests/client tests/cluster tests/coordinator tests/golden tests/log/*/ tests/protocol \
 	    tests/replica tests/test_*.py
 
-# Kafka and kstore side by side: SHORT=1 for a quick look, KAFKA=kafka-4.3.0, ONLY=produce-16k,start. KSTORE=../other
-# compares with the kstore of another clone instead. With SLOW_DISK=1 every fsync takes 10 ms.
-bench-kafka: $(VENV)/.test ## Kafka and kstore side by side
-	@$(PYTHON) tests/setup/prepare.py packages jars
-	$(BIN)/python -m benchmarks.side_by_side $(if $(SHORT),--short) $(if $(KAFKA),--kafka $(KAFKA)) $(if $(ONLY),--only $(ONLY)) $(if $(PINNED),--pinned) $(if $(SLOW_DISK),--slow-disk) $(if $(KSTORE),--against $(KSTORE))
+### Long searches
 
 # A process that appends is killed with -9 so many times (20 in `make test`).
 ROUNDS ?= 1000
@@ -108,38 +111,32 @@ interrupts: $(VENV)/.test ## interrupts the library at every line in turn
 
 # Clusters on a real ZooKeeper whose sessions end and whose brokers are killed, beside Kafka's too (the short ones are in
 # `make test`).
-cluster-test: $(VENV)/.test ## clusters on a real ZooKeeper
-	@$(PYTHON) tests/setup/prepare.py packages jars
+cluster-test: peers ## clusters on a real ZooKeeper
 	$(BIN)/pytest -q tests/zk tests/chaos
 
 # Three brokers under load and random faults for MINUTES. SEED=n repeats an earlier run. BESIDE_KAFKA=1 makes one of
 # the three an Apache Kafka broker. KRAFT=1 puts three controllers of Kafka 4.4 in place of ZooKeeper. A failure leaves
 # all directories and logs, and says where.
-chaos: $(VENV)/.test ## three brokers under random faults: MINUTES=n
-	@$(PYTHON) tests/setup/prepare.py packages jars
+chaos: peers ## three brokers under random faults: MINUTES=n
 	$(BIN)/python -m tests.chaos --minutes $(or $(MINUTES),60) $(if $(SEED),--seed $(SEED)) \
 		$(if $(BESIDE_KAFKA),--kafka) $(if $(KRAFT),--kraft)
 
 .PHONY: chaos-version-2 transaction-test franz-go-test security-test
 
 # One broker at transaction version 2, with kills and late EndTxn requests, for MINUTES.
-chaos-version-2: $(VENV)/.test ## the same for transaction version 2
-	@$(PYTHON) tests/setup/prepare.py packages jars
+chaos-version-2: peers ## the same for transaction version 2
 	KSTORE_CHAOS_MINUTES=$(or $(MINUTES),60) $(BIN)/pytest -q -s tests/chaos/test_transactions.py -k version_2
 
 # Transactions with all clients and faults, and in 10,000 partitions. Needs Go.
-transaction-test: $(VENV)/.test ## transactions with all clients and faults
-	@$(PYTHON) tests/setup/prepare.py packages jars
+transaction-test: peers ## transactions with all clients and faults
 	$(BIN)/pytest -q tests/server/transactions tests/interop/test_transactions.py tests/zk/test_transactions.py
 
 # Three brokers under a controller of Kafka 4.4, with its defaults. Needs Go. ONLY=TestTxnEtl selects tests.
-franz-go-test: $(VENV)/.test ## franz-go's own tests with Kafka 4's defaults
-	@$(PYTHON) tests/setup/prepare.py packages jars
+franz-go-test: peers ## franz-go's own tests with Kafka 4's defaults
 	$(if $(ONLY),KSTORE_GO_TESTS='$(ONLY)') $(BIN)/pytest -q -s tests/kraft/test_franz_go.py
 
 # TLS, logins and ACLs with all clients, beside Kafka and in clusters. Needs Node.js with npm.
-security-test: $(VENV)/.test ## TLS, logins and ACLs with all clients
-	@$(PYTHON) tests/setup/prepare.py packages jars
+security-test: peers ## TLS, logins and ACLs with all clients
 	$(BIN)/pytest -q tests/security
 
 # Whole clusters in virtual time, one seed after the other, on all cores: SEEDS=20000:30000. It goes on where it was
@@ -157,6 +154,8 @@ sim-story: $(VENV)/.test ## prints one run of the simulator: SEED=n
 
 sim-mutants: $(VENV)/.test ## breaks the replication rules one by one
 	$(BIN)/python -m tests.sim.mutants $(RULES)
+
+### Generated files, linters and hostile input
 
 # Renews the stubs that tell type checkers the fields of messages.
 stubs: $(VENV)/.built ## renews the stubs of the messages
@@ -205,6 +204,8 @@ fuzz-python: $(VENV)/.test ## mutated requests, files and records
 crowd: $(VENV)/.test ## thousands of idle and slow clients
 	KSTORE_CROWD=all $(BIN)/pytest -q -s tests/fuzz/test_crowds.py
 
+### Benchmarks
+
 # Results are kept in .benchmarks, so that `make bench COMPARE=0001` compares with an earlier run; TABLE=file keeps the
 # closing table.
 bench: $(VENV)/.bench ## measures the parts of kstore: ONLY=peers
@@ -212,17 +213,25 @@ bench: $(VENV)/.bench ## measures the parts of kstore: ONLY=peers
 	    --benchmark-group-by=group --benchmark-sort=name --benchmark-columns=min,median,iqr,rounds \
 	    $(if $(COMPARE),--benchmark-compare=$(COMPARE)) $(if $(TABLE),--table $(TABLE))
 
+# Kafka and kstore side by side: SHORT=1 for a quick look, KAFKA=kafka-4.3.0, ONLY=produce-16k,start. KSTORE=../other
+# compares with the kstore of another clone instead. With SLOW_DISK=1 every fsync takes 10 ms.
+bench-kafka: peers ## Kafka and kstore side by side
+	$(BIN)/python -m benchmarks.side_by_side $(if $(SHORT),--short) $(if $(KAFKA),--kafka $(KAFKA)) $(if $(ONLY),--only $(ONLY)) $(if $(PINNED),--pinned) $(if $(SLOW_DISK),--slow-disk) $(if $(KSTORE),--against $(KSTORE))
+
 # About ten minutes.
-bench-consumers: $(VENV)/.test ## a large group of the consumer protocol, beside Kafka 4.3
-	@$(PYTHON) tests/setup/prepare.py packages jars
+bench-consumers: peers ## a large group of the consumer protocol, beside Kafka 4.3
 	$(BIN)/python -m benchmarks.consumer_protocol
 
 # About ten minutes.
-bench-shares: $(VENV)/.test ## a share group, beside Kafka 4.4
-	@$(PYTHON) tests/setup/prepare.py packages jars
+bench-shares: peers ## a share group, beside Kafka 4.4
 	$(BIN)/python -m benchmarks.share_groups
 
-.PHONY: bench-compaction
+.PHONY: bench-page bench-compaction
+
+# About 25 minutes, as root, on a quiet machine. SHORT=1 only tries the loads.
+bench-page: build peers ## measures docs/performance.md and the README's table
+	@$(PYTHON) tests/setup/prepare.py fuse
+	$(BIN)/python -m benchmarks.performance $(if $(SHORT),--short)
 
 # About 20 minutes, as root. ONLY="twice random zstd transactions large" selects loads; the last one needs 18 GB of memory.
 bench-compaction: $(VENV)/.test ## compaction on a model of a cloud volume, beside Kafka 4.4
@@ -230,18 +239,15 @@ bench-compaction: $(VENV)/.test ## compaction on a model of a cloud volume, besi
 	$(BIN)/python -m benchmarks.cloud_volume.compaction $(if $(ONLY),--only $(ONLY))
 
 # About ten minutes. ONLY=cpu, failover or change.
-bench-kraft: $(VENV)/.test ## brokers under a KRaft controller
-	@$(PYTHON) tests/setup/prepare.py packages jars
+bench-kraft: peers ## brokers under a KRaft controller
 	$(BIN)/python -m benchmarks.kraft $(if $(ONLY),--only $(ONLY))
 
-bench-console: $(VENV)/.test ## the console with 10,000 partitions and a million Avro records: ONLY=avro
-	@$(PYTHON) tests/setup/prepare.py packages jars
+bench-console: peers ## the console with 10,000 partitions and a million Avro records: ONLY=avro
 	$(BIN)/python -m benchmarks.console $(if $(ONLY),--only $(ONLY))
 
 # ONLY="partitions acls" and ON="zookeeper library" select scenarios and back ends. DIR=/some/dir puts the files on a
 # disk. KSTORE=../other runs the brokers of another clone.
-bench-growth: $(VENV)/.test ## fails if a cost grows faster than the work
-	@$(PYTHON) tests/setup/prepare.py packages jars
+bench-growth: peers ## fails if a cost grows faster than the work
 	$(BIN)/python -m benchmarks.growth $(if $(ONLY),--only $(ONLY)) $(if $(ON),--on $(ON)) $(if $(DIR),--directory $(DIR)) $(if $(KSTORE),--checkout $(KSTORE))
 
 # About 15 minutes. ONLY=consumers selects one kind of client.
@@ -252,6 +258,8 @@ bench-churn: $(VENV)/.test ## memory while 100,000 clients come and go
 bench-fixtures: $(VENV)/.test ## measures the test fixtures
 	$(BIN)/python -m compileall -q kstore
 	$(BIN)/python -m benchmarks.fixtures
+
+### Packages
 
 # Wheels in dist, for x86-64 and arm64 and every CPython of this machine: ONLY="--python 3.12 --architecture x86_64".
 wheels: ## builds wheels into dist
@@ -274,6 +282,8 @@ image: build ## builds the container image with podman
 # In a network of its own, because the containers use fixed ports. ONLY=volume selects tests.
 image-test: image judges ## the image with twenty compose files, volumes and stops
 	unshare --net sh -ec 'ip link set lo up; $(BIN)/pytest -q tests/image/containers.py -k "$(ONLY)"'
+
+### The lab
 
 # Seven booted machines on this one, set up by deploy/ansible. As root; DEBIAN=12, 13 or 12,13 (docs/internals/lab.md).
 lab: ## seven machines on this one
@@ -301,6 +311,3 @@ lab-test-kraft: $(VENV)/.test ## the playbooks with KRaft controllers
 lab-figures: $(VENV)/.test ## measures the seven machines
 	@$(PYTHON) tests/setup/prepare.py jars
 	$(BIN)/python -m tests.lab.figures
-
-clean: ## removes everything that was built
-	rm -rf build $(VENV) *.egg-info kstore/_native/*.so kstore/_native/*/*.so
