@@ -17,7 +17,6 @@ CONNECTIONS = 50
 WRITTEN, READ, FORBIDDEN = "app.written", "app.read", "forbidden"
 # The client is no super user. It may create the ACLs because the cluster resource has none.
 AUTHORIZER = {"authorizer.class.name": STANDARD_AUTHORIZER, "allow.everyone.if.no.acl.found": "true"}
-FIGURES = ("acl-produce", "acl-fetch")
 
 
 def fetch_request() -> Request:

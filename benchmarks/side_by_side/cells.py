@@ -50,11 +50,13 @@ class Figure(NamedTuple):
     unit: str
     kafka: list[float]
     kstore: list[float]
-    reach: float | None
-    aim: float | None
+    reach: float | None = None
+    aim: float | None = None
     absolute: bool = False
     notes: str = ""
     is_more_better: bool = False
+    is_kafka_cold: bool = False
+    limit: str = ""  # the best value that the clients or the machine allow
 
 
 class LoadCell(NamedTuple):
@@ -181,15 +183,6 @@ CELLS = [
         share=0.25,
     ),
 ]
-
-# Every figure, in the order in which the report has them.
-FIGURES = (
-    *(cell.name for cell in CELLS),
-    *("tls-none", "tls-produce-16k", "tls-produce-1m", "tls-fetch"),
-    *("start-empty", "start-1000", "start-1000-all", "rss-idle", "rss-1000", "rss-loaded", "recovery"),
-    *("cluster-load", "cluster-latency", "cluster-failover", "cluster-failover-all", "cluster-failover-controller"),
-    *("cluster-shutdown", "cluster-catchup", "cluster-memory"),
-)
 
 
 class Contest:
@@ -338,16 +331,22 @@ def alternating(kafka: str, rounds: int) -> Iterator[tuple[str, str]]:
         yield from order if number % 2 == 0 else reversed(order)
 
 
-def start_times(kafka: str, workplace: Path, scale: Scale, say: Callable[[str], None]) -> list[Figure]:
-    """Process start to the first acknowledged record: on an empty directory, and with 1,000 partitions."""
-    empty: dict[str, list[float]] = {"kafka": [], "kstore": []}
-    full: dict[str, list[float]] = {"kafka": [], "kstore": []}
-    every: dict[str, list[float]] = {"kafka": [], "kstore": []}
+def empty_start(kafka: str, workplace: Path, scale: Scale) -> Figure:
+    found: dict[str, list[float]] = {"kafka": [], "kstore": []}
     for side, name in alternating(kafka, scale.restarts):
         broker = formatted(name, workplace / f"empty-{side}")
-        empty[side].append(first_ack_seconds(broker, broker.port, "first", 1)[0])
+        found[side].append(first_ack_seconds(broker, broker.port, "first", 1)[0])
         broker.kill()
         remove(broker)
+    title = "process start to first ack, empty directory"
+    return Figure("start-empty", title, "s", found["kafka"], found["kstore"], 0.3, 0.2, True)
+
+
+def start_times(kafka: str, workplace: Path, scale: Scale, say: Callable[[str], None]) -> list[Figure]:
+    """Process start to the first acknowledged record: on an empty directory, and with 1,000 partitions."""
+    empty = empty_start(kafka, workplace, scale)
+    full: dict[str, list[float]] = {"kafka": [], "kstore": []}
+    every: dict[str, list[float]] = {"kafka": [], "kstore": []}
     brokers = {side: filled(name, workplace / f"many-{side}", 1000) for side, name in alternating(kafka, 1)}
     for side, _ in alternating(kafka, scale.full_restarts):
         broker = brokers[side]
@@ -357,10 +356,10 @@ def start_times(kafka: str, workplace: Path, scale: Scale, say: Callable[[str], 
         broker.stop(timeout=600)
     for broker in brokers.values():
         remove(broker)
-    say(f"start: empty {medians(empty)}, 1,000 partitions {medians(full)}")
+    say(f"start: 1,000 partitions {medians(full)}")
     title = "process start to first ack"
     return [
-        Figure("start-empty", f"{title}, empty directory", "s", empty["kafka"], empty["kstore"], 0.3, 0.2, True),
+        empty,
         Figure("start-1000", f"{title}, 1,000 partitions", "s", full["kafka"], full["kstore"], 1.0, 0.5, True),
         Figure(
             "start-1000-all",

@@ -13,7 +13,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any, NamedTuple
 
-from benchmarks.side_by_side.cells import BATCH_16K, COMMON, PER_GB, STOLEN_LIMIT, Figure, ack_p99_ms, cpu_per_gb
+from benchmarks.side_by_side.cells import BATCH_16K, COMMON, PER_GB, STOLEN_LIMIT, Figure, cpu_per_gb
 from benchmarks.side_by_side.cluster import IDS, Cluster, Departure, rotated
 from benchmarks.side_by_side.load import Run, load, settle_disk
 from benchmarks.side_by_side.machine import (
@@ -26,7 +26,7 @@ from benchmarks.side_by_side.machine import (
 from benchmarks.side_by_side.prober import Prober, Steady
 from benchmarks.side_by_side.sendfile import sendfile_seconds
 
-CELLS = ("cluster-load", "cluster-latency", "cluster-failover", "cluster-shutdown", "cluster-catchup", "cluster-memory")
+CELLS = ("cluster-load", "cluster-failover", "cluster-shutdown", "cluster-catchup", "cluster-memory")
 MANY = 250
 WRITTEN_PARTITIONS = 3
 # So many acknowledgements one after the other say that a partition is well.
@@ -40,7 +40,6 @@ class ClusterScale(NamedTuple):
     pairs: int
     gigabytes: float
     warm_up_seconds: float
-    latency_seconds: float
     failovers: int
     controller_failovers: int
     shutdowns: int
@@ -48,8 +47,8 @@ class ClusterScale(NamedTuple):
     catch_up_gigabytes: float
 
 
-FULL = ClusterScale(7, 1.0, 60, 20, 30, 7, 10, 5, 2.0)
-SHORT = ClusterScale(2, 0.2, 15, 5, 3, 1, 2, 1, 0.4)
+FULL = ClusterScale(7, 1.0, 60, 30, 7, 10, 5, 2.0)
+SHORT = ClusterScale(2, 0.2, 15, 3, 1, 2, 1, 0.4)
 
 
 class Part(NamedTuple):
@@ -74,13 +73,11 @@ class ClusterContest:
         self.say = say
         self.runs: dict[str, dict[str, list[Run]]] = {}
         self.discarded = 0
-        self._slowest: float | None = None  # records a second of the slower one
         self._dice = random.Random(1)
 
     def measure(self, wanted: list[str]) -> list[Figure]:
         questions = {
             "cluster-load": self.throughput,
-            "cluster-latency": self.latency,
             "cluster-failover": self.failover,
             "cluster-shutdown": self.shutdown,
             "cluster-catchup": self.catch_up,
@@ -144,7 +141,6 @@ class ClusterContest:
             self.say(f"cluster-load {number + 1}/{self.scale.pairs}: {side} {run.cpu_per_gb:.1f} {PER_GB}")
         self.runs["cluster-load"] = found
         rates = {side: max(run.records / run.seconds for run in runs) for side, runs in found.items()}
-        self._slowest = min(rates.values())
         alone = load("produce", None, records=records, size=1000, mock=1, **ALL_REPLICAS)
         ceiling = alone.records / alone.seconds
         busiest = {side: f"{100 * median(found):.0f} %" for side, found in shares.items()}
@@ -156,24 +152,6 @@ class ClusterContest:
         values = {side: [cpu_per_gb(run) for run in runs] for side, runs in found.items()}
         unit = "CPU-s of all brokers per GB"
         return [Figure("cluster-load", title, unit, values["kafka"], values["kstore"], 1 / 3, 1 / 5, notes=notes)]
-
-    def latency(self) -> list[Figure]:
-        if self._slowest is None:
-            runs = [self.loaded(side, int(self.scale.gigabytes * 5e5)) for side in SIDES]
-            self._slowest = min(run.records / run.seconds for run in runs)
-        # Without linger each record is a request, and this rate would overload Kafka.
-        rate = int(self._slowest / 4)
-        records = int(rate * self.scale.latency_seconds)
-        found: dict[str, list[Run]] = {side: [] for side in SIDES}
-        for number, side in self.in_turn(self.scale.pairs):
-            run = self.loaded(side, records, rate=rate, linger__ms=5)
-            found[side].append(run)
-            self.say(f"cluster-latency {number + 1}/{self.scale.pairs}: {side} p99 {ack_p99_ms(run):.2f} ms")
-        self.runs["cluster-latency"] = found
-        values = {side: [ack_p99_ms(run) for run in runs] for side, runs in found.items()}
-        title = "the same at a quarter of the slower one's rate: p99 of the acknowledgements"
-        notes = f"{rate:,} records/s, linger.ms=5"
-        return [Figure("cluster-latency", title, "ms", values["kafka"], values["kstore"], 1 / 2, 1 / 4, notes=notes)]
 
     # --- a broker goes ---
 

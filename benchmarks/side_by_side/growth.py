@@ -195,8 +195,3 @@ def restart_seconds(broker: Broker) -> float:
 
 
 CELLS = {"growth-partitions": Growth.partitions, "growth-connections": Growth.connections}
-FIGURES = (
-    *(f"growth-partitions-{size.partitions}" for size in PARTITIONS[1:]),
-    *("growth-partitions-idle", "growth-partitions-start"),
-    *(f"growth-connections-{size.connections}" for size in CONNECTIONS[1:]),
-)

@@ -5,56 +5,14 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 from statistics import median
-from typing import Any, NamedTuple
+from typing import Any
 
-from benchmarks.side_by_side.acl_cost import FIGURES as ACL_FIGURES
-from benchmarks.side_by_side.cells import FIGURES, Figure
-from benchmarks.side_by_side.growth import FIGURES as GROWTH_FIGURES
+from benchmarks.side_by_side.cells import Figure
 from benchmarks.side_by_side.load import Run
 from benchmarks.side_by_side.machine import describe
-from benchmarks.side_by_side.partitions.contest import FIGURES as LOAD_FIGURES
-from benchmarks.side_by_side.partitions.steps import FIGURES as STEP_FIGURES
 from benchmarks.side_by_side.slow_disk import Disk
 from benchmarks.side_by_side.statistics import ratio_of_pairs
-from benchmarks.side_by_side.workloads import FIGURES as WORKLOAD_FIGURES
-
-ALL_FIGURES = (*FIGURES, *WORKLOAD_FIGURES, *GROWTH_FIGURES, *ACL_FIGURES, *LOAD_FIGURES, *STEP_FIGURES)
-ORDER = {name: place for place, name in enumerate(ALL_FIGURES)}
-
-
-class Page(NamedTuple):
-    subject: str
-    shows: str
-    how_to_compare: str = (
-        "Compare only the values within a row, because other rows and pages have other clients, runs or machines."
-    )
-
-
-ONE_BROKER = Page(
-    "One busy client", "This page shows the CPU time, start and memory of one broker under one client at full speed."
-)
-# By a word of the file's name.
-PAGES = {
-    "workloads": Page("Ordinary clients", "This page shows CPU time and latency under clients with their defaults."),
-    "clusters": Page(
-        "Three brokers", "This page shows the cost of replication, and how long a change of leader takes."
-    ),
-    "tls": Page(
-        "TLS",
-        "This page shows the CPU time of one broker whose client uses TLS.",
-        "The row without TLS is from the same run. Other pages have other clients, runs or machines.",
-    ),
-    "acls": Page("ACLs", "This page shows what 1,000 ACLs add to the CPU time of a request in kstore."),
-    "partitions": Page(
-        "Many partitions", "This page shows the cost of keyed records in many partitions, and of a slow disk."
-    ),
-    "busy": Page(
-        "Busy clusters",
-        "This page shows the CPU time and latency of three brokers that are kept busy.",
-    ),
-}
-# The names of the figures that explain the CPU time of a load. They have a table of their own.
-PARTS_OF_CPU = ("-compiled", "-user", "-system", "-requests", "-calls")
+from kstore import __version__
 
 
 def number(value: float) -> str:
@@ -85,12 +43,12 @@ def verdict(figure: Figure) -> str:
     return f"{figure.name}: {number(value)}, {outcome} (to reach {number(figure.reach)}{aim})"
 
 
-def ratio_text(figure: Figure) -> str:
+def ratio_text(figure: Figure, *, with_interval: bool = True) -> str:
     if not any(figure.kafka):
         return "-"
     ratio = ratio_of_pairs(figure.kafka, figure.kstore)
-    interval = f" [{ratio.low:.3f}, {ratio.high:.3f}]" if len(figure.kafka) > 1 else ""
-    return f"{ratio.median:.3f}{interval}"
+    interval = f" [{ratio.low:.2f}, {ratio.high:.2f}]" if with_interval and len(figure.kafka) > 1 else ""
+    return f"{ratio.median:.2f}{interval}{', Kafka not warm' if figure.is_kafka_cold else ''}"
 
 
 def table(figures: list[Figure], other: str) -> list[str]:
@@ -101,10 +59,6 @@ def table(figures: list[Figure], other: str) -> list[str]:
         rows = [["figure", "unit", "kstore"], *([each.title, each.unit, spread(each.kstore)] for each in figures)]
     heading, *lines = ("| " + " | ".join(row) + " |" for row in rows)
     return [heading, "|---" * len(rows[0]) + "|", *lines]
-
-
-def is_part_of_cpu(figure: Figure) -> bool:
-    return figure.name in LOAD_FIGURES and figure.name.endswith(PARTS_OF_CPU)
 
 
 def details(name: str, runs: Mapping[str, list[Run]]) -> list[str]:
@@ -133,24 +87,17 @@ def markdown(
     name: str, figures: list[Figure], runs: Mapping[str, Mapping[str, list[Run]]], facts: Mapping[str, str]
 ) -> str:
     other = "Kafka" if facts["kafka"].startswith("kafka-") else "the other kstore"
-    subject, shows, how_to_compare = next((PAGES[word] for word in name.split("-") if word in PAGES), ONE_BROKER)
-    sides = "kstore with and without them" if subject == "ACLs" else f"{facts['kafka']} and kstore side by side"
-    parts = [figure for figure in figures if is_part_of_cpu(figure)]
     ratios = f"The ratio is kstore / {other}: the median of the pairs, with its 95 % interval."
     lines = [
-        f"# {subject}: {sides}",
-        "",
-        shows,
-        how_to_compare,
+        f"# {name}",
         "",
         *(f"- {key}: {value}" for key, value in facts.items()),
         "",
         "Values are medians (smallest - largest).",
         *([ratios] if any(figure.kafka for figure in figures) else []),
         "",
-        *table([figure for figure in figures if not is_part_of_cpu(figure)], other),
+        *table(figures, other),
         "",
-        *(["The parts of the CPU time:", "", *table(parts, other), ""] if parts else []),
         *(f"- {figure.title}: {figure.notes}" for figure in figures if figure.notes),
     ]
     loads = [row for load, of_cell in runs.items() for row in details(load, of_cell)]
@@ -175,48 +122,24 @@ def write(
     scale: Mapping[str, float],
     discarded: int,
 ) -> Path:
-    """Cells that were measured before at the same scale on the same machine, and not now, stay as they were."""
     facts = {
         "kafka": kafka,
+        "kstore": __version__,
         **describe(),
         **({"disk": "every fsync takes 10 ms"} if Disk.is_slow else {}),
         "scale": ", ".join(f"{key} {value:g}" for key, value in scale.items()),
+        "measured": time.strftime("%Y-%m-%d"),
+        "runs discarded for stolen time": str(discarded),
     }
-    directory.mkdir(parents=True, exist_ok=True)
-    dates = dict.fromkeys((figure.name for figure in figures), time.strftime("%Y-%m-%d"))
-    # By the first figure of each call, so that a repeated call replaces its count.
-    discards = {figures[0].name: discarded}
-    record = directory / f"{name}.json"
-    earlier = json.loads(record.read_text()) if record.exists() else {}
-    if earlier.get("facts") == facts:
-        known = [Figure(**figure) for figure in earlier["figures"]]
-        figures = sorted(
-            [*(figure for figure in known if figure.name not in dates), *figures], key=lambda figure: ORDER[figure.name]
-        )
-        runs = {
-            **{
-                cell: {side: [Run(**run) for run in of_side] for side, of_side in of_cell.items()}
-                for cell, of_cell in earlier["runs"].items()
-            },
-            **runs,
-        }
-        dates = {**earlier["dates"], **dates}
-        discards = {**earlier.get("discards", {}), **discards}
     found: dict[str, Any] = {
         "facts": facts,
-        "dates": dates,
-        "discards": discards,
         "figures": [figure._asdict() for figure in figures],
         "runs": {
             cell: {side: [run._asdict() for run in of_side] for side, of_side in of_cell.items()}
             for cell, of_cell in runs.items()
         },
     }
-    record.write_text(json.dumps(found, indent=1) + "\n")
+    (directory / f"{name}.json").write_text(json.dumps(found, indent=1) + "\n")
     path = directory / f"{name}.md"
-    measured = {
-        "measured": ", ".join(sorted(set(dates.values()))),
-        "runs discarded for stolen time": str(sum(discards.values())),
-    }
-    path.write_text(markdown(name, figures, runs, facts | measured))
+    path.write_text(markdown(name, figures, runs, facts))
     return path

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from benchmarks.side_by_side.brokers import Broker, make_broker, remove
 from benchmarks.side_by_side.cells import CELLS as PLAIN_CELLS
-from benchmarks.side_by_side.cells import Contest, LoadCell, Scale
+from benchmarks.side_by_side.cells import Contest, Figure, LoadCell, Scale
 from benchmarks.side_by_side.load import BROKER_CPU, Placement, Run, load
 from benchmarks.side_by_side.machine import pin
 from tests.judge.java import free_port
@@ -46,8 +46,11 @@ class TlsContest(Contest):
         super().__init__(brokers, scale, say)
         self._listeners = {name: TlsListener(f"127.0.0.1:{ports[name]}", each.pid) for name, each in brokers.items()}
         self._pki = pki
-        self._warm_up_note = ""
+        self._is_steady = False
         self._is_encrypted = True
+
+    def measure(self, cell: LoadCell) -> Figure:
+        return super().measure(cell)._replace(is_kafka_cold=not self._is_steady)
 
     def measured_load(self, mode: str, name: str, **options: object) -> Run:
         if not self._is_encrypted:
@@ -60,12 +63,12 @@ class TlsContest(Contest):
         while not is_steady(values) and len(values) < MAX_WARM_UP_RUNS:
             values.append(cell.value(self.once(cell, "kafka", topics)))
             self.say(f"{cell.name} warm-up: Kafka {values[-1]:.2f} {cell.unit}")
-        self._warm_up_note = f"Kafka {'steady' if is_steady(values) else 'NOT steady'} after {len(values)} runs"
+        self._is_steady = is_steady(values)
         self.once(cell, "kstore", topics)
 
     def rates(self, cell: LoadCell, found: dict[str, list[Run]]) -> str:
         others = median(run.other_cpus for runs in found.values() for run in runs)
-        return f"{self._warm_up_note}; other work used {others:.1f} CPUs"
+        return f"other work used {others:.1f} CPUs"
 
 
 def is_steady(values: list[float]) -> bool:

@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
+from statistics import median
 from typing import Any, NamedTuple
 
 from benchmarks.side_by_side.brokers import Broker, produce_error_position, produce_frame, topic, warm_up_seconds
@@ -258,13 +259,6 @@ CLUSTER_WORKLOADS = [
     ),
 ]
 
-# Every figure, in the order in which the report has them.
-FIGURES = tuple(
-    f"{workload.name}{suffix}"
-    for workload in (*WORKLOADS, *CLUSTER_WORKLOADS)
-    for suffix in ("", "-p50", "-p99", "-sendfile")
-)
-
 
 class WorkloadContest:
     """Two brokers or two clusters, running, and everything that was measured on them."""
@@ -331,6 +325,9 @@ def figures(workload: Workload, found: Mapping[str, list[Run]]) -> list[Figure]:
     of_cpu = Figure(workload.name, workload.title, workload.unit, *values, workload.reach, workload.aim, notes=notes)
     of_latency = [latency_figure(workload, found, key) for key in latency_keys(found)]
     of_sendfile = [sendfile_figure(workload, found)] if found["kstore"][0].sendfile_cpu else []
+    if of_sendfile:
+        bare = median(run.sendfile_cpu / run.gigabytes for run in found["kstore"])
+        of_cpu = of_cpu._replace(limit=f"{bare:.2g} s: a bare `sendfile`")
     return [of_cpu, *of_latency, *of_sendfile]
 
 

@@ -13,19 +13,17 @@ from benchmarks.side_by_side.load import BROKER_CPU, Placement, Run
 from benchmarks.side_by_side.machine import pin
 from benchmarks.side_by_side.partitions.clients import JavaClients, null_brokers
 from benchmarks.side_by_side.partitions.counters import can_count_system_calls, system_calls_per_record
-from benchmarks.side_by_side.partitions.loads import BUSY_LOADS, LOADS, UNLIMITED, Goal, Load, Side
+from benchmarks.side_by_side.partitions.loads import BUSY_LOADS, UNLIMITED, Goal, Load, Side
 from benchmarks.side_by_side.workloads import SIDES
 from tests.judge.kafka import KafkaBroker
 
 # Kafka is warm when its JIT compilers take less than this part of its CPU time, in so many runs in a row.
 WARM_COMPILER_PART = 0.05
 WARM_RUNS = 2
-# The report has a warning if they took more than this part in the measured runs.
+# The report marks the row if they took more than this part in the measured runs.
 COLD_COMPILER_PART = 0.1
 COUNTED_RUN_S = 3.0
 CEILING_RUN_S = 3.0
-SUFFIXES = ("", "-compiled", "-user", "-system", "-rate", "-requests", "-calls", "-memory")
-FIGURES = tuple(f"{name}{suffix}" for name in LOADS for suffix in SUFFIXES)
 
 
 class PartitionScale(NamedTuple):
@@ -151,36 +149,42 @@ def figures(
 ) -> list[Figure]:
     def figure(suffix: str, title: str, unit: str, value: Callable[[Run], float], goal: Goal | None = None) -> Figure:
         kafka, kstore = ([value(run) for run in runs[side]] for side in SIDES)
-        return Figure(f"{load.name}{suffix}", title, unit, kafka, kstore, *(goal or (None, None)))
+        is_cold = suffix in ("", "-rate") and compiler_part(runs["kafka"]) > COLD_COMPILER_PART
+        return Figure(f"{load.name}{suffix}", title, unit, kafka, kstore, *(goal or ()), is_kafka_cold=is_cold)
 
-    letter, per = load.title.split(".")[0], f"per {load.unit}"
-    cpu = figure("", load.title, f"broker CPU us {per}", lambda run: run.cpu_us_per_record, load.cpu_goal)
+    per = f"per {load.unit}"
+    cpu = figure(
+        "", f"{load.name}: {load.title}", f"broker CPU us {per}", lambda run: run.cpu_us_per_record, load.cpu_goal
+    )
     found = [
         cpu._replace(notes=cpu_notes(load, runs, is_counted=bool(calls["kstore"]))),
-        figure("-compiled", f"{letter}: CPU without the JIT compilers", f"us {per}", cpu_without_compilers),
-        figure("-user", f"{letter}: user time", f"us {per}", lambda run: run.broker_user / run.records * 1e6),
-        figure("-system", f"{letter}: system time", f"us {per}", lambda run: run.broker_system / run.records * 1e6),
+        figure("-compiled", f"{load.name}: CPU without the JIT compilers", f"us {per}", cpu_without_compilers),
+        figure("-user", f"{load.name}: user time", f"us {per}", lambda run: run.broker_user / run.records * 1e6),
+        figure("-system", f"{load.name}: system time", f"us {per}", lambda run: run.broker_system / run.records * 1e6),
     ]
     if load.rate == UNLIMITED:
-        rate = figure("-rate", f"{letter}: throughput", f"{load.unit}s/s", rate_of, load.rate_goal)
-        found.append(rate._replace(is_more_better=True, notes=ceiling_notes(runs, ceiling) if ceiling else ""))
-    title = f"{letter}: Produce and Fetch requests"
+        rate = figure("-rate", f"{load.name}: throughput", f"{load.unit}s/s", rate_of, load.rate_goal)
+        limit = rate_limit(runs, ceiling) if ceiling else ""
+        found.append(rate._replace(is_more_better=True, notes=limit, limit=limit))
+    title = f"{load.name}: Produce and Fetch requests"
     found.append(figure("-requests", title, per, lambda run: run.requests / run.records))
     if calls["kstore"]:
-        title = f"{letter}: system calls"
+        title = f"{load.name}: system calls"
         found.append(Figure(f"{load.name}-calls", title, per, calls["kafka"], calls["kstore"], None, None))
     found.append(
-        figure("-memory", f"{letter}: resident memory of the largest broker", "MB", lambda run: run.resident_mb)
+        figure("-memory", f"{load.name}: resident memory of the largest broker", "MB", lambda run: run.resident_mb)
     )
     return found
 
 
+def compiler_part(runs: list[Run]) -> float:
+    return sum(run.compiler_cpu for run in runs) / sum(run.broker_cpu for run in runs)
+
+
 def cpu_notes(load: Load, runs: Mapping[str, list[Run]], *, is_counted: bool) -> str:
     notes = []
-    if compiler := sum(run.compiler_cpu for run in runs["kafka"]):
-        part = compiler / sum(run.broker_cpu for run in runs["kafka"])
-        warning = ", so Kafka was NOT WARM and the ratios favour kstore" if part > COLD_COMPILER_PART else ""
-        notes.append(f"the JIT compilers took {100 * part:.0f} % of Kafka's CPU time{warning}")
+    if part := compiler_part(runs["kafka"]):
+        notes.append(f"the JIT compilers took {100 * part:.0f} % of Kafka's CPU time")
     if load.rate != UNLIMITED:
         slowest = min(rate_of(run) for of_side in runs.values() for run in of_side)
         notes.append(f"the slowest run had {slowest:,.0f} of {load.rate:,} records/s")
@@ -189,11 +193,8 @@ def cpu_notes(load: Load, runs: Mapping[str, list[Run]], *, is_counted: bool) ->
     return "; ".join(notes)
 
 
-def ceiling_notes(runs: Mapping[str, list[Run]], ceiling: float) -> str:
-    """The highest rates of the clients alone. The consumer's limit comes from its CPU time."""
+def rate_limit(runs: Mapping[str, list[Run]], ceiling: float) -> str:
+    """The highest rate of the clients alone. The consumer's limit comes from its CPU time."""
     cpus = 1 if Placement.is_pinned else len(os.sched_getaffinity(0))
     of_cpus = cpus * median(run.records / run.client_cpu for run in runs["kstore"])
-    return (
-        f"The producer sends {ceiling:,.0f} records/s to brokers that store nothing, and producer and consumer would "
-        f"use all {cpus} CPUs at {of_cpus:,.0f}"
-    )
+    return f"{round(min(ceiling, of_cpus), -3):,.0f}: the clients alone"

@@ -54,11 +54,11 @@ WINDOW = 1000
 EVERYDAY_LOADS = {
     load.name: load
     for load in (
-        Load("load-a", f"A. {REPLICATED}, 1,000 records/s", 3, 120, 1000, Goal(0.4, 0.25)),
-        Load("load-b", f"B. {REPLICATED}, no rate limit", 3, 120, UNLIMITED, Goal(0.5, 0.3), Goal(1.3, 1.6)),
+        Load("load-a", f"{REPLICATED}, 1,000 records/s", 3, 120, 1000, Goal(0.4, 0.25)),
+        Load("load-b", f"{REPLICATED}, no rate limit", 3, 120, UNLIMITED, Goal(0.5, 0.3), Goal(1.3, 1.6)),
         Load(
             "load-b-small",
-            f"B with small batches. {REPLICATED}, at most {WINDOW:,} unacknowledged records",
+            f"{REPLICATED}, at most {WINDOW:,} unacknowledged records",
             3,
             120,
             UNLIMITED,
@@ -66,11 +66,11 @@ EVERYDAY_LOADS = {
             Goal(1.3, 1.6),
             window=WINDOW,
         ),
-        Load("load-c", f"C. {SPARSE}, 200 records/s", 3, 250, 200, Goal(0.3, 0.2), is_java=False),
-        Load("load-d", f"D. {FLUSHED}, 1,000 records/s", 1, 16, 1000, Goal(0.6, 0.4), flushes=True),
+        Load("load-c", f"{SPARSE}, 200 records/s", 3, 250, 200, Goal(0.3, 0.2), is_java=False),
+        Load("load-d", f"{FLUSHED}, 1,000 records/s", 1, 16, 1000, Goal(0.6, 0.4), flushes=True),
         Load(
             "load-d-max",
-            f"D at full speed. {FLUSHED}, no rate limit",
+            f"{FLUSHED}, no rate limit",
             1,
             16,
             UNLIMITED,
@@ -86,10 +86,10 @@ SMALL_BUFFER = {"buffer.memory": 8 << 20}
 BUSY_LOADS = {
     load.name: load
     for load in (
-        Load("busy-steady", f"Steady. {REPLICATED}, 25,000 records/s", 3, 120, 25_000, Goal(0.45, 0.3)),
+        Load("busy-steady", f"{REPLICATED}, 25,000 records/s", 3, 120, 25_000, Goal(0.45, 0.3)),
         Load(
             "busy-max",
-            f"Full speed. {REPLICATED}, buffer.memory 8 MB",
+            f"{REPLICATED}, buffer.memory 8 MB",
             3,
             120,
             UNLIMITED,
@@ -107,6 +107,7 @@ BUSY_LOADS = {
             options=SMALL_BUFFER,
             is_secured=True,
         ),
+        Load("busy-low", f"{REPLICATED}, 1,000 records/s", 3, 120, 1000, Goal(0.4, 0.25)),
         Load("busy-tls", f"SASL_SSL. {REPLICATED}, 1,000 records/s", 3, 120, 1000, Goal(0.34, 0.2), is_secured=True),
         Load(
             "busy-consumers",

@@ -44,7 +44,6 @@ STEPS = {
     "step-roll": Step(f"{ROLLS} rolls of all partitions with retention, {ROLLS + 1} s of pauses included", 12),
     "step-stop": Step("a broker stops in order, 1 s of pause included", 3),
 }
-FIGURES = tuple(f"{name}{suffix}" for name in STEPS for suffix in ("", "-syncs", "-loop-syncs", "-silence"))
 
 
 class Outcome(NamedTuple):

@@ -1,0 +1,111 @@
+"""`make bench-page`: measures the tables of docs/performance.md and README.md, all rows in one run of one commit."""
+
+import argparse
+import re
+import sys
+import time
+from collections.abc import Mapping
+from pathlib import Path
+from statistics import median
+from typing import NamedTuple
+
+from benchmarks.cloud_volume import compaction
+from benchmarks.side_by_side import cells, contests, workloads
+from benchmarks.side_by_side.cells import Figure
+from benchmarks.side_by_side.load import Run
+from benchmarks.side_by_side.machine import describe
+from benchmarks.side_by_side.partitions import contest as partitions
+from benchmarks.side_by_side.report import number, ratio_text
+from benchmarks.side_by_side.workloads import SIDES
+from kstore import __version__
+from tests.judge.home import REPOSITORY
+
+MEASURED = re.compile(r"(?<=<!-- measured -->\n).*(?=<!-- end of measured -->)", re.DOTALL)
+Runs = Mapping[str, Mapping[str, list[Run]]]
+
+
+class Row(NamedTuple):
+    figure: str
+    title: str
+    unit: str
+    is_in_readme: bool = False
+
+
+ROWS = (
+    Row("start-empty", "start to first acknowledgement", "s", is_in_readme=True),
+    Row("busy-steady-memory", "cluster at 25,000 records/s: memory of a broker", "MB", is_in_readme=True),
+    Row("busy-low", "cluster at 1,000 records/s: CPU per record", "us", is_in_readme=True),
+    Row("busy-steady", "cluster at 25,000 records/s: CPU per record", "us", is_in_readme=True),
+    Row("busy-max", "cluster at full speed: CPU per record", "us"),
+    Row("busy-max-rate", "cluster at full speed: records/s", "", is_in_readme=True),
+    Row("single-requests", "one record for each request: CPU per request", "us"),
+    Row("tls-none", "batches of 16 KB: CPU per GB", "s"),
+    Row("tls-produce-16k", "TLS, batches of 16 KB: CPU per GB", "s"),
+    Row("tls-produce-1m", "TLS, batches of 1 MB: CPU per GB", "s", is_in_readme=True),
+    Row("fetch-1k", "fetch from the page cache: CPU per GB", "s", is_in_readme=True),
+    Row("compaction-seconds", "compaction of 5 million keys: time", "s"),
+    Row("compaction-cpu_s", "compaction of 5 million keys: CPU", "s", is_in_readme=True),
+    Row("compaction-written_gb", "compaction of 5 million keys: written", "GB"),
+)
+
+
+def measure(workplace: Path, *, is_short: bool) -> tuple[dict[str, Figure], Runs]:
+    kafka, wanted = compaction.KAFKA, [row.figure for row in ROWS]
+    costs = compaction.measure(compaction.Load(keys=1_000_000) if is_short else compaction.Load(), 1 if is_short else 3)
+    figures = [
+        Figure(f"compaction-{name}", "", "", *([getattr(cost, name) for cost in side] for side in costs.values()))
+        for name in compaction.Cost._fields
+    ]
+    scale = cells.SHORT if is_short else cells.FULL._replace(pairs=5)
+    figures.append(cells.empty_start(kafka, workplace, scale))
+    runs: dict[str, dict[str, list[Run]]] = {}
+    for contest, peer, its_scale in (
+        (contests.contest_with_tls, kafka, scale),
+        (contests.workload_contest, kafka, workloads.SHORT if is_short else workloads.FULL),
+        (contests.partition_contest, contests.KAFKA_WITH_ZOOKEEPER, partitions.SHORT if is_short else partitions.BUSY),
+    ):
+        its_figures, its_runs, _ = contest(peer, workplace, its_scale, wanted)
+        figures += its_figures
+        runs |= its_runs
+    return {figure.name: figure for figure in figures}, runs
+
+
+def latency_text(runs: Mapping[str, list[Run]] | None) -> str:
+    if not runs or not all(run.latency_us for side in SIDES for run in runs[side]):
+        return ""
+    return " / ".join(number(median(run.latency_us["p99"] for run in runs[side]) / 1000) for side in SIDES) + " ms"
+
+
+def table(figures: Mapping[str, Figure], runs: Runs, *, is_whole: bool) -> str:
+    lines = [["", "Kafka", "kstore", "kstore / Kafka", "p99: Kafka / kstore", "limit"], ["---"] * 6]
+    for row in ROWS:
+        if not is_whole and not row.is_in_readme:
+            continue
+        figure = figures[row.figure]
+        values = (f"{number(median(side))} {row.unit}".strip() for side in (figure.kafka, figure.kstore))
+        ratio = ratio_text(figure, with_interval=is_whole)
+        lines.append([row.title, *values, ratio, latency_text(runs.get(row.figure)), figure.limit])
+    return "".join(f"| {' | '.join(line if is_whole else line[:-1])} |\n" for line in lines)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--short", action="store_true", help="only tries the loads, and writes no page")
+    is_short = parser.parse_args().short
+    if not is_short and __version__.endswith(("changed", "unknown")):
+        sys.exit(f"bench-page: kstore {__version__} is not the build of a commit")
+    with contests.prepared(REPOSITORY / "build" / "bench") as workplace:
+        figures, runs = measure(workplace, is_short=is_short)
+    facts = "; ".join(f"{key}: {value}" for key, value in describe().items())
+    whole = f"{table(figures, runs, is_whole=True)}\nkstore {__version__}, on {time.strftime('%Y-%m-%d')}.\n{facts}.\n"
+    print(whole)
+    if is_short:
+        return
+    for name, text in (("docs/performance.md", whole), ("README.md", table(figures, runs, is_whole=False))):
+        path = REPOSITORY / name
+        before, after = MEASURED.split(path.read_text())
+        path.write_text(f"{before}\n{text}\n{after}")
+
+
+if __name__ == "__main__":
+    main()
