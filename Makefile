@@ -254,7 +254,6 @@ bench-growth: peers ## fails if a cost grows faster than the work
 bench-churn: $(VENV)/.test ## memory while 100,000 clients come and go
 	$(BIN)/python -m benchmarks.growth.churn $(if $(ONLY),--only $(ONLY))
 
-# The table of docs/fixtures.md.
 bench-fixtures: $(VENV)/.test ## measures the test fixtures
 	$(BIN)/python -m compileall -q kstore
 	$(BIN)/python -m benchmarks.fixtures

@@ -1,4 +1,4 @@
-"""Measures the test fixtures: `make bench-fixtures`. Prints the table of docs/fixtures.md."""
+"""Measures the test fixtures: `make bench-fixtures`. Prints its table of docs/performance.md."""
 
 import os
 import statistics

@@ -23,6 +23,29 @@ from tests.judge.home import REPOSITORY
 MEASURED = re.compile(r"(?<=<!-- measured -->\n).*(?=<!-- end of measured -->)", re.DOTALL)
 Runs = Mapping[str, Mapping[str, list[Run]]]
 
+PAGE = """`make bench-page` measures this table in one run. The peer is Kafka 4.4 for one broker, and 3.9.1 for the
+cluster, which runs on ZooKeeper.
+
+{}
+- Values are medians of five interleaved pairs, and of three for compaction. A ratio is the median of the pairs'
+  ratios, with its 95 % interval. That interval covers one run on one host. Other hosts differ more.
+- CPU is the user and system time of all brokers. Brokers and clients share the two vCPUs, so a Kafka that saturates
+  them gets larger batches, needs less CPU for each record, and has a long p99.
+- The cluster has three brokers, three replicas, acks=all, and Java clients with keyed records of 500 bytes in 120
+  partitions. Memory is the resident memory of its largest broker. Kafka's heap is 512 MB there, and 1 GB for one
+  broker.
+- The p99 is that of the producer's acknowledgements. Without a rate limit it includes the wait in the producer's
+  buffer.
+- Kafka is warmed up first, except for the start and compaction. A row says if that did not suffice; it then favours
+  kstore.
+"""
+SUMMARY = """**Beside Apache Kafka** (4.4; 3.9.1 for the cluster), on 2 vCPUs that brokers and clients share:
+
+{}
+The cluster has three brokers, three replicas, and keyed records in 120 partitions. Kafka's brokers have a heap of
+512 MB there. These are medians of interleaved runs of one commit.
+"""
+
 
 class Row(NamedTuple):
     figure: str
@@ -40,7 +63,7 @@ ROWS = (
     Row("busy-max-rate", "cluster at full speed: records/s", "", is_in_readme=True),
     Row("single-requests", "one record for each request: CPU per request", "us"),
     Row("tls-none", "batches of 16 KB: CPU per GB", "s"),
-    Row("tls-produce-16k", "TLS, batches of 16 KB: CPU per GB", "s"),
+    Row("tls-produce-16k", "TLS, batches of 16 KB: CPU per GB", "s", is_in_readme=True),
     Row("tls-produce-1m", "TLS, batches of 1 MB: CPU per GB", "s", is_in_readme=True),
     Row("fetch-1k", "fetch from the page cache: CPU per GB", "s", is_in_readme=True),
     Row("compaction-seconds", "compaction of 5 million keys: time", "s"),
@@ -56,7 +79,7 @@ def measure(workplace: Path, *, is_short: bool) -> tuple[dict[str, Figure], Runs
         Figure(f"compaction-{name}", "", "", *([getattr(cost, name) for cost in side] for side in costs.values()))
         for name in compaction.Cost._fields
     ]
-    scale = cells.SHORT if is_short else cells.FULL._replace(pairs=5)
+    scale = cells.SHORT if is_short else cells.FULL._replace(pairs=5, gigabytes=0.5, restarts=5)
     figures.append(cells.empty_start(kafka, workplace, scale))
     runs: dict[str, dict[str, list[Run]]] = {}
     for contest, peer, its_scale in (
@@ -101,7 +124,8 @@ def main() -> None:
     print(whole)
     if is_short:
         return
-    for name, text in (("docs/performance.md", whole), ("README.md", table(figures, runs, is_whole=False))):
+    summary = SUMMARY.format(table(figures, runs, is_whole=False))
+    for name, text in (("docs/performance.md", PAGE.format(whole)), ("README.md", summary)):
         path = REPOSITORY / name
         before, after = MEASURED.split(path.read_text())
         path.write_text(f"{before}\n{text}\n{after}")
