@@ -5,6 +5,7 @@ passes it. The active segment may be deleted too; the log then rolls first.
 """
 
 from collections.abc import Sequence
+from itertools import takewhile
 from typing import NamedTuple
 
 # A timestamp that is further ahead of the broker's clock counts as one from the future.
@@ -72,6 +73,9 @@ def deletable_segments(
     by_size = count - by_log_start
 
     if retention_ms >= 0:
-        while count <= last and is_deletable(count) and now_ms - segments[count].largest_timestamp > retention_ms:
-            count += 1
+        for index in takewhile(is_deletable, range(count, last + 1)):
+            if now_ms - segments[index].largest_timestamp > retention_ms:
+                count = index + 1
+            elif segments[index].size:  # an empty one has only the age of its file, which a copy renews
+                break
     return Verdict(count, by_log_start, by_size, count - by_log_start - by_size)

@@ -82,3 +82,7 @@ def test_reasons_are_told_apart() -> None:
         now_ms=100,
     )
     assert verdict == (3, 1, 1, 1)
+
+
+def test_empty_segment_with_a_new_file_holds_no_expired_one_back() -> None:
+    assert count(facts((0, 100), (100, 0), (0, 100), (100, 100)), retention_ms=50) == 2
