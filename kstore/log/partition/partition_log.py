@@ -393,11 +393,12 @@ class PartitionLog(LogState):
                     if self._mark_deleted(name):
                         names.append(name + DELETED_SUFFIX)
                 segment.drop_handles()
-                if segment.base_offset == keep_snapshot_at:
-                    continue
-                snapshot = self._mark_snapshot_deleted(segment.base_offset)
-                if snapshot is not None:
-                    names.append(snapshot)
+                # The last flush before a roll leaves a snapshot inside the segment.
+                following = self.segments.higher(segment.base_offset)
+                end_offset = segment.base_offset + 1 if following is None else following.base_offset
+                for offset in self.producer_state.snapshots.between(segment.base_offset, end_offset):
+                    if offset != keep_snapshot_at and (snapshot := self._mark_snapshot_deleted(offset)) is not None:
+                        names.append(snapshot)
         except OSError as error:
             raise self.log_dir.fail(f"deleting segments of {self.topic_partition}", error) from error
         finally:

@@ -79,6 +79,9 @@ class ProducerSnapshots:
         for offset in strays:
             self.delete(offset)
 
+    def between(self, start_offset: int, end_offset: int) -> list[int]:
+        return self.offsets[bisect_left(self.offsets, start_offset) : bisect_left(self.offsets, end_offset)]
+
     def read(self, offset: int) -> list[ProducerEntry]:
         """Reads the producers in the snapshot at `offset`. Raises CorruptSnapshotError."""
         content = self._store.read_file(_snapshot_name(offset))

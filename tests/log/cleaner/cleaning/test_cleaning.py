@@ -127,3 +127,14 @@ def test_segments_without_timestamps_are_not_merged_under_retention(make_log) ->
         roll(log)
     clean(log)
     assert log.segments.base_offsets == [0, 1, 2]
+
+
+def test_snapshot_inside_a_segment_goes_with_it(make_log) -> None:
+    log = make_log(**COMPACT._asdict())
+    write(log, [(b"k", b"1")], producer_id=7, producer_epoch=0, base_sequence=0)
+    log.flush(now_ms=NOW)
+    write(log, [(b"k", b"2")])
+    roll(log)
+    assert log.producer_state.snapshots.offsets == [1, 2]
+    clean(log)
+    assert [name for name in log.directory.names() if name.endswith(".snapshot")] == [f"{2:020d}.snapshot"]
