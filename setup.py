@@ -25,6 +25,7 @@ from pathlib import Path
 
 from Cython.Build import cythonize
 from setuptools import Extension, setup
+from setuptools.command.build_clib import build_clib
 from setuptools.command.build_ext import build_ext
 
 ROOT = Path(__file__).parent
@@ -108,6 +109,13 @@ def write_version(version: str) -> None:
         VERSION_FILE.write_text(text)
 
 
+class BuildCore(build_clib):
+    def run(self) -> None:
+        # `ar` would keep the object of a source file that was removed.
+        Path(self.build_clib, "libkstore_core.a").unlink(missing_ok=True)
+        super().run()
+
+
 class BuildAfterCore(build_ext):
     """Builds the static library first, so that `setup.py build_ext --inplace` alone is enough.
 
@@ -123,8 +131,6 @@ class BuildAfterCore(build_ext):
         if self.inplace or self.editable_mode:
             # pip would name a new temporary directory, and so compile unchanged modules again.
             self.build_lib = "build/inplace"
-        # `ar` would keep the object of a source file that was removed.
-        Path(self.get_finalized_command("build_clib").build_clib, "libkstore_core.a").unlink(missing_ok=True)
         self.run_command("build_clib")
         show(f"translating {len(modules)} Cython modules, {CORES} at a time")
         translated = {module.name: module.sources for module in to_c(self.extensions)}
@@ -222,7 +228,7 @@ if __name__ == "__main__":
 
     setup(
         version=version,
-        cmdclass={"build_ext": BuildAfterCore},
+        cmdclass={"build_clib": BuildCore, "build_ext": BuildAfterCore},
         libraries=[
             (
                 "kstore_core",
