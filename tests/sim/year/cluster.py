@@ -182,6 +182,12 @@ class AgingCluster(World):
                 for broker in self.brokers:
                     offsets = stored_offsets(Path(self.disks.root, broker.name), key.topic)
                     now_ms = self.writer.clock.now_ms()
+                    # The time of a tombstone counts from its cleaning, which may wait for a flush after a kill.
+                    overdue = [offset for offset in offsets if model.records[offset].cleaned_by_ms < due_ms]
+                    if overdue and (replica := broker.partition(key)):
+                        clean_offset = max(replica.log.first_dirty_offset, replica.log.log_start_offset)
+                        if max(overdue) >= clean_offset:
+                            yield f"{broker.name} {key}: the tombstone at {max(overdue)} was not cleaned"
                     yield self._failure(f"{broker.name} {key}", model.check_deadlines, offsets, due_ms, now_ms)
 
         self._expect(failures)
