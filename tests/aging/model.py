@@ -77,9 +77,9 @@ class Model:
                 self.records[each].must_go(now_ms + self.config.segment_ms, "below the log start")
         self.deleted_before = max(self.deleted_before, offset)
 
-    def table(self, start_offset: int = 0, end_offset: int = LONG_MAX) -> Table:
-        """The table of a `read_committed` reader of these offsets."""
-        end_offset = min([end_offset, *(offsets[0] for offsets in self.open.values())])
+    def table(self, start_offset: int = 0, end_offset: int = LONG_MAX, *, known_from: int = 0) -> Table:
+        """The table of a `read_committed` reader of these offsets, without open transactions below `known_from`."""
+        end_offset = min([end_offset, *(offsets[0] for offsets in self.open.values() if offsets[-1] >= known_from)])
         return table_of(
             (record.key, record.value)
             for offset, record in self.records.items()

@@ -149,7 +149,9 @@ class Topic:
         start_offset = self.log.start_offset
         self.model.check_start(start_offset, self.now_ms, self.log._partition.log.size_in_bytes)
         self.model.check_nothing_left_early(set(self.stored_offsets()), start_offset, self.now_ms)
-        assert table_of(pairs(self.log.read(isolation="read_committed"))) == self.model.table(start_offset)
+        # A start may forget an open transaction whose records have all expired. It then holds no reader back.
+        tables = [self.model.table(start_offset, known_from=offset) for offset in (0, start_offset)]
+        assert table_of(pairs(self.log.read(isolation="read_committed"))) in tables
 
     def stored_offsets(self) -> list[int]:
         return [offset for file in Path(self.log.path).glob("*.log*") for offset in offsets_in(file.read_bytes())]
