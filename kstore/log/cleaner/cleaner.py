@@ -2,7 +2,8 @@
 
 It belongs to the thread that owns the logs. `take` returns the work of one cleaning. Any thread calls `run`, which does
 one slice, and then the owner calls `complete`, until the work is `done`. At most `threads` cleanings are in progress. A
-damaged log is not cleaned until the next start (LogCleaner.scala, LogCleanerManager.scala).
+damaged log is not cleaned until the next start, or until its first segment is deleted (LogCleaner.scala,
+LogCleanerManager.scala).
 """
 
 import logging
@@ -115,7 +116,7 @@ class LogCleaner:
         self.confirmations = Confirmations()
         self.in_progress: dict[PartitionLog, CleaningWork] = {}
         self.uncleanable: dict[PartitionLog, str] = {}
-        # The first base offset of each of them. It is tried again when retention has removed that segment.
+        # The first base offset of each uncleanable log. The log is tried again when that segment is deleted.
         self._failed_at: dict[PartitionLog, int] = {}
         self.holds = Holds()
         self._schedules: dict[PartitionLog, LogSchedule] = {}
