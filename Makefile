@@ -228,12 +228,12 @@ bench-shares: peers ## a share group, beside Kafka 4.4
 
 .PHONY: bench-page bench-compaction
 
-# About 25 minutes, as root, on a quiet machine. SHORT=1 only tries the loads.
+# As root, on a quiet machine. SHORT=1 only tries the loads.
 bench-page: build peers ## measures docs/performance.md and the README's table
 	@$(PYTHON) tests/setup/prepare.py fuse
 	$(BIN)/python -m benchmarks.performance $(if $(SHORT),--short)
 
-# About 20 minutes, as root. ONLY="twice random zstd transactions large" selects loads; the last one needs 18 GB of memory.
+# As root. ONLY="twice random zstd transactions large" selects loads; the last one needs 18 GB of memory.
 bench-compaction: $(VENV)/.test ## compaction on a model of a cloud volume, beside Kafka 4.4
 	@$(PYTHON) tests/setup/prepare.py jars fuse
 	$(BIN)/python -m benchmarks.cloud_volume.compaction $(if $(ONLY),--only $(ONLY))
