@@ -1,15 +1,16 @@
-"""A real ext4 on a model of a small cloud volume (disk.c): 125 MB/s and 3,000 requests a second.
+"""A real ext4 or XFS on a model of a small cloud volume (disk.c): 125 MB/s and 3,000 requests a second.
 
 The model limits dirty pages, but not the page cache, and keeps the written bytes in memory. No real volume was
 measured beside it.
 """
 
 import os
+import signal
 import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -21,22 +22,35 @@ QUEUE = {"max_sectors_kb": "256", "nr_requests": "32", "read_ahead_kb": "128", "
 # A machine with 4 GiB allows about 700 MB of dirty pages.
 DIRTY_LIMITS = {"strict_limit": "1", "max_bytes": "700000000"}
 NO_DIRTY_LIMITS = {"strict_limit": "0", "max_ratio": "100"}
-EXT4 = ("-q", "-T", "largefile", "-N", "60000", "-E", "nodiscard,assume_storage_prezeroed=1")
+FILE_SYSTEMS = {
+    "ext4": ("mkfs.ext4", "-q", "-T", "largefile", "-N", "60000", "-E", "nodiscard,assume_storage_prezeroed=1"),
+    "xfs": ("mkfs.xfs", "-q", "-K"),
+}
 
 
 class Volume(NamedTuple):
     path: Path
     block: Path
+    pid: int
 
     def written_bytes(self) -> int:
         return int((self.block / "stat").read_text().split()[SECTORS_WRITTEN]) * SECTOR_BYTES
 
-    def evict(self, directory: Path) -> None:
-        """Writes all dirty pages, and drops the files of a directory from the page cache."""
+    def evict(self, *directories: Path) -> None:
+        """Writes all dirty pages, and drops the files of the directories from the page cache."""
         run("sync", "-f", self.path)
-        for path in directory.iterdir():
-            with path.open("rb") as file:
+        for path in [path for directory in directories for path in directory.iterdir()]:
+            with suppress(FileNotFoundError), path.open("rb") as file:
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+    @contextmanager
+    def hanging(self) -> Iterator[None]:
+        """The disk completes no request within this context."""
+        os.kill(self.pid, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            os.kill(self.pid, signal.SIGCONT)
 
 
 def run(*command: str | Path) -> str:
@@ -49,7 +63,7 @@ def configure(directory: Path, values: dict[str, str]) -> None:
 
 
 @contextmanager
-def cloud_volume(gigabytes: int) -> Iterator[Volume]:
+def cloud_volume(gigabytes: int, file_system: str = "ext4") -> Iterator[Volume]:
     if os.geteuid() != 0:
         sys.exit("the model of a cloud volume needs root, because it mounts a loop device")
     with ExitStack() as stack:
@@ -66,10 +80,10 @@ def cloud_volume(gigabytes: int) -> Iterator[Volume]:
         stack.callback(run, "losetup", "--detach", device)
         block = Path("/sys/block", Path(device).name)
         configure(block / "queue", QUEUE)
-        run("mkfs.ext4", *EXT4, device)
+        run(*FILE_SYSTEMS[file_system], device)
         mount_point.mkdir()
         run("mount", "-o", "noatime", device, mount_point)
         stack.callback(run, "umount", mount_point)
         stack.callback(configure, block / "bdi", NO_DIRTY_LIMITS)
         configure(block / "bdi", DIRTY_LIMITS)
-        yield Volume(mount_point, block)
+        yield Volume(mount_point, block, server.pid)
