@@ -9,6 +9,7 @@ import logging
 from asyncio.tasks import sleep
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
 
 from kstore._native.batches.builder import BatchBuilder
@@ -211,7 +212,24 @@ class ShardRunner(Generic[ShardType]):
         )
         self._pending.append((write, append))
         batch = self._batch(write, write.records, settings.compression) if write.records or write.marker else None
-        append.start(self.topic_partition, batch, leader_epoch=self.leader_epoch, check=write.check)
+        check = partial(self._check, write, self._transaction_of(write))
+        append.start(self.topic_partition, batch, leader_epoch=self.leader_epoch, check=check)
+
+    def _transaction_of(self, write: Write) -> object:
+        """A value that changes when a transaction of the write's producer begins or ends in this log."""
+        producer = write.producer if write.marker is None else write.marker.producer
+        if producer is None or (partition := self._context.replicas.partitions.get(self.topic_partition)) is None:
+            return None
+        entry = partition.log.producer_state.producers.get(producer.id)
+        return None if entry is None else (entry.last_marker_offset, entry.current_txn_first_offset)
+
+    def _check(self, write: Write, transaction: object) -> None:
+        """The write was verified before it waited for the disk. Its retry is verified again."""
+        write.check()
+        if self._transaction_of(write) != transaction:
+            raise CoordinatorNotAvailableError(
+                f"{self.topic_partition}: a transaction changed during a wait for the disk"
+            )
 
     def _share(self, write: Write) -> bool:
         """Adds the write to the shared batch. False if it has to be appended on its own."""

@@ -1,7 +1,9 @@
 """The requests of transactional producers against a live broker, in all their versions."""
 
 import os
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -12,11 +14,13 @@ from kstore.cluster.topic_names import TRANSACTIONS_TOPIC
 from kstore.coordinator.transaction.records import transaction_key, transaction_record
 from kstore.errors import (
     CoordinatorLoadInProgressError,
+    CoordinatorNotAvailableError,
     InvalidTopicError,
     NotLeaderOrFollowerError,
     TopicAuthorizationError,
 )
 from kstore.log.partition.append import COORDINATOR
+from kstore.log.partition.flush_job import FlushJob
 from kstore.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
 from kstore.protocol.messages.describe_transactions import DescribeTransactionsRequest
@@ -446,3 +450,24 @@ def test_metrics_show_held_back_offsets_late_transactions_and_failed_verificatio
     assert broker.call(values) == [2, 0, 1, 0]
     clock.step_wall(3_600_000)
     assert broker.call(values) == [2, 1, 1, 0]
+
+
+def test_late_offset_commit_does_not_follow_a_marker_that_waits_for_the_disk(start_broker, monkeypatch):
+    broker = start_broker(overrides={"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"})
+    client = broker.connect()
+    client.create_topic("orders")
+    Member(client, "g").find()
+    producer = TransactionalProducer(client)
+    assert client.ask(AddOffsetsToTxnRequest(group_id="g", **producer.identity), 4).error_code == NONE
+    assert commit_offset(producer, "g", 5) == NONE
+    log = broker.call(lambda app: app.context.replicas.get("__consumer_offsets", 0).log)
+    release, run = threading.Event(), FlushJob.run
+    monkeypatch.setattr(FlushJob, "run", lambda job: (job.directory is log.directory and release.wait(30), run(job)))
+    broker.call(lambda _: log._require_names())
+    assert producer.end(commit=False) == NONE
+    with ThreadPoolExecutor() as threads:
+        late = threads.submit(commit_offset, producer, "g", 9)
+        broker.wait_for(lambda app: len(app.context.flusher._syncing.get(log, ())) == 2)
+        release.set()
+    assert late.result() == CoordinatorNotAvailableError.code
+    assert not log.producer_state.has_open_transaction(producer.id, producer.epoch)
