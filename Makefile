@@ -226,12 +226,22 @@ bench-consumers: peers ## a large group of the consumer protocol, beside Kafka 4
 bench-shares: peers ## a share group, beside Kafka 4.4
 	$(BIN)/python -m benchmarks.share_groups
 
-.PHONY: bench-page bench-compaction
+.PHONY: bench-page bench-compaction bench-volume bench-volume-cluster
 
 # As root, on a quiet machine. SHORT=1 only tries the loads.
 bench-page: build peers ## measures docs/performance.md and the README's table
 	@$(PYTHON) tests/setup/prepare.py fuse
 	$(BIN)/python -m benchmarks.performance $(if $(SHORT),--short)
+
+# As root. ONLY="steady burst compaction quiet" selects loads, and FS=xfs the other file system.
+bench-volume: $(VENV)/.test ## a small producer beside a large client on a cloud volume, beside Kafka 4.4
+	@$(PYTHON) tests/setup/prepare.py jars fuse
+	$(BIN)/python -m benchmarks.cloud_volume.small_producer $(if $(ONLY),--only $(ONLY)) $(if $(FS),--file-system $(FS))
+
+# As root, with 20 GB of memory.
+bench-volume-cluster: peers ## three brokers on cloud volumes, also while an empty one catches up
+	@$(PYTHON) tests/setup/prepare.py fuse
+	$(BIN)/python -m benchmarks.cloud_volume.cluster
 
 # As root. ONLY="twice random zstd transactions large" selects loads; the last one needs 18 GB of memory.
 bench-compaction: $(VENV)/.test ## compaction on a model of a cloud volume, beside Kafka 4.4

@@ -11,6 +11,7 @@ import random
 import shutil
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
@@ -84,7 +85,7 @@ def write_table(load: Load, directory: Path) -> None:
         for number, (key, value) in enumerate(records_of(load)):
             if load.has_transactions and number % TRANSACTION_RECORDS == 0:
                 producer.begin_transaction()
-            send(producer, key, value)
+            send(producer, *TABLE, key, value)
             if load.has_transactions and (number + 1) % TRANSACTION_RECORDS == 0:
                 producer.flush()
                 commits = number // TRANSACTION_RECORDS % ABORT_EACH
@@ -94,10 +95,10 @@ def write_table(load: Load, directory: Path) -> None:
         broker.stop()
 
 
-def send(producer: Producer, key: bytes, value: bytes) -> None:
+def send(producer: Producer, topic: str, partition: int, key: bytes | None, value: bytes) -> None:
     while True:
         try:
-            return producer.produce(TABLE.topic, value, key, TABLE.partition)
+            return producer.produce(topic, value, key, partition)
         except BufferError:
             producer.poll(0.01)
 
@@ -117,7 +118,9 @@ def compact(broker: Broker, end_offset: int) -> None:
     wait_until(lambda: read_offsets(checkpoint).get(TABLE) == end_offset, timeout=1200, what="the table is compacted")
 
 
-def run_round(side: str, volume: Volume, source: Path) -> Cost:
+@contextmanager
+def cold_table(side: str, volume: Volume, source: Path) -> Iterator[tuple[Broker, int]]:
+    """An idle broker on a copy of `source`, and the end of the table's sealed segments."""
     *sealed, active = sorted((source / str(TABLE)).glob("*.log"))
     directory = volume.path / "round"
     # No broker writes into a sealed segment, so the copy shares those.
@@ -129,16 +132,22 @@ def run_round(side: str, volume: Volume, source: Path) -> Cost:
     try:
         wait_until(lambda: is_idle(broker), timeout=60, what="the broker has started")
         volume.evict(table)
+        yield broker, int(active.stem)
+    finally:
+        broker.kill()
+        remove(broker)
+
+
+def run_round(side: str, volume: Volume, source: Path) -> Cost:
+    with cold_table(side, volume, source) as (broker, end_offset):
+        table = broker.log_directory / str(TABLE)
         before = time.monotonic(), process_times(broker.pid).total, volume.written_bytes() / 1e9, memory_mb(broker.pid)
-        compact(broker, int(active.stem))
+        compact(broker, end_offset)
         after = time.monotonic(), process_times(broker.pid).total, volume.written_bytes() / 1e9
         spent = [b - a for a, b in zip(before, (*after, memory_mb(broker.pid, "VmHWM")), strict=True)]
         return Cost(
             *spent, sum(batch.count for path in table.glob("*.log") for batch in iter_batches(path.read_bytes()))
         )
-    finally:
-        broker.kill()
-        remove(broker)
 
 
 def measure(load: Load, rounds: int) -> dict[str, list[Cost]]:

@@ -40,8 +40,11 @@ class Volume(NamedTuple):
         """Writes all dirty pages, and drops the files of the directories from the page cache."""
         run("sync", "-f", self.path)
         for path in [path for directory in directories for path in directory.iterdir()]:
-            with suppress(FileNotFoundError), path.open("rb") as file:
-                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            drop_pages(path)
+
+    def evict_metadata(self) -> None:
+        """Drops the blocks of inodes, directories and bitmaps that ext4 has read."""
+        drop_pages(Path("/dev", self.block.name))
 
     @contextmanager
     def hanging(self) -> Iterator[None]:
@@ -51,6 +54,11 @@ class Volume(NamedTuple):
             yield
         finally:
             os.kill(self.pid, signal.SIGCONT)
+
+
+def drop_pages(path: Path) -> None:
+    with suppress(FileNotFoundError), path.open("rb") as file:
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def run(*command: str | Path) -> str:

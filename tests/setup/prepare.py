@@ -32,7 +32,10 @@ PACKAGES: dict[str, Callable[[], bool]] = {
 # Only for `make fuzz`.
 CLANG: dict[str, Callable[[], bool]] = {"clang": lambda: shutil.which("clang") is not None}
 # Only for the model of a cloud volume.
-FUSE: dict[str, Callable[[], bool]] = {"libfuse3-dev": lambda: Path("/usr/include/fuse3").exists()}
+FUSE: dict[str, Callable[[], bool]] = {
+    "libfuse3-dev": lambda: Path("/usr/include/fuse3").exists(),
+    "xfsprogs": lambda: shutil.which("mkfs.xfs") is not None,
+}
 # Only for `make image`.
 PODMAN: dict[str, Callable[[], bool]] = {
     "podman": lambda: shutil.which("podman") is not None,

@@ -24,7 +24,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
  * The response to a run is JSON. A run ends when all its records are acknowledged and read.
  */
 public abstract class Clients {
-    static final int LATENCY_SAMPLES = 1 << 20;
+    static final int LATENCY_SAMPLES = 1 << 21;
 
     final Properties options;
     final String topic;

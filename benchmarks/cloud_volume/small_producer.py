@@ -1,0 +1,204 @@
+"""`make bench-volume`: the waits of a small producer beside a large client, at one broker on a cloud volume.
+
+The small producer sends up to 100 records of 200 bytes a second to 12 partitions. Both clients are librdkafka. Each
+round has a new volume and a new broker, and the sides take turns.
+"""
+
+import argparse
+import multiprocessing
+import os
+import random
+import tempfile
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from multiprocessing.connection import Connection
+from pathlib import Path
+from shutil import copytree
+from statistics import median
+from typing import NamedTuple
+
+from confluent_kafka import Consumer, Producer, TopicPartition
+
+from benchmarks.cloud_volume import compaction
+from benchmarks.cloud_volume.compaction import KAFKA, send
+from benchmarks.cloud_volume.volume import FILE_SYSTEMS, Volume, cloud_volume
+from benchmarks.side_by_side.brokers import Broker, running
+from benchmarks.side_by_side.machine import process_times
+from kstore import __version__
+from tests.judge.topics import create_topic
+from tests.judge.wire_client import WireClient
+
+LIVE, LIVE_PARTITIONS = "live", 12
+RECORD_BYTES = 10_000
+PROCESSES = multiprocessing.get_context("spawn")
+
+
+class Waits(NamedTuple):
+    """`seconds` is the time of the large client, `cpu_s` the broker's."""
+
+    p99_ms: float
+    longest_ms: float
+    seconds: float
+    cpu_s: float
+
+
+def settings_for(bootstrap: str) -> dict[str, object]:
+    return {"bootstrap.servers": bootstrap, "log_level": 0}
+
+
+def run_small_producer(bootstrap: str, pipe: Connection) -> None:
+    producer = Producer(settings_for(bootstrap) | {"linger.ms": 0, "socket.nagle.disable": True})
+    producer.produce(LIVE, b"first")
+    producer.flush()
+    pipe.send("ready")
+    reports = []
+    while not pipe.poll(0.01):
+        producer.produce(
+            LIVE,
+            bytes(200),
+            partition=random.randrange(LIVE_PARTITIONS),
+            on_delivery=lambda error, message: reports.append((error, message.latency())),
+        )
+        producer.poll(0.005)
+    producer.flush()
+    assert not any(error for error, _ in reports)
+    pipe.send(sorted(1000 * seconds for _, seconds in reports))
+
+
+class Round:
+    def __init__(self, side: str, volume: Volume, table: Path, gigabytes: float) -> None:
+        self._side, self._volume, self._table = side, volume, table
+        self._records = int(gigabytes * 1e9) // RECORD_BYTES
+        self.waits: dict[str, Waits] = {}
+
+    def steady(self) -> None:
+        """A third of the disk's speed, for longer than one periodic flush. Then the same records from the disk."""
+        with self._broker("bulk", 48) as broker:
+            with self._measured("steady", broker):
+                self._write(broker, "bulk", 48, bytes_per_s=40e6)
+            self._volume.evict(*broker.log_directory.glob("bulk-*"))
+            with self._measured("replay", broker):
+                self._read(broker, "bulk", 48)
+
+    def burst(self) -> None:
+        with self._broker("burst", 12, {"segment.bytes": "100000000"}) as broker, self._measured("burst", broker):
+            self._write(broker, "burst", 12)
+
+    def compaction(self) -> None:
+        if not self._table.exists():
+            compaction.write_table(compaction.Load(), self._table)
+        source = Path(copytree(self._table, self._volume.path / "source"))
+        with compaction.cold_table(self._side, self._volume, source) as (broker, end_offset):
+            fill_topic(broker, LIVE, LIVE_PARTITIONS)
+            with self._measured("compaction", broker):
+                compaction.compact(broker, end_offset)
+
+    def quiet(self) -> None:
+        """1,000 partitions get a record each. Their last pages and their inodes' blocks have left the page cache."""
+        with self._broker("quiet", 1000) as broker:
+            producer = Producer(settings_for(broker.bootstrap) | {"linger.ms": 20})
+            one_for_each(producer, "quiet", 1000)
+            time.sleep(5)
+            self._volume.evict(*broker.log_directory.glob("quiet-*"))
+            self._volume.evict_metadata()
+            with self._measured("quiet", broker):
+                one_for_each(producer, "quiet", 1000)
+
+    @contextmanager
+    def _broker(self, topic: str, partitions: int, config: dict[str, str] | None = None) -> Iterator[Broker]:
+        with running(self._side, self._volume.path / "data") as broker:
+            fill_topic(broker, LIVE, LIVE_PARTITIONS)
+            fill_topic(broker, topic, partitions, config)
+            yield broker
+
+    @contextmanager
+    def _measured(self, name: str, broker: Broker) -> Iterator[None]:
+        pipe, its_pipe = PROCESSES.Pipe()
+        with its_pipe:
+            PROCESSES.Process(target=run_small_producer, args=(broker.bootstrap, its_pipe), daemon=True).start()
+        pipe.recv()
+        began, cpu_s = time.monotonic(), process_times(broker.pid).total
+        yield
+        spent = time.monotonic() - began, process_times(broker.pid).total - cpu_s
+        pipe.send("stop")
+        waits_ms = pipe.recv()
+        self.waits[name] = Waits(waits_ms[len(waits_ms) * 99 // 100], waits_ms[-1], *spent)
+
+    def _write(self, broker: Broker, topic: str, partitions: int, bytes_per_s: float = float("inf")) -> None:
+        producer = Producer(settings_for(broker.bootstrap) | {"linger.ms": 5, "queue.buffering.max.kbytes": 32000})
+        value, began = os.urandom(RECORD_BYTES), time.monotonic()
+        for number in range(self._records):
+            if number % 20 == 0:
+                time.sleep(max(0, began + number * RECORD_BYTES / bytes_per_s - time.monotonic()))
+                producer.poll(0)
+            send(producer, topic, number % partitions, None, value)
+        assert not producer.flush(120)
+        stored = sum(path.stat().st_size for path in broker.log_directory.glob(f"{topic}-*/*.log"))
+        assert stored > self._records * RECORD_BYTES, stored
+
+    def _read(self, broker: Broker, topic: str, partitions: int) -> None:
+        options = {"group.id": "replay", "enable.auto.commit": False, "fetch.queue.backoff.ms": 5}
+        consumer, left = Consumer(settings_for(broker.bootstrap) | options), self._records
+        consumer.assign([TopicPartition(topic, partition, 0) for partition in range(partitions)])
+        while left > 0:
+            left -= len(consumer.consume(min(left, 500), 1))
+        consumer.close()
+
+
+LOADS: dict[str, Callable[[Round], None]] = {
+    load.__name__: load for load in (Round.steady, Round.burst, Round.compaction, Round.quiet)
+}
+
+
+def fill_topic(broker: Broker, topic: str, partitions: int, config: dict[str, str] | None = None) -> None:
+    with WireClient(broker.port) as client:
+        create_topic(client, topic, partitions, config or {})
+    one_for_each(Producer(settings_for(broker.bootstrap)), topic, partitions)
+
+
+def one_for_each(producer: Producer, topic: str, partitions: int) -> None:
+    for partition in range(partitions):
+        producer.produce(topic, bytes(200), partition=partition)
+    assert not producer.flush(120)
+
+
+def measure(
+    loads: Sequence[str], sides: Sequence[str], rounds: int, *, file_system: str = "ext4", gigabytes: float = 3
+) -> dict[tuple[str, str], list[Waits]]:
+    """The results by row and side."""
+    results = defaultdict(list)
+    with tempfile.TemporaryDirectory() as top:
+        for load in loads:
+            for side in [*sides] * rounds:
+                with cloud_volume(int(gigabytes) + 9, file_system) as volume:
+                    LOADS[load](done := Round(side, volume, Path(top, "table"), gigabytes))
+                for row, waits in done.waits.items():
+                    results[row, side].append(waits)
+                    print(f"  {row}, {side}: {text_of([waits])}", flush=True)
+    return results
+
+
+def text_of(rounds: list[Waits]) -> str:
+    return "p99 {:.1f} ms, longest {:.0f} ms, {:.1f} s, CPU {:.1f} s".format(*map(median, zip(*rounds, strict=True)))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--only", nargs="+", choices=LOADS, default=list(LOADS))
+    parser.add_argument("--sides", nargs="+", default=[KAFKA, "kstore"], help="also checkout:DIRECTORY")
+    parser.add_argument("--file-system", choices=FILE_SYSTEMS, default="ext4")
+    parser.add_argument(
+        "--gigabytes", type=float, default=3, help="of the large client; the model keeps them in memory"
+    )
+    given = parser.parse_args()
+    print(f"kstore {__version__} on {given.file_system}, medians of {given.rounds} rounds")
+    results = measure(given.only, given.sides, given.rounds, file_system=given.file_system, gigabytes=given.gigabytes)
+    for (row, side), rounds in sorted(results.items()):
+        print(f"{row}, {side}: {text_of(rounds)}")
+
+
+if __name__ == "__main__":
+    main()
