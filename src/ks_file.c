@@ -253,3 +253,18 @@ int64_t ks_file_preallocate(int fd, int64_t size) {
             return errno == EOPNOTSUPP || errno == ENOSYS ? KS_OK : -errno;
     return KS_OK;
 }
+
+int64_t ks_file_write_back(int fd, int64_t position, int64_t size, bool wait) {
+    while (sync_file_range(fd, position, size, wait ? SYNC_FILE_RANGE_WAIT_AFTER : SYNC_FILE_RANGE_WRITE) !=
+           0)
+        if (errno != EINTR)
+            return -errno;
+    return KS_OK;
+}
+
+void ks_file_warm_end(int fd, int64_t size) {
+    uint8_t byte;
+    (void)ks_file_read(fd, &byte, 1, size - 1, true);
+    /* An append changes the inode, and ext4 reads its block for that. So does a change of the access time. */
+    (void)futimens(fd, (struct timespec[]){{.tv_nsec = UTIME_NOW}, {.tv_nsec = UTIME_OMIT}});
+}

@@ -41,6 +41,13 @@ int64_t ks_file_is_cached(int fd, int64_t position, int64_t size);
  * is. */
 int64_t ks_file_sync(int fd);
 
+/* Starts to write the dirty pages of a range, or with `wait` waits for the started ones. Size 0 means all.
+ * Only a call that waits takes the report of a lost page from the next fsync. */
+int64_t ks_file_write_back(int fd, int64_t position, int64_t size, bool wait);
+
+/* Brings the last page and the inode of a file with `size` bytes into memory. */
+void ks_file_warm_end(int fd, int64_t size);
+
 int64_t ks_file_truncate(int fd, int64_t size);
 
 /* Reserves blocks for `size` bytes without changing the file's length. File systems that cannot are forgiven.

@@ -32,6 +32,7 @@ from kstore.errors import (
     OffsetOutOfRangeError,
 )
 from kstore.log.partition.leader_epoch import EpochEndOffset
+from kstore.log.storage.log_dir import LogDir
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from kstore.rate_limited_logger import RateLimitedLogger
@@ -80,6 +81,14 @@ class LogBounds(NamedTuple):
     end: int
 
 
+class Debtor(NamedTuple):
+    """A writer that has to wait for a disk, and the partitions that are not fetched meanwhile."""
+
+    log_dir: LogDir
+    writer: object
+    partitions: list[Partition]
+
+
 class Fetcher(FetcherCore):
     """Builds the fetches to one leader and applies their responses.
 
@@ -110,6 +119,8 @@ class Fetcher(FetcherCore):
         self._start_reports: dict[TopicPartition, PartitionFetchState] = {}
         self._unflushed: dict[TopicPartition, Partition] = {}
         self._blocked: dict[TopicPartition, Partition] = {}
+        # Writers that have to wait for a disk: a partition, or this fetcher for all partitions that catch up.
+        self._indebted: dict[tuple[LogDir, Partition | Fetcher], None] = {}
         # Partitions whose log start is to be stored. They are fetched meanwhile, and report the previous one.
         self._unstored: dict[TopicPartition, Partition] = {}
         self._is_storing = False
@@ -262,9 +273,10 @@ class Fetcher(FetcherCore):
         self, partition: Partition, state: PartitionFetchState, data: FetchedPartition, error: DiskWaitError
     ) -> None:
         key, end_offset = partition.topic_partition, partition.log.log_end_offset
-        if data.records and end_offset != state.offset and not isinstance(error, CopyDroppedError):
-            # The empty log has started again at the first batch (rule log-start-inside-batch). Keep the records,
-            # because that offset is out of the leader's range.
+        # An empty log may have started again at the first batch, whose offset is out of the leader's range (rule
+        # log-start-inside-batch). And the read of a cold page is quicker than another fetch.
+        should_keep = end_offset != state.offset or partition.log.cold_file is not None
+        if data.records and should_keep and not isinstance(error, CopyDroppedError):
             data.copy_records()
             state.kept = data
         state.offset = end_offset
@@ -294,6 +306,27 @@ class Fetcher(FetcherCore):
     def take_blocked(self) -> list[Partition]:
         """Partitions whose append or truncation has raised DiskWaitError. Each is not fetched until `on_sync_ended`."""
         return self._take(self._blocked)
+
+    def on_congestion(self, partition: Partition, state: PartitionFetchState, size: int) -> None:
+        """All partitions that catch up have one share of the disk together (rule largest-writer-waits)."""
+        log_dir = partition.log.log_dir
+        writer: Partition | Fetcher = self if state.lag > 0 else partition
+        if log_dir.charge(writer, size):
+            self._indebted[log_dir, writer] = None
+
+    def take_debtors(self) -> list[Debtor]:
+        """Their partitions are not fetched until `on_sync_ended`."""
+        indebted, self._indebted = self._indebted, {}
+        return [Debtor(log_dir, writer, self._take_for(log_dir, writer)) for log_dir, writer in indebted]
+
+    def _take_for(self, log_dir: LogDir, writer: "Partition | Fetcher") -> list[Partition]:
+        states, found = self.fetch_states, {}
+        keys = [writer.topic_partition] if isinstance(writer, Partition) else [key for key in states if states[key].lag]
+        for key in keys:
+            if key in states and (partition := self._partitions(key)) is not None and partition.log.log_dir is log_dir:
+                self.mark_changed(states[key])
+                found[key] = partition
+        return self._take(found)
 
     def take_unstored(self) -> list[Partition]:
         """Partitions whose log start has to be stored. If there are any, later ones wait for `on_store_ended`."""

@@ -52,6 +52,7 @@ from kstore.server.requests.disk_threads import DiskThreads
 from kstore.server.requests.effects import Effects
 from kstore.server.requests.fetch_session import FetchSessionCache
 from kstore.server.requests.flusher import Flusher
+from kstore.server.requests.held_writers import HeldWriters
 from kstore.server.requests.log_starts import LogStarts
 from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
 from kstore.server.service_manager import notify
@@ -189,6 +190,7 @@ class App:
             call_soon=loop.call_soon,
         )
         context.flusher = Flusher(loop, self.clock, context.effects, context.disk_threads)
+        context.held_writers = HeldWriters(loop, self.logs.dirs)
         context.log_starts = LogStarts(self.logs, context.disk_threads, self.clock)
         context.log_dir_moves = LogDirMoves(context)
         context.traffic = Traffic()
@@ -253,6 +255,7 @@ class App:
         self.listeners.close()
         if self.listeners.authenticator is not None:
             await self.listeners.authenticator.wait_closed()
+        self.context.held_writers.close()
         await self.context.backend.leave()
         self.context.transactions.stop()
         self.context.groups.stop()

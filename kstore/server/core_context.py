@@ -17,6 +17,7 @@ from kstore.server.requests.disk_threads import DiskThreads
 from kstore.server.requests.effects import Effects
 from kstore.server.requests.fetch_session import FetchSessionCache
 from kstore.server.requests.flusher import Flusher
+from kstore.server.requests.held_writers import HeldWriters
 from kstore.server.requests.log_starts import LogStarts
 from kstore.server.topic_stats import Traffic
 
@@ -40,6 +41,7 @@ class CoreContext:
         "effects",
         "fetch_sessions",
         "flusher",
+        "held_writers",
         "log_starts",
         "loop",
         "node_id",
@@ -64,6 +66,7 @@ class CoreContext:
     disk_threads: DiskThreads
     fetch_sessions: FetchSessionCache
     flusher: Flusher
+    held_writers: HeldWriters
     log_starts: LogStarts
     loop: asyncio.AbstractEventLoop
     node_id: int

@@ -25,6 +25,7 @@ from kstore.server.requests.disk_threads import DiskThreads, ThreadWork
 from tests.sim import disk, kazoo_client, listeners
 from tests.sim.broker import Complaints
 from tests.sim.loop import SimLoop
+from tests.sim.slow_disk import slow_disks
 
 TMPFS = "/dev/shm"
 
@@ -80,6 +81,7 @@ def simulated(
         enter(patch.object(kstore.server.app, "Listeners", listeners.SimListeners))
         enter(patch.object(kstore.log.storage.directory, "FileRecords", disk.SimRecords))
         enter(patch.object(DiskThreads, "_hand_over", hand_over))
+        enter(slow_disks(seed))
         enter(patch.object(DiskSpace, "measure", disk.measure))
         # Inode numbers differ from run to run.
         enter(patch.object(DirLock, "id_in", lambda lock, boot_id: f"{boot_id} {lock.path.removeprefix(disks.root)}"))

@@ -1,6 +1,7 @@
 from abc import abstractmethod
 from collections.abc import Sequence
 
+from kstore._native.storage.file_records import FileRecords
 from kstore.log.partition.durability import Durability
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.leader_epoch import EpochWrite
@@ -22,6 +23,7 @@ class FlushJobCore:
     epochs: EpochWrite | None
     checkpoints: Sequence[Replacement]
     cut_segment: Segment | None
+    cold_file: FileRecords | None
     obsolete_snapshot: int
     sealed: Sequence[Segment]
     snapshots: Sequence[int]

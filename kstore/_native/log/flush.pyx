@@ -40,6 +40,8 @@ cdef class FlushJobCore:
 
     def run(self):
         durability = self.durability
+        if self.cold_file is not None:
+            self.cold_file.warm_end()
         with durability.lock:
             if self.log_dir.failure is not None:
                 self.error = OSError(errno.EIO, self.log_dir.failure)

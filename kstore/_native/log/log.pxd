@@ -48,6 +48,11 @@ cdef class LogCore:
     cdef public int64_t recovery_point
     cdef public bint _unsynced
     cdef public bint _has_aborted
+    # The time of the last append or `check_end`. A file whose last page has to be read before the next append.
+    cdef int64_t end_used_ms
+    cdef readonly object cold_file
+    # True from that read until the next `check_end`.
+    cdef bint is_end_warmed
     cdef public object topic_id
     cdef public object topic_partition
     cdef public LogDirCore log_dir
@@ -82,6 +87,7 @@ cdef class LogCore:
     cdef int set_high_watermark(self, int64_t offset) except -1
     cpdef int _update_first_unstable_offset(self) except -1
 
+    cpdef int check_end(self, int64_t now_ms) except -1
     cpdef LogAppendInfo append_as_leader(
         self, object records, Py_ssize_t position, Py_ssize_t size, int32_t leader_epoch, int64_t now_ms, str origin=*,
         bint previous_leader_may_hold_batches=*, bint wait=*, object checked=*,

@@ -8,7 +8,7 @@ from kstore._native.batches.batch import RecordBatch
 from kstore._native.log.producers import CompletedTxn
 from kstore._native.log.recent_records import RecentRecords
 from kstore._native.log.segment import SegmentCore
-from kstore._native.storage.file_records import FileSlice
+from kstore._native.storage.file_records import FileRecords, FileSlice
 from kstore.errors import KafkaError, NotCachedError
 from kstore.log.partition.append import CheckedBatch
 from kstore.log.partition.flush_job import FlushJob
@@ -57,6 +57,10 @@ class LogCore:
     def update_high_watermark(self, offset: int) -> int: ...
     def _update_first_unstable_offset(self) -> None: ...
     def reset_positions(self) -> None: ...
+    @property
+    def cold_file(self) -> FileRecords | None: ...
+    def check_end(self, now_ms: int) -> int: ...
+    def on_end_warmed(self) -> None: ...
     def append_as_leader(
         self,
         records: Buffer,

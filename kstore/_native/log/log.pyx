@@ -37,14 +37,17 @@ from kstore._native.libkstore cimport (
     ks_sequence_add,
 )
 from kstore._native.log.append_rules cimport single_batch
+from kstore._native.log.fields cimport PIECE_BYTES
 from kstore._native.log.producers cimport BatchMetadata, CompletedTxn, OpenTxn
 from kstore._native.log.recent_records cimport LogTail, RecentRecords
 from kstore._native.log.segment cimport SegmentCore
+from kstore._native.storage.file_records cimport FileRecords
 
 from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
 from kstore._native.log.append_rules import CLIENT
 from kstore.errors import (
     CorruptRecordError,
+    DiskWaitError,
     InvalidRecordError,
     NotCachedError,
     NotLeaderOrFollowerError,
@@ -56,6 +59,10 @@ from kstore.errors import (
 LOG_END = "log_end"
 HIGH_WATERMARK = "high_watermark"
 TXN_COMMITTED = "txn_committed"
+
+cdef enum:
+    # The last page of a log is taken to be in the page cache for so long after an append.
+    WARM_END_MS = 500
 
 cdef object change_hook = None
 
@@ -226,6 +233,23 @@ cdef class LogCore:
 
     # --- appending ---
 
+    cpdef int check_end(self, int64_t now_ms) except -1:
+        """Raises DiskWaitError if an append would wait for a read of the last page (rule wait-alone).
+
+        The call after that read passes, even if the page is gone again.
+        """
+        if not (self.is_end_warmed or 0 <= now_ms - self.end_used_ms < WARM_END_MS):
+            records = self._active._records
+            if isinstance(records, FileRecords) and not (<FileRecords>records).is_end_cached():
+                self.cold_file = records
+        self.end_used_ms, self.is_end_warmed = now_ms, False
+        if self.cold_file is not None:
+            raise DiskWaitError(f"the end of {self.topic_partition} is not in the page cache")
+        return 0
+
+    def on_end_warmed(self):
+        self.cold_file, self.is_end_warmed = None, True
+
     cpdef LogAppendInfo append_as_leader(
         self, object records, Py_ssize_t position, Py_ssize_t size, int32_t leader_epoch, int64_t now_ms,
         str origin=CLIENT, bint previous_leader_may_hold_batches=False, bint wait=True, object checked=None,
@@ -236,7 +260,7 @@ cdef class LogCore:
         leader may still have its first batches.
 
         Without `wait` a batch that is slow to check raises SlowBatchError. Another thread then checks it, and its
-        result is passed as `checked`. A log that needs an fsync first raises DiskWaitError.
+        result is passed as `checked`. A log that needs an fsync or a read first raises DiskWaitError.
 
         Raises CorruptRecordError, InvalidRecordError, InvalidTimestampError, MessageTooLargeError,
         RecordListTooLargeError, OutOfOrderSequenceError, InvalidProducerEpochError, InvalidTxnStateError,
@@ -250,6 +274,8 @@ cdef class LogCore:
             batch = self._rules.check(single_batch(records, position, size), now_ms, origin, wait)
         else:
             batch = checked.batch
+        if not wait:
+            self.check_end(now_ms)
         if self._unsynced or leader_epoch != self.leader_epoch_cache.latest_epoch:
             # This comes before the buffer is changed, because the batch is checked again after a DiskWaitError.
             self.prepare_append(leader_epoch, first_offset, wait)
@@ -334,6 +360,8 @@ cdef class LogCore:
             batches.first_offset, batches.next_offset - 1, batches.size_in_bytes, batches.max_timestamp
         )
         info.last_leader_epoch = batches.last_leader_epoch
+        if not wait:
+            self.check_end(now_ms)
         for epoch, start_offset in batches.epochs:
             if self._unsynced or epoch != self.leader_epoch_cache.latest_epoch:
                 self.prepare_append(epoch, start_offset, wait)
@@ -392,6 +420,8 @@ cdef class LogCore:
         if self.tail is not None:
             self.tail.add(segment, info.first_offset, start, data, info.size_in_bytes)
         segment.index_batches(data, start, info.size_in_bytes)
+        if self.log_dir.writeback is not None and start // PIECE_BYTES != segment.size // PIECE_BYTES:
+            self.log_dir.writeback.add(segment._records, start, segment.size)
         return start
 
     cdef int add_to_producer(self, RecordBatch batch, SegmentCore segment, int64_t position, int64_t now_ms) except -1:

@@ -116,6 +116,7 @@ cdef class Connection(BufferOwner):
     cdef bint muted
     # The timer that ends a pause, or None, and the time of that end.
     cdef object pause_timer
+    cdef bint is_held
     cdef long long pause_end_ns
 
     # A TlsStream or None. It has no C type, so that a broker without TLS does not load its module.
@@ -150,6 +151,7 @@ cdef class Connection(BufferOwner):
     cdef Request read_header(self, Py_ssize_t position, Py_ssize_t limit)
     cdef object describe_length(self, Py_ssize_t length)
     cdef void fail(self, object reason)
+    cdef bint is_paused(self) noexcept
     cdef bint is_full(self)
     cdef void queue(self, object answer)
     cdef void keep(self, Request request, object answer)

@@ -349,9 +349,21 @@ cdef class Connection(BufferOwner):
         self.progressed = True  # The pause does not count as idle time of the client.
         self.resume_soon()
 
+    def hold(self):
+        """A pause that lasts until `end_hold`."""
+        self.is_held = True
+
+    def end_hold(self):
+        self.is_held, self.progressed = False, True
+        if not self.closed:
+            self.resume_soon()
+
+    cdef bint is_paused(self) noexcept:
+        return self.is_held or self.pause_timer is not None
+
     def release_idle(self):
         """Frees the receive buffer if no bytes arrived since the last call. True if it contains a part of a frame."""
-        stalled = not self.progressed and self.end > self.start and not self.muted and self.pause_timer is None
+        stalled = not self.progressed and self.end > self.start and not self.muted and not self.is_paused()
         if not self.progressed and self.end == self.start and not self.muted:
             self.set_capacity(0)
         self.progressed = False
@@ -365,7 +377,7 @@ cdef class Connection(BufferOwner):
     @property
     def is_waited_for(self):
         """True if the client has to wait for the broker: for a response, for memory, or for the end of a pause."""
-        if self.pause_timer is not None:
+        if self.is_paused():
             return True
         if self.has_ended:
             return False  # It may have closed its socket, so the limit for idle connections applies.
@@ -711,7 +723,7 @@ cdef class Connection(BufferOwner):
 
     cdef bint is_full(self):
         """True if no further request may be handled: muted, paused, or too many responses are unsent."""
-        if self.muted or self.pause_timer is not None:
+        if self.muted or self.is_paused():
             return True
         return self.out_size + self.pending_size > MAX_QUEUED or len(self.pending) >= MAX_PENDING
 

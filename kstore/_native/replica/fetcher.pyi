@@ -54,6 +54,10 @@ class FetcherCore:
         """True if the quota for reassigned replicas holds this partition back."""
 
     @abstractmethod
+    def on_congestion(self, partition: Partition, state: PartitionFetchState, size: int) -> None:
+        """Counts an append to a disk that is too slow."""
+
+    @abstractmethod
     def count_for_throttle(self, partition: Partition, size: int, monotonic_ms: int) -> None:
         """Counts fetched bytes for that quota."""
 

@@ -147,7 +147,9 @@ cdef class FetcherCore:
     @property
     def has_other_work(self):
         """True if log bounds may have to be requested, or files be synced, before the next fetch."""
-        return self._wants_bounds or bool(self._blocked or self._unflushed or (self._unstored and not self._is_storing))
+        if self._wants_bounds or self._blocked or self._unflushed or self._indebted:
+            return True
+        return bool(self._unstored) and not self._is_storing
 
     # --- the request ---
 
@@ -339,6 +341,8 @@ cdef class FetcherCore:
             self.mark_changed(state)
         if state.is_copying:
             self.after_copy(partition, state)
+        if size and log.log_dir.is_congested():
+            self.on_congestion(partition, state, size)
         self.bytes_in += size
         if log.has_follower_throttle:
             self.count_for_throttle(partition, size, monotonic_ms)

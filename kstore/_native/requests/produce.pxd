@@ -46,6 +46,8 @@ cdef class ProduceCore:
     # The response waits until these records are committed and flushed. `unflushed` is None if there are none.
     cdef readonly dict uncommitted
     cdef readonly dict unflushed
+    # The log directory for which the connection has to wait after this request.
+    cdef readonly object congested_dir
     # For the purgatory: the offset that each partition waits for.
     cdef readonly dict partitions
     cdef public object timer

@@ -8,6 +8,7 @@ from kstore._native.codec.produce_fetch import ProducePayload, ProduceResult
 from kstore._native.network.connection import Request
 from kstore.errors import KafkaError, KstoreError
 from kstore.log.partition.append import CheckedBatch
+from kstore.log.storage.log_dir import LogDir
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.context import Context
@@ -38,6 +39,7 @@ class ProduceCore:
     topics: list[tuple[str, list[ProduceResult]]]
     has_failed: bool
     uncommitted: dict[TopicPartition, object]
+    congested_dir: LogDir | None
     unflushed: dict[Partition, int] | None
     def append_all(self) -> list[Any]: ...
     def append(
@@ -93,6 +95,10 @@ class ProduceCore:
     @abstractmethod
     def append_later(self, slow: list[SlowAppend]) -> object:
         """Makes the deferred appends when they can be made, and responds then."""
+
+    @abstractmethod
+    def hold_back(self) -> None:
+        """Makes the next request of the connection wait for `congested_dir`, if there is one."""
 
     @abstractmethod
     def flush_first(self) -> object:

@@ -121,6 +121,8 @@ cdef class ProduceCore:
         if slow:
             return self.append_later(slow)
         self.buffer = None
+        if self.congested_dir is not None:
+            self.hold_back()
         if self.unflushed is not None:
             return self.flush_first()
         return self.respond_or_wait(has_waited=False)
@@ -194,6 +196,8 @@ cdef class ProduceCore:
         self.handler.effects.deliver(effects)
         if not info.is_duplicate:
             self.count(topic, info)
+        if log.log_dir.is_congested() and log.log_dir.charge(self.request.connection, size):
+            self.congested_dir = log.log_dir
         if self.payload.acks == -1 and log.high_watermark <= info.last_offset:
             uncommitted = UncommittedAppend.__new__(UncommittedAppend)
             uncommitted.end_offset = info.last_offset + 1

@@ -14,6 +14,11 @@ cdef class FileRecords:
     cdef bint _closed
     # The file was changed through `_handle`.
     cdef bint _is_written
+    # The bytes before this position are durable, as far as this object knows.
+    cdef readonly int64_t flushed_bytes
+    # The lock of the last `write_back`, and the status of one that has failed.
+    cdef object writeback_lock
+    cdef int64_t writeback_status
     cdef object __weakref__
 
     cdef FileHandle handle(self, bint wait=*)
@@ -21,6 +26,7 @@ cdef class FileRecords:
     cdef int start_walk(self, ks_walk *walk, FileHandle handle, int64_t start, int64_t end, bint wait) except -1
     cdef int64_t append_bytes(self, const uint8_t *data, Py_ssize_t size) except -1
     cpdef int64_t append(self, object buffer, Py_ssize_t position=*, Py_ssize_t size=*) except -1
+    cpdef bint is_end_cached(self) except -1
     cpdef FileSlice slice(self, int64_t position, int64_t size)
 
 cdef class FileSlice:

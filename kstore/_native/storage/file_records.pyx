@@ -32,6 +32,7 @@ from kstore._native.libkstore cimport (
     ks_file_send,
     ks_file_sync,
     ks_file_truncate,
+    ks_file_warm_end,
     ks_found,
     ks_walk,
     ks_walk_next,
@@ -147,6 +148,24 @@ cdef class FileRecords:
             return self.append_bytes(<const uint8_t *> view.buf + position, size)
         finally:
             PyBuffer_Release(&view)
+
+    cpdef bint is_end_cached(self) except -1:
+        """False if an append would first read the last page from the disk."""
+        cdef FileHandle handle = self._handle
+        cdef int64_t cached, size = self.size_in_bytes
+        if handle is None or size == 0:
+            return True
+        with nogil:
+            cached = ks_file_is_cached(handle.fd, size - 1, 1)
+        return cached != 0
+
+    def warm_end(self):
+        """Reads all that an append needs from the disk, in any thread. Errors are left to that append."""
+        cdef FileHandle handle = self._handle
+        cdef int64_t size = self.size_in_bytes
+        if handle is not None and size:
+            with nogil:
+                ks_file_warm_end(handle.fd, size)
 
     cpdef FileSlice slice(self, int64_t position, int64_t size):
         """At most `size` bytes from `position`, up to the current end."""
@@ -293,6 +312,7 @@ cdef class FileRecords:
             raise_status(status, self.path)
             self._preallocated = 0
         self.size_in_bytes = size
+        self.flushed_bytes = min(self.flushed_bytes, size)
         return removed
 
     def trim(self):
@@ -306,10 +326,16 @@ cdef class FileRecords:
         After an OSError, written data may be lost, and the call must not be repeated.
         """
         cdef FileHandle handle = self.handle()
-        cdef int64_t status
+        cdef int64_t status, size = self.size_in_bytes, version = self.version
         with nogil:
             status = ks_file_sync(handle.fd)
         raise_status(status, self.path)
+        if self.writeback_lock is not None:
+            # The kernel reports a lost page only once, and `write_back` may have got that report.
+            with self.writeback_lock:
+                raise_status(self.writeback_status, self.path)
+        if version == self.version:
+            self.flushed_bytes = size
 
     def release(self):
         """Closes the descriptor until the next use. For sealed segments."""

@@ -40,7 +40,7 @@ class FlushWork:
         self.job = job
 
     def run(self) -> None:
-        self.job.run()
+        self.job.run_evenly()
 
     def complete(self, now_ms: int) -> None:
         self.flushing.discard(self.log)

@@ -162,6 +162,8 @@ class LogMoves:
         try:
             log_dir.check()
             future.close()
+            if log_dir.writeback is not None:
+                log_dir.writeback.wait_for_errors()  # the moved log has new descriptors
             del self.futures[topic_partition]
             directory.rename_self(partition_dir_name(topic_partition))
             assert isinstance(directory, DiskDirectory)

@@ -373,6 +373,8 @@ class LogTable:
             has_files = rename_for_delete(log.log_dir, log.directory, topic_partition)
         finally:
             for segment in log.segments:
+                if log.log_dir.writeback is not None:
+                    log.log_dir.writeback.forget(segment._records)
                 segment.drop_handles()
         if has_files:
             self.delete_later(log, now_ms)

@@ -95,6 +95,7 @@ def begin_sync(log: LogState, *, with_new_epochs: bool = True) -> FlushJob | Non
     log.log_dir.check()
     durability = log.durability
     job = FlushJob(log, 0)
+    job.cold_file = log.cold_file
     if with_new_epochs or durability.has_stale_epochs:
         job.epochs = log.leader_epoch_cache.begin_write(log.log_end_offset, is_stale=durability.has_stale_epochs)
     cut = job.cut_segment = durability.cut_segment
@@ -108,7 +109,7 @@ def begin_sync(log: LogState, *, with_new_epochs: bool = True) -> FlushJob | Non
     durability.has_stale_epochs = False
     if durability.is_blocking:
         job.changes = durability.changes
-    return job if job.changes or job.epochs is not None or job.checkpoints or cut is not None else None
+    return job if job.changes or job.epochs is not None or job.checkpoints or cut is not None or job.cold_file else None
 
 
 def complete_sync(log: LogState, job: FlushJob) -> None:
@@ -116,6 +117,8 @@ def complete_sync(log: LogState, job: FlushJob) -> None:
     if job.error is not None:
         report = log.log_dir.io_error if job.is_writing else log.log_dir.sync_error
         raise report(f"flushing {log.topic_partition}", job.error) from job.error
+    if job.cold_file is not None:
+        log.on_end_warmed()
     if job.epochs is not None:
         log.leader_epoch_cache.complete_write(job.epochs)
     if job.cut_segment is not None and job.truncations == log._truncations:

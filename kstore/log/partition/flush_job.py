@@ -21,6 +21,13 @@ class FlushJob(FlushJobCore):
 
     __slots__ = ()
 
+    def run_evenly(self) -> None:
+        """`run` for a flush that no request waits for (rule even-writeback)."""
+        if self.log_dir.writeback is not None:
+            for records in self.records:
+                self.log_dir.writeback.wait_for(records)
+        self.run()
+
     def _on_error(self, error: OSError) -> None:
         self.error = error
         # The owner of the log judges a failed write, because the partition may have been deleted since. A broken disk

@@ -8,7 +8,7 @@ I/O, and the broker checks it regularly.
 import errno
 import logging
 import os
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kstore._native.log.fields import LogDirCore
 from kstore.errors import KafkaStorageError
@@ -25,6 +25,9 @@ from kstore.log.storage.files import Directory
 from kstore.log.storage.offset_checkpoint import OffsetCheckpoint
 from kstore.model import TopicPartition
 from kstore.rate_limited_logger import RateLimitedLogger
+
+if TYPE_CHECKING:
+    from kstore.log.storage.writeback import Writeback
 
 logger = logging.getLogger(__name__)
 
@@ -85,6 +88,7 @@ class LogDir(LogDirCore):
     `partition_dirs_synced` is the number of partition directories that existed at the last fsync of this directory.
     `checkpoints` are its checkpoint files by name. `has_flush_interval` is true once a log in it had `flush.ms`.
     `needs_descriptors` asks the logs to close files that are not in use. `space` says whether the disk is full.
+    Only the directories of a broker have a `writeback`.
     """
 
     __slots__ = (
@@ -118,9 +122,15 @@ class LogDir(LogDirCore):
         self.has_flush_interval = False
         self.needs_descriptors = False
         self.space = DiskSpace(path)
+        self.writeback: Writeback | None = None
         self._rarely = RateLimitedLogger(logger)
         self._deletions = RateLimitedLogger(logger, seconds=600)
         self.checkpoints = {name: OffsetCheckpoint(path, name) for name in CHECKPOINTS}
+
+    def charge(self, writer: object, size: int) -> bool:
+        """Counts an append if the disk is congested. True if the writer has to wait before its next one."""
+        writeback = self.writeback
+        return writeback is not None and writeback.is_congested and writeback.writers.charge(writer, size)
 
     def record_lost_batches(self) -> None:
         """Ends the incarnation, because whole batches are missing or about to be removed (rule complete-data).

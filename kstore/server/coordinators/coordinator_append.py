@@ -118,13 +118,14 @@ class CoordinatorAppend:
         return effects
 
     def _needs_disk(self, partition: Partition) -> bool:
-        """True if the append has to wait for an fsync, or behind earlier appends that do, because order matters."""
+        """True if the append has to wait for the disk, or behind earlier appends that do, because order matters."""
         log, leader = partition.log, partition.leader
         if leader is None or partition.awaits_epoch:
             return False  # The append is refused.
         if self._context.flusher.is_syncing(log):
             return True
         try:
+            log.check_end(self._context.clock.now_ms())
             if log._unsynced:
                 log.prepare_append(leader.epoch, log.log_end_offset, wait=False)
         except DiskWaitError:

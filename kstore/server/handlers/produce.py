@@ -232,6 +232,7 @@ class ProduceOperation(ProduceCore):
         finally:
             self.buffer = None
             self.request.connection.unmute()
+        self.hold_back()
         self._complete(self.flush_first() if self.unflushed else self.respond_or_wait(True))
 
     async def _append_slow_batch(self, append: SlowAppend) -> ProduceResult:
@@ -263,6 +264,11 @@ class ProduceOperation(ProduceCore):
                 reason = error.with_traceback(None)  # the traceback would keep this frame and its buffers alive
             except KafkaError as error:
                 return self.on_refusal(*partition.topic_partition, partition, position, size, error)
+
+    def hold_back(self) -> None:
+        connection, held_writers = self.request.connection, self.handler.context.held_writers
+        if self.congested_dir is not None and held_writers.hold(self.congested_dir, connection, connection.end_hold):
+            connection.hold()
 
     # --- responding ---
 

@@ -157,6 +157,7 @@ class ReplicaMove:
             self._turn_bytes += size
             self._pace.count(size)
             await self._pace.allowance()
+            await self._context.held_writers.pay(copy.log_dir, self, size)
             await self._give_way(source)
 
     async def _look_up(self, source: PartitionLog, offset: int) -> FetchData | None:
@@ -186,13 +187,13 @@ class ReplicaMove:
         return False
 
     def _begin_flush(self, copy: PartitionLog) -> None:
-        self._flush = self._context.loop.create_task(self._flush_all(copy))
+        self._flush = self._context.loop.create_task(self._flush_all(copy, is_awaited=False))
 
-    async def _flush_all(self, copy: PartitionLog) -> None:
+    async def _flush_all(self, copy: PartitionLog, *, is_awaited: bool = True) -> None:
         self._unflushed = 0
         job = copy.begin_flush()
         if job is not None:
-            await self._context.loop.run_in_executor(None, job.run)
+            await self._context.loop.run_in_executor(None, job.run if is_awaited else job.run_evenly)
             copy.complete_flush(job, now_ms=self._context.clock.now_ms())
 
     # --- the end ---
@@ -237,9 +238,9 @@ class ReplicaMove:
         return True
 
     def _is_busy(self, source: PartitionLog) -> bool:
-        """True while a thread uses the replica's files."""
+        """True while a thread uses the replica's files. Later appends would overtake one that waits for it."""
         logs = self._context.replicas.logs
-        return source in logs.flushing or source in logs.cleaner.in_progress
+        return source in logs.flushing or source in logs.cleaner.in_progress or self._context.flusher.is_syncing(source)
 
     def _take_tail(self, source: PartitionLog, copy: PartitionLog) -> bool:
         """Copies the remaining records if they are few. Returns True if the copy then has all records."""

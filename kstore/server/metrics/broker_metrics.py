@@ -53,6 +53,7 @@ def collect(context: Context, listeners: Listeners) -> Iterable[Metric]:
         *late_logs(context),
         *purgatories(context),
         *flushes(context),
+        *writeback(context),
         *info(context),
     ]
     if listeners.authenticator is not None:
@@ -145,6 +146,16 @@ def logs(context: Context) -> Iterator[Metric]:
     yield gauge("kstore_full_log_directories", "Log directories whose disk is full", full)
     future = sum(len(log.future_segments) for log in manager.logs.values())
     yield gauge("kstore_future_timestamp_segments", "Segments with a timestamp from the future", future)
+
+
+def writeback(context: Context) -> Iterator[Metric]:
+    labels = ["logdirectory"]
+    backlog = GaugeMetricFamily("kstore_writeback_backlog_bytes", "Records that wait for the disk", labels=labels)
+    for log_dir, each in context.held_writers.writebacks.items():
+        backlog.add_metric([log_dir.path], each.backlog_bytes)
+    yield backlog
+    text = "Times that a connection, a follower's partition or a log move was held back, because the disk was too slow"
+    yield CounterMetricFamily("kstore_held_writers", text, context.held_writers.holds)
 
 
 def cleaner(context: Context) -> Iterator[Metric]:

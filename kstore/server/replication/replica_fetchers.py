@@ -27,6 +27,8 @@ log = logging.getLogger(__name__)
 
 # How long the other partitions of a fetcher wait for a flush.
 FLUSH_WAIT_MS = 50
+# The same for the read of a last page.
+COLD_WAIT_MS = 5
 # How long a new partition waits for the response to a request that does not fetch it.
 CANCEL_AFTER_MS = 10
 # For this time after a new partition, more are expected.
@@ -210,7 +212,8 @@ class FetchTask:
             if request is not None:
                 await self._fetch_series(request)
             await self._request_bounds()
-            self._sync()
+            self._hold_debtors()
+            await self._sync()
             await self._flush()
             if request is None:
                 await self._pause(context.config.replica_fetch_backoff_ms)
@@ -225,15 +228,31 @@ class FetchTask:
             self.fetcher.on_request_failed(context.clock.monotonic_ms())
             await self._pause(context.config.replica_fetch_backoff_ms)
 
-    def _sync(self) -> None:
+    def _hold_debtors(self) -> None:
+        for debtor in self.fetcher.take_debtors():
+            resume = partial(self._resume, debtor.partitions)
+            if not self._context.held_writers.hold(debtor.log_dir, debtor.writer, resume):
+                resume()
+
+    def _resume(self, partitions: list[Partition]) -> None:
+        for partition in partitions:
+            self._on_sync(partition, None)
+
+    async def _sync(self) -> None:
         """Starts the fsyncs that appends, truncations and reports of log starts wait for."""
-        for partition in self.fetcher.take_blocked():
+        blocked = self.fetcher.take_blocked()
+        for partition in blocked:
             self._context.flusher.when_writable(partition, partial(self._on_sync, partition))
         if starts := {each: each.log.log_start_offset for each in self.fetcher.take_unstored()}:
             loop = self._context.loop
             due_s = max(loop.time(), self._next_store_s)
             self._next_store_s = due_s + STORE_PAUSE_S * len(self._context.replicas.partitions)
             loop.call_at(due_s, self._store, starts)
+        # A fetch that leaves a cold partition out would delay its acknowledgement by more than the read.
+        for _ in range(COLD_WAIT_MS):
+            if all(each.log.cold_file is None for each in blocked):
+                break
+            await asyncio.sleep(0.001)
 
     def _store(self, starts: dict[Partition, int]) -> None:
         if not self._stopped:

@@ -123,8 +123,7 @@ class Cleaning:
         self.rewrite = Rewrite(self._log, old, truncations=self.truncations, now_ms=self.now_ms)
         with closing(self.rewrite) as rewrite:
             if self._unflushed:
-                rewrite.sync_files(self._unflushed)
-                rewrite.sync_names()
+                rewrite.sync_segments(self._unflushed)
                 self._unflushed = []
             rewrite.begin_segment(group.base_offset)
             for source, outcome in members.items():

@@ -12,6 +12,7 @@ A copy can outgrow the largest file, because a delete horizon makes records long
 segments. The first one becomes `.swap` last, because a start ignores each `.swap` above a `.cleaned`.
 """
 
+import errno
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
@@ -26,6 +27,8 @@ from kstore.log.storage.log_dir import OUT_OF_DESCRIPTORS
 
 # Positions in an index have 31 bits.
 MAX_SEGMENT_BYTES = 2**31 - 1
+# The cleaner waits for the disk when more of its output is unwritten (rule even-writeback).
+UNWRITTEN_BYTES = 8 << 20
 
 
 class Rewrite:
@@ -34,6 +37,7 @@ class Rewrite:
     def __init__(self, log: PartitionLog, old: list[int], *, truncations: int, now_ms: int) -> None:
         self._log = log
         self._directory = log.directory
+        self._writeback = log.log_dir.writeback
         self._truncations = truncations
         self._now_ms = now_ms
         self._is_in_place = self._has_sync_failed = False
@@ -68,7 +72,11 @@ class Rewrite:
     def append(self, batches: bytes) -> None:
         if self.new[-1].size and self.new[-1].size + len(batches) > MAX_SEGMENT_BYTES:
             self.begin_segment(RecordBatch(batches).base_offset)
-        self.new[-1].append_batches(batches)
+        segment = self.new[-1]
+        segment.append_batches(batches)
+        if self._writeback is not None:
+            self._writeback.add(segment.records, segment.size - len(batches), segment.size)
+            self._writeback.wait_for(segment.records, leave_bytes=UNWRITTEN_BYTES)
 
     def install(self, aborted: Sequence[AbortedTxn], modified_ms: int) -> Iterator[str]:
         """Completes the new segments, and yields the steps of the owner."""
@@ -112,6 +120,8 @@ class Rewrite:
         segment.flush_indexes()
         records_name, *index_names = segment.file_names()
         self._directory.set_modified_ms(records_name, modified_ms)
+        if self._writeback is not None:
+            self._writeback.wait_for(segment.records)
         self._sync(segment.records.flush)
         self.sync_files(index_names)
         segment.become_sealed()
@@ -129,6 +139,20 @@ class Rewrite:
     def sync_files(self, names: list[str]) -> None:
         for name in names:
             self._sync(partial(self._directory.sync_file, name))
+
+    def sync_segments(self, names: list[str]) -> None:
+        """Makes `.log` files of the log durable."""
+        self.sync_files(names)
+        self._sync(self._check_lost_pages)
+        self.sync_names()
+
+    def _check_lost_pages(self) -> None:
+        """A flush or the writeback may have got the report of a lost page first."""
+        if self._writeback is not None:
+            self._writeback.wait_for_errors()
+        with self._log.durability.lock:
+            if self._log.log_dir.failure is not None:
+                raise OSError(errno.EIO, self._log.log_dir.failure)
 
     def sync_names(self) -> None:
         self._sync(self._directory.sync)
