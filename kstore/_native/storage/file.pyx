@@ -27,14 +27,19 @@ cdef tuple uncached_directories = ()
 @cython.final
 @cython.no_gc
 cdef class FileHandle:
-    """A descriptor that is closed with the last reference to it."""
+    """A descriptor that is closed with the last reference to it.
+
+    Closing may wait for the disk, so it releases the GIL. Cython frees the old value of a field before it stores the
+    new one. So a field that other threads read must not lose the last reference (`swap_handle` of its owner).
+    """
 
     def __cinit__(self):
         self.fd = -1
 
     def __dealloc__(self):
         if self.fd >= 0:
-            close(self.fd)
+            with nogil:
+                close(self.fd)
 
 
 cdef FileHandle open_handle(str path, int flags, bint wait=True):

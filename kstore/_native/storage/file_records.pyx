@@ -83,10 +83,18 @@ cdef object find_in_batch(object path, RecordBatch batch, int64_t timestamp, int
         return found
 
 
+cdef FileHandle swap_handle(FileRecords owner, FileHandle handle):
+    """Returns the old handle, so that it is closed only after the field has changed."""
+    cdef FileHandle old = owner._handle
+    owner._handle = handle
+    return old
+
+
 cdef class FileRecords:
     def __init__(self, path, *, bint writable, bint create=False, int64_t preallocate=0):
         """Opens a file, and with `create` creates a missing one. `preallocate` reserves blocks without changing the
         size; trim() and close() release unused ones."""
+        cdef int64_t allocated
         self.path = os.fspath(path)
         self.writable = writable
         self.version = next(versions)
@@ -99,7 +107,9 @@ cdef class FileRecords:
             self._is_written = True
             self.size_in_bytes = os.fstat(self._handle.fd).st_size
             if preallocate > self.size_in_bytes:
-                raise_status(ks_file_preallocate(self._handle.fd, preallocate), self.path)
+                with nogil:
+                    allocated = ks_file_preallocate(self._handle.fd, preallocate)
+                raise_status(allocated, self.path)
                 self._preallocated = preallocate
         else:
             status = os.lstat(self.path)
@@ -114,7 +124,7 @@ cdef class FileRecords:
                 raise ValueError(f"{self.path} is closed")
             handle = open_handle(self.path, WRITE_FLAGS if self.writable else READ_FLAGS, wait)
             note_open(self)
-            self._handle = handle
+            swap_handle(self, handle)
         return handle
 
     cdef int64_t append_bytes(self, const uint8_t *data, Py_ssize_t size) except -1:
@@ -339,20 +349,20 @@ cdef class FileRecords:
 
     def release(self):
         """Closes the descriptor until the next use. For sealed segments."""
-        self._handle = None
+        swap_handle(self, None)
         self._is_written = False
 
     def release_unwritten(self):
         """As `release`, unless the file was written: the kernel may forget a failed write with the last descriptor."""
         if not self._is_written:
-            self._handle = None
+            swap_handle(self, None)
 
     def close(self):
         if not self._closed:
             if self._handle is not None and self.writable:
                 self.trim()
             self._closed = True
-            self._handle = None
+            swap_handle(self, None)
 
     @property
     def is_closed(self):
@@ -374,7 +384,7 @@ cdef class FileRecords:
     def delete(self):
         """Closes and deletes the file. False if it did not exist. Slices that are being sent stay readable."""
         self._closed = True
-        self._handle = None
+        swap_handle(self, None)
         try:
             os.unlink(self.path)
         except FileNotFoundError:

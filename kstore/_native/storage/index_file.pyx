@@ -51,6 +51,21 @@ cdef int READ_FLAGS = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW
 cdef int WRITE_FLAGS = os.O_RDWR | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_CREAT
 
 
+cdef FileHandle swap_handle(Index owner, FileHandle handle):
+    """Returns the old handle, so that it is closed only after the field has changed."""
+    cdef FileHandle old = owner._handle
+    owner._handle = handle
+    return old
+
+
+cdef int truncate_file(FileHandle handle, str path, int64_t size) except -1:
+    cdef int64_t status
+    with nogil:
+        status = ks_file_truncate(handle.fd, size)
+    raise_status(status, path)
+    return 0
+
+
 cdef class Index:
     """Base class of both indexes: the file, the tail in memory, and the search."""
 
@@ -83,13 +98,15 @@ cdef class Index:
         return 0
 
     cdef FileHandle opened(self, bint wait=True):
-        if self._handle is None:
+        cdef FileHandle handle = self._handle
+        if handle is None:
             if self._closed or self.path is None:
                 raise ValueError(f"{self.path} is closed")
             flags = WRITE_FLAGS if self.writable else READ_FLAGS
             # Without `wait` no file is created, because that may always block.
-            self._handle = open_handle(self.path, flags if wait else flags & ~os.O_CREAT, wait)
-        return self._handle
+            handle = open_handle(self.path, flags if wait else flags & ~os.O_CREAT, wait)
+            swap_handle(self, handle)
+        return handle
 
     # Loading
 
@@ -102,8 +119,8 @@ cdef class Index:
         self.load_tail(entries, wait)
         self._written = entries
         self._loaded = True
-        self._handle = None
         self.after_change()
+        swap_handle(self, None)
         return 0
 
     cdef int read_entries(self, size_t first, size_t count, uint8_t *into, bint wait) except -1:
@@ -253,6 +270,8 @@ cdef class Index:
         cdef int64_t position = <int64_t> (self._written * self._entry_size)
         cdef int64_t end = <int64_t> (entries * self._entry_size)
         cdef int64_t status
+        cdef bytes pending
+        cdef const uint8_t *data
         if size == 0 and self._file_size <= end:
             return 0
         handle = self.opened()
@@ -261,18 +280,20 @@ cdef class Index:
                 raise AssertionError(f"the unwritten entries of {self.path} are not in memory")
             size = (entries - self._written) * self._entry_size
             position = <int64_t> (self._written * self._entry_size)
-            status = ks_file_append(
-                handle.fd, self._tail + (self._written - self._tail_first) * self._entry_size, size, position
-            )
+            # Write a copy, because another thread could free the tail while the GIL is released.
+            pending = (self._tail + (self._written - self._tail_first) * self._entry_size)[:size]
+            data = pending
+            with nogil:
+                status = ks_file_append(handle.fd, data, size, position)
             if status < 0:
                 self._file_size = position
                 raise_status(status, self.path)
             self._written = entries
             self._file_size = max(self._file_size, end)
         if self._file_size > end:  # the zeros of a preallocated file, or entries that were cut
-            raise_status(ks_file_truncate(handle.fd, end), self.path)
+            truncate_file(handle, self.path, end)
             self._file_size = end
-        self._handle = None
+        swap_handle(self, None)
         return 0
 
     # Searching
@@ -391,13 +412,13 @@ cdef class Index:
         if not self.writable:
             raise ValueError(f"{self.path} is read-only")
         cdef FileHandle handle = open_handle(self.path, WRITE_FLAGS) if self._handle is None else self._handle
-        raise_status(ks_file_truncate(handle.fd, 0), self.path)
+        truncate_file(handle, self.path, 0)
         self._file_size = self._version = 0
         self._written = self._tail_first = self._tail_count = self._fence_count = 0
         self._loaded = True
         self._closed = False
-        self._handle = None
         self.after_change()
+        swap_handle(self, None)
 
     # The file
 
@@ -449,14 +470,14 @@ cdef class Index:
             with nogil:
                 status = ks_file_sync(handle.fd)
             raise_status(status, self.path)
-            self._handle = None
+            swap_handle(self, None)
 
     def release_descriptor(self):
         """Closes the descriptor until the next use. Entries in memory are kept."""
-        self._handle = None
+        swap_handle(self, None)
 
     def release_unwritten(self):
-        self._handle = None  # It is never kept after a write.
+        swap_handle(self, None)  # It is never kept after a write.
 
     def release(self):
         """Writes pending entries without fsync, then closes the descriptor and frees the memory until the next use."""
@@ -473,7 +494,7 @@ cdef class Index:
         self._fence_count = self._fence_capacity = 0
         self._version = 0
         self._loaded = False
-        self._handle = None
+        swap_handle(self, None)
 
     def close(self):
         if not self._closed:
