@@ -108,6 +108,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the disk of a log directory is full"
 
+      - alert: DiskStalled
+        expr: kstore_stalled_log_directories > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the disk of a log directory does not respond"
+
+      - alert: DiskStallsOften
+        expr: increase(kstore_disk_stalls_total[1h]) > 2
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: a disk hangs again and again"
+
       - alert: PartitionsNotCompacted
         expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
         for: 5m

@@ -158,6 +158,12 @@ class Leader(LeaderCore):
         )
         return self._propose_isr(self.log.topic_id or ZERO_UUID)
 
+    def excuse_followers(self, stall_ms: int, monotonic_ms: int) -> None:
+        """Takes a time in which this leader could not serve them off the lag of the ISR members (rule own-stall)."""
+        for replica in self.isr & self.followers.keys():
+            state = self.followers[replica]
+            state.last_caught_up_ms = min(state.last_caught_up_ms + stall_ms, monotonic_ms)
+
     def maybe_shrink_isr(self, topic_id: bytes, monotonic_ms: int) -> tuple[Effect, ...]:
         """Proposes to remove followers that were not caught up for `replica.lag.time.max.ms` (rule lag-by-time)."""
         self.last_activity_ms = monotonic_ms

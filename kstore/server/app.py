@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 
 import uvloop
 
+from kstore._native.durations import Durations
 from kstore._native.network.connection import Request
 from kstore._native.requests.purgatory import Timers
 from kstore._native.system_clock import SystemClock
@@ -53,6 +54,7 @@ from kstore.server.requests.effects import Effects
 from kstore.server.requests.fetch_session import FetchSessionCache
 from kstore.server.requests.flusher import Flusher
 from kstore.server.requests.held_writers import HeldWriters
+from kstore.server.requests.hung_disks import HungDisks
 from kstore.server.requests.log_starts import LogStarts
 from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
 from kstore.server.service_manager import notify
@@ -62,6 +64,8 @@ from kstore.server.transactions.transaction_coordinator import TransactionCoordi
 
 if TYPE_CHECKING:
     from kazoo.client import KazooClient
+
+    from kstore.server.hangs.watchdog import Watchdog
 
 log = logging.getLogger(__name__)
 
@@ -92,6 +96,7 @@ class App:
         # The error that stops the broker, if it was not a request to stop.
         self.failure: str | None = None
         self._background: dict[asyncio.Task[None], None] = {}
+        self._watchdog: Watchdog | None = None
 
     async def start(self, *, loading: contextlib.AbstractContextManager[None] | None = None) -> None:
         """Starts the broker, and returns when it accepts requests. `loading` surrounds the loading of the logs.
@@ -139,6 +144,14 @@ class App:
             undo.pop_all()
         self.tasks = Tasks(context, self.listeners, self.fail)
         self.tasks.start()
+
+    def watch_disks(self) -> None:
+        """Starts the watchdog of a broker in a cluster. The fixtures have none, because a debugger may stop them."""
+        if self.context.backend.has_other_brokers:
+            # Imported only in a cluster.
+            from kstore.server.hangs.watchdog import Watchdog
+
+            self._watchdog = Watchdog(self.context, self.listeners)
 
     async def _load_logs(self, image: ClusterImage, now_ms: int) -> None:
         config, backend = self.context.config, self.context.backend
@@ -194,6 +207,7 @@ class App:
         context.log_starts = LogStarts(self.logs, context.disk_threads, self.clock)
         context.log_dir_moves = LogDirMoves(context)
         context.traffic = Traffic()
+        context.hung_disks, context.loop_delays = HungDisks(context.replicas), Durations()
         context.backend.attach(self._reconfigure)
 
     async def _load_stores(self) -> None:
@@ -250,6 +264,8 @@ class App:
         cannot be closed cleanly, `failure` says why.
         """
         await self.context.backend.hand_over()
+        if self._watchdog is not None:
+            await self._watchdog.stop()
         # Before the connections close, because the end of a broker must not count as a failed delivery.
         self.context.shares.stop()
         self.listeners.close()
@@ -382,6 +398,7 @@ async def serve(
     gc.set_threshold(*COLLECTOR_THRESHOLDS)
     app = App(config)
     await app.start(loading=no_garbage_collection())
+    app.watch_disks()
     creation = None
     if topics:
         # Imported only with --create-topic.
@@ -395,7 +412,10 @@ async def serve(
     loop = asyncio.get_running_loop()
     if metrics is not None:
         from kstore.server.metrics.broker_metrics import collect
+        from kstore.server.metrics.stall_metrics import LoopTimer, metrics_of_stuck_loop
 
+        LoopTimer(loop, app.context.loop_delays)
+        metrics.without_loop = partial(metrics_of_stuck_loop, app.context.hung_disks)
         metrics.ready(loop, lambda: collect(app.context, app.listeners))
     handle_signals(app, loop)
     from kstore import __version__

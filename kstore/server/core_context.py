@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING
 
+from kstore._native.durations import Durations
 from kstore.clock import Clock
 from kstore.replica.manager import ReplicaManager
 from kstore.server.config.endpoints import Endpoint
@@ -18,6 +19,7 @@ from kstore.server.requests.effects import Effects
 from kstore.server.requests.fetch_session import FetchSessionCache
 from kstore.server.requests.flusher import Flusher
 from kstore.server.requests.held_writers import HeldWriters
+from kstore.server.requests.hung_disks import HungDisks
 from kstore.server.requests.log_starts import LogStarts
 from kstore.server.topic_stats import Traffic
 
@@ -42,8 +44,10 @@ class CoreContext:
         "fetch_sessions",
         "flusher",
         "held_writers",
+        "hung_disks",
         "log_starts",
         "loop",
+        "loop_delays",
         "node_id",
         "producer_ids",
         "replicas",
@@ -67,8 +71,11 @@ class CoreContext:
     fetch_sessions: FetchSessionCache
     flusher: Flusher
     held_writers: HeldWriters
+    hung_disks: HungDisks
     log_starts: LogStarts
     loop: asyncio.AbstractEventLoop
+    # How late the event loop runs a timer. It is measured only with --metrics-port.
+    loop_delays: Durations
     node_id: int
     producer_ids: ProducerIds
     replicas: ReplicaManager

@@ -32,6 +32,10 @@ class LazyThreads(Executor):
         self._end_threads = weakref.finalize(self, self._queue.put, None)
         self._has_warned = False
 
+    @property
+    def is_busy(self) -> bool:
+        return bool(self._unfinished)
+
     def start(self, work: Callable[[], object]) -> None:
         """Runs `work` without a future. It must not raise."""
         if self._started <= len(self._unfinished) and self._started < self._count:

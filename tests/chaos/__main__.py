@@ -94,6 +94,9 @@ class Chaos:
         self.say(f"a cluster of {', '.join(kinds)} with {disks} disks each, and {voters} voters")
         kind = KraftCluster if self.options.kraft else ZooKeeperCluster
         overrides = WITH_ZOOKEEPER if self.has_share_groups and not self.options.kraft else {}
+        if rng.random() < 0.3:
+            # Requests then wait for fsyncs that hang.
+            overrides = {**overrides, "log.flush.interval.messages": "1"}
         with kind(
             directory, kinds=kinds, disks=disks, voters=voters, failing_disks=can_fail, overrides=overrides
         ) as cluster:

@@ -18,6 +18,7 @@ from pathlib import Path
 from tests.judge.home import cache_directory
 
 SOURCE = Path(__file__).with_name("failing_disk.c")
+ALL_HANG, SYNCS_HANG = -1, -2
 
 
 class Disk:
@@ -29,6 +30,9 @@ class Disk:
         staging = self._flag.with_suffix(".staging")
         staging.write_text(str(error_number))
         staging.rename(self._flag)
+
+    def hang(self, *, only_syncs: bool) -> None:
+        self.fail(SYNCS_HANG if only_syncs else ALL_HANG)
 
     def mend(self) -> None:
         self._flag.unlink(missing_ok=True)

@@ -2,7 +2,7 @@
  *
  * FAILING_DISKS names directories, with colons between them. While the file DIRECTORY.fails exists, what would change
  * anything below DIRECTORY fails with the error number that the file holds (5: EIO, 28: ENOSPC), and is not done.
- * Reading goes on.
+ * Reading goes on. With the number -1 these calls hang until the file is gone, and with -2 only the fsyncs do.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -17,7 +17,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-enum { PATH = 512, DISKS = 8 };
+enum { PATH = 512, DISKS = 8, ALL_HANG = -1, SYNCS_HANG = -2 };
 
 static char disks[DISKS][PATH];
 static int disk_count = -1;
@@ -88,10 +88,14 @@ static int fault_on(int fd) {
     if (real == NULL)                                                                                        \
     real = (type(*)(__VA_ARGS__))dlsym(RTLD_NEXT, name)
 
-#define FAIL_IF(fault)                                                                                       \
+#define FAIL_IF(fault) HANG_OR_FAIL_IF(fault, ALL_HANG)
+
+#define HANG_OR_FAIL_IF(fault, hangs)                                                                        \
     do {                                                                                                     \
-        int number = (fault);                                                                                \
-        if (number != 0) {                                                                                   \
+        int number;                                                                                          \
+        while ((number = (fault)) == ALL_HANG || number == (hangs))                                          \
+            usleep(50000);                                                                                   \
+        if (number > 0) {                                                                                    \
             errno = number;                                                                                  \
             return -1;                                                                                       \
         }                                                                                                    \
@@ -165,7 +169,7 @@ ssize_t writev(int fd, const struct iovec *parts, int count) {
 #define SYNC_AS(function)                                                                                    \
     int function(int fd) {                                                                                   \
         REAL(int, #function, int);                                                                           \
-        FAIL_IF(fault_on(fd));                                                                               \
+        HANG_OR_FAIL_IF(fault_on(fd), SYNCS_HANG);                                                           \
         return real(fd);                                                                                     \
     }
 SYNC_AS(fsync)

@@ -12,6 +12,7 @@ import contextlib
 import errno
 import random
 import signal
+import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -358,6 +359,31 @@ class DiskFails(OnBroker):
         cluster.bring_up(self.struck)
 
 
+class DiskHangs(OnBroker):
+    """Holds back all writes to one disk of a broker, or only its fsyncs. The broker has to return by itself.
+
+    The hang ends after `LONGEST_S` at the latest, because another fault may wait for a stop of that broker.
+    """
+
+    LONGEST_S = 40
+
+    def __init__(self, target: Target, *, only_syncs: bool = False) -> None:
+        super().__init__(target)
+        self.only_syncs = only_syncs
+
+    def begin(self, cluster: Cluster) -> str:
+        disk = cluster.brokers[self.choose(cluster)].disks[0]
+        self._timer = threading.Timer(self.LONGEST_S, disk.mend)
+        self._timer.start()
+        disk.hang(only_syncs=self.only_syncs)
+        return f"{'fsyncs' if self.only_syncs else 'writes'} hang on disk 0 of broker {self.struck}"
+
+    def end(self, cluster: Cluster) -> None:
+        if self.struck:
+            self._timer.cancel()
+            cluster.brokers[self.struck].disks[0].mend()
+
+
 # --- the operator ---
 
 
@@ -408,7 +434,7 @@ class OperatorSlips(OnBroker):
 
 
 class Together:
-    """Overlapping faults. `end` repairs the network and the voters first, because brokers need them to start.
+    """Overlapping faults. `end` repairs network, voters and hung disks first, because brokers need them to start.
 
     A broker after a slip starts last, because it may need the others as leaders.
     """
@@ -426,7 +452,9 @@ class Together:
 
     def end(self, cluster: Cluster) -> None:
         def order(fault: Fault) -> tuple[bool, bool]:
-            return not isinstance(fault, Cut | Isolate | Slow | VotersAway), isinstance(fault, OperatorSlips)
+            return not isinstance(fault, Cut | Isolate | Slow | VotersAway | DiskHangs), isinstance(
+                fault, OperatorSlips
+            )
 
         for fault in sorted(self.faults, key=order):
             fault.end(cluster)

@@ -15,6 +15,7 @@ from tests.chaos.faults import (
     ActiveControllerAway,
     Cut,
     DiskFails,
+    DiskHangs,
     EndSession,
     Fault,
     Isolate,
@@ -37,6 +38,8 @@ from tests.judge.java import JudgeError
 from tests.slips.slips import SLIPS
 
 LASTS_S = (0.5, 8.0)
+# A hang lasts so much longer, because a broker reacts only after 5 s.
+HANG_S = 4.5
 QUIET_S = (0.5, 4.0)
 # The odds that a second fault begins while the first lasts.
 TOGETHER = 0.25
@@ -71,6 +74,7 @@ def choices(*, disks_fail: bool, kraft: bool = False) -> dict[str, Choice]:
         found["end session"] = Choice(2, lambda rng, target: EndSession(target))
     if disks_fail:
         found["full disk"] = Choice(1, lambda rng, target: DiskFails(target, error_number=errno.ENOSPC))
+        found["hung disk"] = Choice(4, lambda rng, target: DiskHangs(target, only_syncs=rng.random() < 0.4))
         found["broken disk"] = Choice(1, lambda rng, target: DiskFails(target, error_number=errno.EIO))
     return found
 
@@ -143,10 +147,10 @@ class RandomFaults:
             cluster.check_alive()
 
     def _happen(self, cluster: Cluster, planned: Planned) -> None:
-        began = time.monotonic()
+        began, lasts_s = time.monotonic(), planned.lasts_s + HANG_S * ("hung disk" in planned.kinds)
         try:
-            self.say(f"{planned.fault.begin(cluster)}, for {planned.lasts_s:.1f} s")
-            time.sleep(max(0.0, planned.lasts_s - (time.monotonic() - began)))
+            self.say(f"{planned.fault.begin(cluster)}, for {lasts_s:.1f} s")
+            time.sleep(max(0.0, lasts_s - (time.monotonic() - began)))
         finally:
             self._end(cluster, planned.fault)
 

@@ -21,6 +21,8 @@ CASES = {
     "CertificateExpires": ("kstore_certificate_expiry_days", "15x30", "13x30"),
     "LogDirectoryOffline": ("kafka_log_logmanager_offlinelogdirectorycount", ZERO, ONE),
     "LogDirectoryFull": ("kstore_full_log_directories", ZERO, ONE),
+    "DiskStalled": ("kstore_stalled_log_directories", ZERO, ONE),
+    "DiskStallsOften": ("kstore_disk_stalls_total", "0x20 1x10", GROWING),
     "DeletionLate": ("kstore_late_deletion_partitions", ZERO, ONE),
     "PartitionsNotCompacted": ("kafka_log_logcleanermanager_uncleanable_partitions_count", ZERO, ONE),
     "MachineDown": ('up{job="node"}', ONE, ZERO),

@@ -94,7 +94,8 @@ class SimBroker:
         self.lives += 1
         world = self.world
         process = self.process = Process(self.name)
-        world.processes.append(process)
+        process.threads = Process(self.name)
+        world.processes += [process, process.threads]
         world.network.started(self.name)
         world.trace(f"{self.name} starts")
         self.has_started = False
@@ -108,6 +109,7 @@ class SimBroker:
                 config, clock=SimClock(self.world.loop, process), boot_id=f"{self.name} start {self.losses}"
             )
             await app.start()
+            app.watch_disks()
             self.has_started = True
             await app.stopping.wait()
             await app.stop()
@@ -152,8 +154,9 @@ class SimBroker:
     def _ended(self, *, power_lost: bool) -> None:
         process, app = self.process, self.app
         assert process is not None
-        process.is_alive = False
-        self.world.network.ended(process, power_lost=power_lost)
+        for part in (process, process.threads):
+            part.is_alive = False
+            self.world.network.ended(part, power_lost=power_lost)
         client = self.world.wiring.client_of(process)
         if client is not None:
             client.died()
@@ -170,12 +173,13 @@ class SimBroker:
     def pause(self) -> None:
         process = self.process
         if process is not None and process.is_alive:
-            process.is_paused = True
+            process.is_paused = process.threads.is_paused = True
 
     def resume(self) -> None:
         process = self.process
         if process is not None and process.is_paused:
             self.world.loop.resume(process)
+            self.world.loop.resume(process.threads)
 
     @property
     def controls(self) -> bool:

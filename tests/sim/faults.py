@@ -5,9 +5,11 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from kstore.errors import KafkaStorageError
+from kstore.log.storage.writeback import Writeback
 from kstore.testing.znodes.tree import Operation
 from tests.sim.broker import SimBroker
-from tests.sim.plan import Event
+from tests.sim.loop import Process
+from tests.sim.plan import CONGESTED, Event
 from tests.sim.zookeeper import ZooKeeper
 
 if TYPE_CHECKING:
@@ -50,6 +52,8 @@ class Faults:
             "drop session": self._drop_session,
             "disk fails": self._disk_fails,
             "disk full": self._disk_full,
+            "disk hangs": self._disk_hangs,
+            "disk saturated": self._disk_saturated,
             "make topic": self._make_topic,
             "delete topic": self._delete_topic,
             "depose": self._depose,
@@ -333,6 +337,53 @@ class Faults:
         disks.full.add(path)
         self._for(event.for_s, lambda: disks.full.discard(path))
         return f"disk 0 of {who.name} is full, for {event.for_s} s"
+
+    def _disk_hangs(self, event: Event, who: SimBroker) -> str | None:
+        """No job of a thread ends. After `amount` seconds the event loop is stuck too."""
+        process = who.process
+        if process is None or self._disk_saturated(event, who) is None:
+            return None
+        self._hold_disk_jobs(process.threads, event.for_s)
+        if event.other == CONGESTED and who.has_started:
+            for writeback in who.app.context.held_writers.writebacks.values():
+                self._congest(writeback, event.for_s)
+
+        def get_stuck() -> None:
+            if process.disk_jobs is not None and not process.is_paused:
+                process.is_paused = True
+                self._for(event.for_s - event.amount, lambda: self._world.loop.resume(process))
+
+        if event.amount >= event.for_s:
+            return f"the disks of {who.name} hang, for {event.for_s} s"
+        self._world.later(event.amount, get_stuck)
+        return f"the disks of {who.name} hang, for {event.for_s} s, and its loop after {event.amount} s"
+
+    def _disk_saturated(self, event: Event, who: SimBroker) -> str | None:
+        """Only the small probes of the watchdog end."""
+        if who.process is None or not who.is_alive or who.process.disk_jobs is not None:
+            return None
+        self._hold_disk_jobs(who.process, event.for_s)
+        return f"the disks of {who.name} are saturated, for {event.for_s} s"
+
+    def _congest(self, writeback: Writeback, for_s: float) -> None:
+        was_congested, writeback.is_congested = writeback.is_congested, True
+        writeback.release_writers = list
+
+        def mend() -> None:
+            writeback.is_congested = was_congested
+            del writeback.release_writers
+
+        self._for(for_s, mend)
+
+    def _hold_disk_jobs(self, process: Process, for_s: float) -> None:
+        jobs = process.disk_jobs = []
+
+        def mend() -> None:
+            process.disk_jobs = None
+            for job in jobs:
+                self._world.loop.call_soon(job, context=process.context)
+
+        self._for(for_s, mend)
 
     # --- topics ---
 

@@ -263,7 +263,7 @@ class SimKazooClient(KazooCalls):
         kinds = (DATA, CHILDREN) if event == EventType.DELETED else (kind,)
         for each in kinds:
             for watcher in self._watchers.pop((each, path), ()):
-                watcher(WatchedEvent(event, KeeperState.CONNECTED, path))
+                self._process.context.copy().run(watcher, WatchedEvent(event, KeeperState.CONNECTED, path))
 
     # --- requests ---
 
@@ -283,7 +283,7 @@ class SimKazooClient(KazooCalls):
                 else:
                     coming.popleft()()  # the oldest, because a cut may have postponed its own callback
 
-        self._loop.call_at(self._last_came, come, context=self._process.context)
+        self._loop.call_at(self._last_came, come, context=self._process.threads.context)
 
     def _call(self, operation: Operation, watcher: Callable[[Any], None] | None = None) -> Result:
         result = Result()

@@ -48,7 +48,16 @@ class SimListeners(Listeners):
             network.unlisten((endpoint.host, endpoint.port))
 
     def open_end(self, link: Link, endpoint: Endpoint) -> None:
-        ServerEnd(self, link, endpoint)
+        if self.is_refusing:
+            link.close(1, None)
+        else:
+            ServerEnd(self, link, endpoint)
+
+    def shut_down_connections(self) -> None:
+        assert network is not None
+        for link in network.links_between(self.process.name):
+            if link.processes[1] is self.process:
+                link.send(1, None)
 
     def _closed(self, connection: Connection, reason: str | InvalidRequestError | None) -> None:
         super()._closed(connection, reason)

@@ -14,13 +14,15 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context, ContextVar, copy_context
 from typing import Any
 
+from kstore.server.hangs.probe import probe
+
 PROCESS: "ContextVar[Process | None]" = ContextVar("PROCESS", default=None)
 
 
 class Process:
     """Something that can be killed or paused as one: a broker, a client."""
 
-    __slots__ = ("clock_offset_ms", "context", "held", "is_alive", "is_paused", "name", "tasks")
+    __slots__ = ("clock_offset_ms", "context", "disk_jobs", "held", "is_alive", "is_paused", "name", "tasks", "threads")
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -30,6 +32,10 @@ class Process:
         self.held: list[Handle] = []
         # References to all its tasks, because garbage collection of a stuck task would run its `finally`.
         self.tasks: list[asyncio.Task[Any]] = []
+        # The jobs of its threads that wait for a hung disk. None while the disk responds.
+        self.disk_jobs: list[Callable[[], None]] | None = None
+        # The part that goes on while the event loop is stuck: a broker's watchdog, and the responses of ZooKeeper.
+        self.threads = self
         # How far its wall clock is ahead.
         self.clock_offset_ms = 0
         self.context = copy_context()
@@ -162,10 +168,14 @@ class SimLoop(asyncio.AbstractEventLoop):
         if begin is not None:
             return self.create_task(begin(function.__name__, *args))
         future = self.create_future()
-        before, after = self.executor_delay()
+        # Probes take no random numbers, so that they do not change the rest of a run.
+        before, after = (0.0, 0.0) if function is probe else self.executor_delay()
 
         def run() -> None:
             if future.cancelled():
+                return
+            if (process := PROCESS.get()) is not None and process.disk_jobs is not None:
+                process.disk_jobs.append(run)
                 return
             try:
                 result, error = function(*args), None

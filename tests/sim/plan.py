@@ -10,6 +10,9 @@ QUIET_AT_S = 100.0
 END_S = 120.0
 # The cluster must recover within this time after the faults have stopped.
 PATIENCE_S = 50.0
+NEVER_S = 1000.0
+# The `other` of a hang in which the writeback holds all writers back.
+CONGESTED = "congested"
 
 
 class Event(NamedTuple):
@@ -93,6 +96,26 @@ def full_disks(seed: int, names: list[str]) -> list[Event]:
     ]
 
 
+def hung_disks(seed: int, names: list[str]) -> list[Event]:
+    """In a quarter of the seeds some disks hang, at about the same time or one after the other. The `amount` is the
+    time until the event loop gets stuck too."""
+    choose = random.Random(f"hung disks {seed}")
+    if choose.random() >= 0.25:
+        return []
+    at_s, spread_s = choose.uniform(6, QUIET_AT_S - 45), choose.choice((2, 35))
+    return [
+        Event(
+            round(at_s + spread_s * choose.random(), 2),
+            "disk hangs",
+            name,
+            round(4 + 20 * choose.random() ** 2, 2),
+            CONGESTED,
+            amount=choose.choice((0, round(choose.uniform(0, 8), 2), NEVER_S)),
+        )
+        for name in choose.sample(names, choose.randint(1, len(names)))
+    ]
+
+
 def plan_of(seed: int, kinds: frozenset[str] | None = None) -> Plan:
     """The plan that belongs to a seed."""
     choose = random.Random(f"plan {seed}")
@@ -125,6 +148,8 @@ def plan_of(seed: int, kinds: frozenset[str] | None = None) -> Plan:
         ]
     if kinds is None or "disk full" in kinds:
         events += full_disks(seed, names)
+    if kinds is None or "disk hangs" in kinds:
+        events += hung_disks(seed, names)
     producers = [(-1, True), (-1, False)]
     if choose.random() < 0.5:
         producers.append((1, False))

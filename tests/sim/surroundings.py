@@ -14,6 +14,7 @@ from unittest.mock import patch
 import kstore.cluster.zk.session
 import kstore.log.storage.directory
 import kstore.server.app
+import kstore.server.hangs.watchdog
 from kstore._native.log.log import set_change_hook
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.partition.log_state import LogState
@@ -26,6 +27,7 @@ from tests.sim import disk, kazoo_client, listeners
 from tests.sim.broker import Complaints
 from tests.sim.loop import SimLoop
 from tests.sim.slow_disk import slow_disks
+from tests.sim.watchdog import SimWatchdogThread
 
 TMPFS = "/dev/shm"
 
@@ -80,6 +82,7 @@ def simulated(
         enter(patch.object(kstore.cluster.zk.session, "KazooClient", kazoo_client.SimKazooClient))
         enter(patch.object(kstore.server.app, "Listeners", listeners.SimListeners))
         enter(patch.object(kstore.log.storage.directory, "FileRecords", disk.SimRecords))
+        enter(patch.object(kstore.server.hangs.watchdog, "WatchdogThread", SimWatchdogThread))
         enter(patch.object(DiskThreads, "_hand_over", hand_over))
         enter(slow_disks(seed))
         enter(patch.object(DiskSpace, "measure", disk.measure))

@@ -256,6 +256,7 @@ def test_election_is_repeated_after_a_lost_response(empty_zookeeper: ZooKeeper, 
             clock=SystemClock(),
             config=ServerConfig([Property(key, value, "test") for key, value in properties.items()]),
             start_task=start_task,
+            hung_disks=SimpleNamespace(is_leaving=False),
         )
         member = SimpleNamespace(
             store=store,

@@ -6,6 +6,7 @@ change may have happened or not. kazoo's own retries are not used, because they 
 """
 
 import asyncio
+import copy
 import logging
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Sequence
@@ -189,6 +190,14 @@ class Session:
                 if self._loop.time() >= deadline:
                     raise
 
+    def for_loop(self, loop: asyncio.AbstractEventLoop) -> "Session":
+        """The same session for calls from the event loop of another thread. Its `state` is not kept up to date."""
+        if loop is self._loop:
+            return self
+        other = copy.copy(self)
+        other._loop, other._pending = loop, set()
+        return other
+
     def _acl(self, path: str) -> list[ACL]:
         """The ACL of a znode that this broker creates."""
         if not self._security.set_acl or is_open_to_all(path):
@@ -218,6 +227,12 @@ class Session:
         """The session id, which is the owner of this session's ephemeral znodes."""
         client_id = self._client.client_id
         return 0 if client_id is None else int(client_id[0])
+
+    def owns(self, znode: Znode) -> bool:
+        """Raises SessionLostError while there is no connection, because kazoo does not tell the id then."""
+        if not (session_id := self.id):
+            raise SessionLostError("no connection to ZooKeeper")
+        return znode.owner == session_id
 
     # --- events, from kazoo's threads to the loop ---
 

@@ -113,8 +113,14 @@ class ClusterStore:
             f"znode {path} keeps being created and deleted: another process also uses broker id {broker_id}"
         )
 
+    async def own_removals(self, broker_id: int) -> list[Operation]:
+        """Operations that delete the registration and /controller, if this session has them."""
+        path = znodes.broker(broker_id)
+        found = await self.session.get(path)
+        return [] if found is None or not self.session.owns(found) else await self._removals_of(path, found)
+
     async def _removals_of(self, path: str, registration: Znode) -> list[Operation]:
-        """Operations that delete the znodes of a dead process, as the expiry of its session would."""
+        """Operations that delete the znodes of a process, as the expiry of its session would."""
         removals: list[Operation] = [Delete(path, registration.version)]
         epoch, controller = await self.session.get_all([znodes.CONTROLLER_EPOCH, znodes.CONTROLLER])
         if epoch is not None and controller is not None and controller.owner == registration.owner:

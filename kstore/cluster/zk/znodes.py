@@ -34,6 +34,8 @@ BROKER_SEQUENCE_ID = "/brokers/seqid"
 CHANGE_PREFIX = "/config/changes/config_change_"
 # Only kstore has these: the queue of the brokers that leave ISRs because of a full disk.
 HANDOVER = "/kstore_handover_"
+# Only kstore has this: the id of the broker that has left the cluster because of a hung disk.
+STALLED = "/kstore_stalled"
 
 # Each broker creates the missing ones of these (ZkData.PersistentZkPaths).
 PERSISTENT = (

@@ -34,6 +34,8 @@ logger = logging.getLogger(__name__)
 # See `dirs.incarnation`.
 INCARNATION_FILE = ".kstore_incarnation"
 KEEP_FILE = ".kstore_keep"
+# See `server.hangs.probe`.
+PULSE_FILE = ".kstore_pulse"
 
 # The checkpoint files in the order in which they are written, because a start uses log start offsets only up to the
 # high watermark.

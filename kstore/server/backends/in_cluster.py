@@ -1,12 +1,14 @@
 """The common part of the back ends that have other brokers: replicas follow leaders, and leaders watch their ISR."""
 
+import time
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 
-from kstore.cluster.image import BrokerImage
+from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage
 from kstore.isolation import isolated
 from kstore.log.dirs.incarnation import end_incarnation
 from kstore.model import TopicPartition
+from kstore.replica.stalls import TICK_MS
 from kstore.server.context import Context
 from kstore.server.metadata.backend import FollowerLag, MetadataBackend, Periodic, Status
 from kstore.server.replication.all_have_it import QUESTIONS_MS, AllHaveIt
@@ -24,6 +26,7 @@ class ClusterBackend(MetadataBackend, ABC):
         self._context = context
         self._member = member
         self._fetchers = fetchers
+        self._last_turn_s = time.monotonic()
 
     def attach_replication(self, replication: Replication) -> OtherBrokers:
         context = self._context
@@ -55,6 +58,7 @@ class ClusterBackend(MetadataBackend, ABC):
     def periodic_tasks(self) -> Iterable[Periodic]:
         # The ISR is checked twice within replica.lag.time.max.ms (ReplicaManager.startup).
         yield max(self._context.config.replica_lag_time_max_ms // 2, 1), self.shrink_isrs
+        yield TICK_MS, self.excuse_followers
         if self._context.config.log_cleaner_enable:
             yield QUESTIONS_MS, self._all_have_it.ask_replicas
 
@@ -64,9 +68,62 @@ class ClusterBackend(MetadataBackend, ABC):
         slices = TimeSlices()
         for partition in list(context.replicas):
             await slices.give_way()
+            if time.monotonic() - self._last_turn_s >= 2 * TICK_MS / 1000:
+                await self.excuse_followers()
             with isolated("%s: checking the ISR", partition.topic_partition):
                 context.effects.deliver(partition.maybe_shrink_isr(context.clock.monotonic_ms()))
         self._fetchers.match_config()
+
+    async def excuse_followers(self) -> None:
+        """Stops the lag timers for the time in which the loop stood still or a disk hung (rule own-stall)."""
+        context, now_s = self._context, time.monotonic()
+        passed_ms, self._last_turn_s = int(1000 * (now_s - self._last_turn_s)), now_s
+        has_stood_still = passed_ms >= 2 * TICK_MS
+        hung = {path for path, disk in context.hung_disks.disks.items() if disk.is_hung}
+        for partition in context.replicas if has_stood_still or hung else ():
+            if partition.leader is not None and partition.log.log_dir.path in hung:
+                partition.leader.excuse_followers(passed_ms, context.clock.monotonic_ms())
+            elif partition.leader is not None and has_stood_still:
+                partition.leader.excuse_followers(passed_ms - TICK_MS, context.clock.monotonic_ms())
+
+    # --- a hung disk (server/hangs) ---
+
+    @property
+    def image(self) -> ClusterImage:
+        return self._member.image
+
+    def endpoint_of(self, broker_id: int) -> BrokerEndpoint:
+        return self._member.endpoint_of(broker_id)
+
+    def hand_over_stalled(self) -> None:
+        """Takes the replicas on a hung disk out of their ISRs, and keeps them out during the stall."""
+        self._fetchers.suspend(self._context.hung_disks.staying_out(self.image, has_controller=self.has_controller()))
+
+    @abstractmethod
+    async def leave_stalled(self, confirm: Callable[[], bool]) -> bool:
+        """Runs in the watchdog's thread. Leaves the cluster if `confirm` agrees at the last moment. True if it has."""
+
+    @abstractmethod
+    def on_left(self) -> None:
+        """Called when the event loop notices that."""
+
+    async def read_states(self, topics: Collection[str]) -> ClusterImage | None:
+        """The stored states of these topics, for either thread. None if only the event loop learns of states, which it
+        then also does after the broker has left. Raises SessionLostError."""
+        return None
+
+    def has_timed_out(self, blocked_ms: int) -> bool:
+        """True if the controller takes a broker for dead whose event loop was blocked for this long."""
+        return False
+
+    @abstractmethod
+    async def prepare_return(self) -> bool:
+        """True if the broker may accept connections again. Raises SessionLostError."""
+
+    @abstractmethod
+    def on_returned(self) -> None: ...
+
+    # --- metrics ---
 
     def status(self) -> Status:
         fetchers = self._fetchers

@@ -11,11 +11,18 @@ import re
 from functools import lru_cache
 
 from kstore._native.network.connection import Request
-from kstore.errors import NONE, InvalidRequestError, RebootstrapRequiredError, UnsupportedVersionError
+from kstore.errors import (
+    NONE,
+    InvalidRequestError,
+    KafkaStorageError,
+    RebootstrapRequiredError,
+    UnsupportedVersionError,
+)
 from kstore.protocol.api_keys import Api
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kstore.server.apis import APIS, Served
 from kstore.server.context import Context
+from kstore.server.requests.hung_disks import WATCHDOG_CLIENT
 from kstore.server.responses.respond import respond
 
 # librdkafka uses compression only if version 0 of Produce is in the range (KAFKA-18659).
@@ -38,6 +45,9 @@ def handle(context: Context, request: Request) -> object:
     asked = ApiVersionsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     if error_code := refusal_of(context, asked, request.api_version):
         return respond(request, ApiVersionsResponse(error_code=error_code))
+    if request.client_id == WATCHDOG_CLIENT and not context.hung_disks.answer_watchdog():
+        # Another broker asks whether this one could take its place (rule hang-leave).
+        return respond(request, ApiVersionsResponse(error_code=KafkaStorageError.code))
     ranges = ranges_of(tuple(context.backend.apis.items()), may_switch=context.consumer_protocol_switch is not None)
     features = context.backend.features()
     answer = ApiVersionsResponse(

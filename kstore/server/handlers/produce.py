@@ -330,7 +330,9 @@ def refuse_batch(
 
 
 def session_expired() -> NotLeaderOrFollowerError:
-    return NotLeaderOrFollowerError("the ZooKeeper session has expired, another broker may be the leader")
+    return NotLeaderOrFollowerError(
+        "the ZooKeeper session has expired or a disk hangs, another broker may be the leader"
+    )
 
 
 def failed(index: int, error: KafkaError) -> ProduceResult:

@@ -22,6 +22,7 @@ from kstore.server.metrics.group_metrics import count_groups, describe_groups
 from kstore.server.metrics.quota_metrics import copy_usage, describe_usage
 from kstore.server.metrics.replication_metrics import gauge, replication_metrics
 from kstore.server.metrics.share_metrics import share_metrics
+from kstore.server.metrics.stall_metrics import stall_metrics
 from kstore.server.metrics.transaction_metrics import copy_transactions, describe_transactions, partition_transactions
 from kstore.server.network.listener import Listeners
 from kstore.server.topic_stats import TopicTraffic
@@ -54,6 +55,8 @@ def collect(context: Context, listeners: Listeners) -> Iterable[Metric]:
         *purgatories(context),
         *flushes(context),
         *writeback(context),
+        *loop_delays(context),
+        *stall_metrics(context.hung_disks),
         *info(context),
     ]
     if listeners.authenticator is not None:
@@ -238,6 +241,15 @@ def flushes(context: Context) -> Iterator[Metric]:
     buckets, seconds = histogram(context.flusher.durations)
     family = HistogramMetricFamily("kafka_log_logflushstats_logflush_seconds", "Duration of flushes of logs")
     family.add_metric([], buckets, seconds)
+    yield family
+
+
+def loop_delays(context: Context) -> Iterator[Metric]:
+    family = HistogramMetricFamily(
+        "kstore_event_loop_blocked_seconds",
+        "Time for which a disk call or other work held up a timer of the event loop",
+    )
+    family.add_metric([], *histogram(context.loop_delays))
     yield family
 
 

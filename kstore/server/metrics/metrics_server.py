@@ -110,6 +110,8 @@ class MetricsServer(Collector):
         """Listens at once. Raises OSError."""
         self._loop: asyncio.AbstractEventLoop | None = None
         self._gather: Gather | None = None
+        # Returns the metrics that replace all others while the loop is stuck.
+        self.without_loop: Callable[[], list[Metric]] = list
         self._gathering = threading.Lock()
         self._gathered: list[Metric] = []
         self._gathered_at = float("-inf")
@@ -155,6 +157,8 @@ class MetricsServer(Collector):
         gather = self._gather
         if gather is None:
             return [readiness(is_ready=False)]
+        if few := self.without_loop():
+            return [readiness(is_ready=False), *few]
         with self._gathering:
             if time.monotonic() - self._gathered_at > FRESH_S:
                 self._gathered = [readiness(is_ready=True), *self._on_loop(gather)]

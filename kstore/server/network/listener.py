@@ -10,9 +10,11 @@ A client beyond the limits is closed at once, as Kafka does with those beyond `m
 import asyncio
 import errno
 import logging
+import os
 import socket
 from collections.abc import Callable
 from concurrent.futures import Executor
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from kstore._native.durations import Durations
@@ -70,6 +72,8 @@ class Listeners:
         self.connections: dict[Connection, None] = {}
         self.endpoints: list[Endpoint] = []
         self.authenticator: Authenticator | None = None
+        # New connections are closed at once while this is true (rule hang-disconnect).
+        self.is_refusing = False
         # API key -> histogram of the response times.
         self.durations = [Durations() for _ in range(HIGHEST_API_KEY + 1)]
         self._budget = MemoryBudget(config.queued_max_request_bytes)
@@ -166,11 +170,24 @@ class Listeners:
         self.stop_accepting()
         if self.authenticator is not None:
             self.authenticator.close()
-        for connection in list(self.connections):
-            connection.close()
+        self.close_connections()
         if self._poller is not None:
             self._poller.close()
             self._poller = None
+
+    def close_connections(self) -> None:
+        for connection in list(self.connections):
+            connection.close()
+
+    def shut_down_connections(self) -> None:
+        """Ends all connections, also those in the backlog, from another thread. The event loop closes them later."""
+        for connection in self.connections.copy():
+            with suppress(OSError):
+                shut_down(connection)
+        for listening, _ in self._sockets:
+            with suppress(OSError):
+                for _ in range(socket.SOMAXCONN):
+                    listening.accept()[0].close()
 
     def sweep(self) -> None:
         """Frees idle buffers, and closes idle and stalled connections. To be called every SWEEP_MS."""
@@ -215,6 +232,9 @@ class Listeners:
                     self._loop.call_later(ACCEPT_PAUSE_S, self._resume, listening, endpoint)
                     return
                 # The client disconnected before it was accepted.
+                continue
+            if self.is_refusing:
+                client.close()
                 continue
             if is_kept(client.fileno(), self._limits.total + 1):
                 self._rarely.log("kept", logging.WARNING, "closed new connections on %s: no file descriptors", endpoint)
@@ -307,3 +327,16 @@ class Listeners:
         self._frame_ms.pop(connection, None)
         self._limits.closed(ip, connection.listener_name)
         self._on_closed(connection)
+
+
+def shut_down(connection: Connection) -> None:
+    """Raises OSError. The event loop may close the connection at any moment, and reuse its descriptor. A duplicate is
+    the right socket if the connection is still open after it was made."""
+    if connection.closed:
+        return
+    duplicate = os.dup(connection.fd)
+    if connection.closed:
+        os.close(duplicate)
+        return
+    with socket.socket(fileno=duplicate) as client:
+        client.shutdown(socket.SHUT_RDWR)

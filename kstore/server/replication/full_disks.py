@@ -1,4 +1,4 @@
-"""Decides which replicas on a full disk leave their ISR (rule full-disk).
+"""Decides which replicas on a full or hung disk leave their ISR (rules full-disk and hang-handover).
 
 A replica leaves only if another ISR member has been heard from since the disk became full, because a dead broker stays
 in its ISRs until its session expires.
@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.replica.fetcher import Fetcher
 from kstore.replica.partition import Partition
+from kstore.replica.stalls import should_hand_over
 from kstore.server.replication.member import Member
 
 if TYPE_CHECKING:
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 
 # A broker that is silent for this time beyond two fetches may be dead.
 SILENCE_MS = 2500
+HANDOVER_LINE = "%s: handing over leaders and leaving the ISRs, broker=%d"
 
 
 class FullDisks:
@@ -36,15 +38,22 @@ class FullDisks:
             self._full_since_ms = self._context.clock.monotonic_ms()
         self._full_dirs = full_dirs
 
-    def should_leave(self, partition: Partition, leader_id: int, isr: Collection[int]) -> bool:
+    @property
+    def reason(self) -> str:
+        return "hung disk" if self._context.hung_disks.stalled_paths else "full disk"
+
+    def should_leave(self, partition: Partition, leader_id: int, isr: Collection[int], replica_count: int) -> bool:
+        hung = self._context.hung_disks
+        if should_hand_over(hung.standing(partition, leader_id, isr, replica_count), hung.responsive):
+            return True
         has_successor = self._context.node_id in isr and not self._responsive.isdisjoint(isr)
         return partition.log.log_dir.space.is_full and leader_id != NO_LEADER and has_successor
 
     def leaving(self) -> set[TopicPartition]:
-        """The replicas on a full disk that are in an ISR with a responsive broker."""
+        """The replicas on a full or hung disk that are in an ISR with a responsive broker."""
         if not self._full_dirs:
             self._responsive = set()
-            return set()
+            return self._context.hung_disks.to_hand_over(self._member.image)
         recent_ms = 2 * self._context.config.replica_fetch_wait_max_ms + SILENCE_MS
         self._responsive = self._heard_from(max(self._full_since_ms, self._context.clock.monotonic_ms() - recent_ms))
         leaving = set()
@@ -52,7 +61,7 @@ class FullDisks:
             state = self._member.image.partition(partition.topic_partition)
             if state is not None and self._context.node_id in state.replicas:
                 isr = state.isr if partition.leader is None else partition.leader.isr
-                if self.should_leave(partition, state.leader, isr):
+                if self.should_leave(partition, state.leader, isr, len(state.replicas)):
                     leaving.add(partition.topic_partition)
         return leaving
 

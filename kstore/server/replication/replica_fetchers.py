@@ -57,6 +57,9 @@ class ReplicaFetchers:
         self._tasks: dict[FetcherKey, FetchTask] = {}
         # The task that fetches each partition.
         self._assignments: dict[TopicPartition, FetcherKey] = {}
+        # Partitions on a stalled disk that are not fetched, and the leader of each follower among them.
+        self._suspended: set[TopicPartition] = set()
+        self._suspended_leaders: dict[TopicPartition, int] = {}
         self._count: int = context.config.num_replica_fetchers
         self._is_stopped = False
 
@@ -68,6 +71,9 @@ class ReplicaFetchers:
             # Start no fetcher for a controller request that is handled after `stop`, or the broker would never end.
             return
         self.remove(topic_partition)
+        if topic_partition in self._suspended:
+            self._suspended_leaders[topic_partition] = leader_id
+            return
         partition = self._context.replicas.partitions[topic_partition]
         key = FetcherKey(leader_id, fetcher_number(topic_partition, self._count))
         task = self._tasks.get(key)
@@ -78,6 +84,7 @@ class ReplicaFetchers:
         task.wake()
 
     def remove(self, topic_partition: TopicPartition) -> None:
+        self._suspended_leaders.pop(topic_partition, None)
         key = self._assignments.pop(topic_partition, None)
         task = None if key is None else self._tasks.get(key)
         if key is None or task is None:
@@ -86,6 +93,15 @@ class ReplicaFetchers:
         if not task.fetcher.fetch_states:
             del self._tasks[key]
             task.stop()
+
+    def suspend(self, partitions: set[TopicPartition]) -> None:
+        """Fetches all partitions except these from now on (rule hang-handover)."""
+        changed, self._suspended = self._suspended ^ partitions, partitions
+        for topic_partition in sorted(changed):
+            key = self._assignments.get(topic_partition)
+            leader_id = self._suspended_leaders.get(topic_partition) if key is None else key.leader_id
+            if leader_id is not None and topic_partition in self._context.replicas.partitions:
+                self.add(topic_partition, leader_id)
 
     def match_config(self) -> None:
         """Applies changes of `replica.fetch.*`, and distributes the partitions again if `num.replica.fetchers`

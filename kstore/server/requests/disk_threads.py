@@ -55,6 +55,16 @@ class DiskThreads:
         self._idle: asyncio.Event | None = None
         self._is_closed = False
 
+    @property
+    def has_urgent_work(self) -> bool:
+        """Any thread may ask."""
+        return self._running > self._running_in_background
+
+    @property
+    def is_exhausted(self) -> bool:
+        """True if urgent work would wait for a thread. Any thread may ask."""
+        return self._running >= THREADS
+
     def submit(self, work: ThreadWork, *, is_urgent: bool) -> None:
         if self._is_closed:
             self._loop.call_soon(work.on_done, asyncio.CancelledError())

@@ -47,6 +47,11 @@ class Flusher(FlusherCore):
         # Logs with a sync at work, each with its callbacks in the order of their arrival.
         self._syncing: dict[PartitionLog, list[OnWritable]] = {}
 
+    @property
+    def has_waiters(self) -> bool:
+        """True if an append or a response waits for a disk. The watchdog's thread asks (rule hang-detection)."""
+        return bool(self._running or self._syncing or any(self._held.copy().values()))
+
     # --- flushes ---
 
     def flush_followers(self, partitions: Iterable[Partition], on_done: OnFlushed) -> None:

@@ -1,9 +1,11 @@
 """Listeners of a live broker: their addresses, and the handling of idle, slow and vanished clients."""
 
 import errno
+import os
 import socket
 import struct
 import threading
+from types import SimpleNamespace
 
 import pytest
 
@@ -145,3 +147,34 @@ def test_frames_that_drip_do_not_hold_up_others_for_ever(start_broker):
                     dripping.remove(each)
             sweep(broker, 1)
         assert client.receive().responses[0].partition_responses[0].base_offset == 0
+
+
+def test_connections_are_shut_down_without_a_turn_of_the_loop(start_broker):
+    broker = start_broker()
+    client = broker.connect()
+    client.create_topic("t")
+
+    def while_stuck(app):
+        with socket.create_connection(("127.0.0.1", broker.port), timeout=30) as in_backlog:
+            app.listeners.is_refusing = True
+            app.listeners.shut_down_connections()
+            return client.is_closed_by_the_broker(), in_backlog.recv(1)
+
+    assert broker.call(while_stuck) == (True, b"")
+    with broker.connect() as later:
+        assert later.is_closed_by_the_broker()
+
+
+def test_reused_descriptor_of_a_closed_connection_is_not_shut_down(monkeypatch):
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        connection = SimpleNamespace(fd=ours.fileno(), closed=False)
+
+        def dup_after_the_close(descriptor):
+            connection.closed = True
+            return os.dup(descriptor)
+
+        monkeypatch.setattr(listener, "os", SimpleNamespace(dup=dup_after_the_close, close=os.close))
+        listener.shut_down(connection)
+        ours.sendall(b"x")
+        assert theirs.recv(1) == b"x"

@@ -230,7 +230,33 @@ class KraftBackend(ClusterBackend):
     def on_log_moved(self, key: TopicPartition) -> None:
         self._directories.check(key)
 
+    # --- a hung disk ---
+
+    def hand_over_stalled(self) -> None:
+        super().hand_over_stalled()
+        self._directories.check_full_disks()
+
+    async def leave_stalled(self, confirm: Callable[[], bool]) -> bool:
+        return await self.member.lifecycle.fence_from_other_thread(confirm)
+
+    def has_timed_out(self, blocked_ms: int) -> bool:
+        return blocked_ms >= int(self._context.config.value("broker.session.timeout.ms"))
+
+    def on_left(self) -> None:
+        self.member.lifecycle.beat_now()
+
+    async def prepare_return(self) -> bool:
+        """The replicas have given up their old roles when the image with the fence has taken effect."""
+        return self._context.node_id not in self._applied.brokers
+
+    def on_returned(self) -> None:
+        self.member.lifecycle.beat_now()
+
     # --- requests ---
+
+    @property
+    def may_lead(self) -> bool:
+        return not self._context.hung_disks.is_leaving
 
     @property
     def apis(self) -> Apis:

@@ -19,7 +19,7 @@ from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.messages.assign_replicas_to_dirs import AssignReplicasToDirsRequest
 from kstore.server.context import Context
 from kstore.server.metadata.lost_logs import may_be_elected
-from kstore.server.replication.full_disks import FullDisks
+from kstore.server.replication.full_disks import HANDOVER_LINE, FullDisks
 from kstore.server.replication.member import Member
 
 log = logging.getLogger(__name__)
@@ -49,7 +49,7 @@ class Directories:
         self._full_disks.update()
         leaving = self._full_disks.leaving()
         if leaving and not self._leaving:
-            log.warning("full disk: handing over leaders and leaving the ISRs, broker=%d", self._context.node_id)
+            log.warning(HANDOVER_LINE, self._full_disks.reason, self._context.node_id)
         changed, self._leaving = leaving | self._leaving, leaving
         for key in changed:
             self.check(key)
@@ -69,7 +69,9 @@ class Directories:
             return None
         if (held := replicas.partitions.get(key)) is not None:
             actual = replicas.logs.directory_ids[held.log.log_dir.path]
-            if key in self._leaving and self._full_disks.should_leave(held, state.leader, state.isr):
+            if key in self._leaving and self._full_disks.should_leave(
+                held, state.leader, state.isr, len(state.replicas)
+            ):
                 return LOST
             if state.leader == NO_LEADER and self._may_lead(state):
                 return actual

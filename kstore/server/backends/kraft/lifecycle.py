@@ -8,7 +8,7 @@ import asyncio
 import logging
 from asyncio.tasks import sleep
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 
 from kstore.cluster.image import PROTOCOL_IDS
 from kstore.error_names import error_codes, error_name
@@ -62,7 +62,10 @@ def registration_request(context: Context, claim: Claim) -> BrokerRegistrationRe
 
 
 class Lifecycle:
-    """`metadata_offset` is that of the last record that has taken effect. `offline_dirs` are the ids of failed ones."""
+    """`metadata_offset` is that of the last record that has taken effect. `offline_dirs` are the ids of failed ones.
+
+    `is_leaving` is true while the broker is to stay fenced because of a hung disk.
+    """
 
     def __init__(
         self,
@@ -71,6 +74,7 @@ class Lifecycle:
         *,
         metadata_offset: Callable[[], int],
         offline_dirs: Callable[[], list[bytes]],
+        is_leaving: Callable[[], bool],
     ) -> None:
         self._quorum = quorum
         self._node_id = config.node_id
@@ -78,7 +82,8 @@ class Lifecycle:
         self._metadata_offset = metadata_offset
         self._offline_dirs = offline_dirs
         self.broker_epoch = -1
-        self._wants_fence = True
+        self._is_leaving = is_leaving
+        self._is_ready = False
         self._wants_shutdown = False
         self._is_fenced = True
         self._may_shut_down = False
@@ -98,11 +103,15 @@ class Lifecycle:
     def has_controller(self) -> bool:
         return asyncio.get_running_loop().time() < self._last_response_s + self._interval_s + SILENCE_S
 
+    @property
+    def _wants_fence(self) -> bool:
+        return not self._is_ready or self._is_leaving()
+
     def beat_now(self) -> None:
         self._is_due.set()
 
     def unfence(self) -> None:
-        self._wants_fence = False
+        self._is_ready = True
         self.beat_now()
 
     async def run(self) -> None:
@@ -114,8 +123,21 @@ class Lifecycle:
                 async with asyncio.timeout(min(EAGER_INTERVAL_S, self._interval_s) if is_waiting else self._interval_s):
                     await self._is_due.wait()
 
-    async def _beat(self) -> bool:
-        request = BrokerHeartbeatRequest(
+    async def fence_from_other_thread(self, confirm: Callable[[], bool]) -> bool:
+        """True if a controller has fenced this broker. The end of its session would do that later (rule hang-leave)."""
+        with closing(self._quorum.for_other_thread()) as quorum:
+            for address in self._quorum.addresses:
+                if not confirm():
+                    break
+                with suppress(BrokerUnreachableError):
+                    request = self._heartbeat()
+                    response = await quorum.ask_at(address, PURPOSE, request, HEARTBEAT_VERSION, QUICK_TIMEOUT_MS)
+                    if response.error_code == NONE:
+                        return response.is_fenced
+        return False
+
+    def _heartbeat(self) -> BrokerHeartbeatRequest:
+        return BrokerHeartbeatRequest(
             broker_id=self._node_id,
             broker_epoch=self.broker_epoch,
             current_metadata_offset=self._metadata_offset(),
@@ -123,6 +145,9 @@ class Lifecycle:
             want_shut_down=self._wants_shutdown,
             offline_log_dirs=self._offline_dirs(),
         )
+
+    async def _beat(self) -> bool:
+        request = self._heartbeat()
         try:
             response = await self._quorum.ask(PURPOSE, request, HEARTBEAT_VERSION, 2 * QUICK_TIMEOUT_MS)
         except BrokerUnreachableError as error:

@@ -103,7 +103,11 @@ class KraftMember:
             on_update=self._on_update,
         )
         self.lifecycle = Lifecycle(
-            self.quorum, config, metadata_offset=lambda: self._applied_offset, offline_dirs=partial(_offline_dirs, logs)
+            self.quorum,
+            config,
+            metadata_offset=lambda: self._applied_offset,
+            offline_dirs=partial(_offline_dirs, logs),
+            is_leaving=lambda: self._context.hung_disks.is_leaving,
         )
         self._keep_running(self.observer.run())
         logs.set_owner(cluster_id, config.node_id)

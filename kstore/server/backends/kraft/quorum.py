@@ -6,6 +6,7 @@ Each purpose has a connection of its own, because a controller handles the reque
 import asyncio
 import logging
 from itertools import cycle
+from typing import TYPE_CHECKING
 
 from kstore.client.broker_client import BrokerClient, FindSecurity
 from kstore.cluster.image import KRAFT_VERSION, BrokerEndpoint
@@ -14,6 +15,9 @@ from kstore.model import NO_LEADER
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kstore.protocol.schema import RequestMessage, ResponseType
 from kstore.server.config.cluster.controllers import ControllerAddress, Controllers
+
+if TYPE_CHECKING:
+    from kstore.security.client_security import ClientSecurity
 
 log = logging.getLogger(__name__)
 
@@ -28,7 +32,8 @@ class Quorum:
     def __init__(self, controllers: Controllers, node_id: int, security: FindSecurity) -> None:
         self._controllers = controllers
         self._node_id = node_id
-        self._security = security
+        self._find_security = security
+        self._last_security: ClientSecurity | None = None
         self.leader_id = NO_LEADER
         self.leader: ControllerAddress | None = None
         self._has_leader = asyncio.Event()
@@ -39,6 +44,19 @@ class Quorum:
         self._is_closed = False
         # The last response of a controller to ApiVersions.
         self.versions = ApiVersionsResponse()
+
+    def _security(self, listener: str) -> "ClientSecurity | None":
+        self._last_security = self._find_security(listener)
+        return self._last_security
+
+    def for_other_thread(self) -> "Quorum":
+        """A quorum with its own connections. It does not look for new certificates, because their disk may hang."""
+        return Quorum(self._controllers, self._node_id, lambda _listener: self._last_security)
+
+    @property
+    def addresses(self) -> list[ControllerAddress]:
+        """All known addresses, with that of the last leader first."""
+        return sorted(self._addresses.copy(), key=lambda address: address != self.leader)
 
     def next_candidate(self) -> ControllerAddress:
         return next(self._candidates)

@@ -1,5 +1,6 @@
 """The back end of a cluster with ZooKeeper: it connects the parts of `ClusterMember` with the broker."""
 
+import asyncio
 import logging
 from collections.abc import Callable, Collection, Mapping
 from contextlib import ExitStack
@@ -8,8 +9,10 @@ from typing import TYPE_CHECKING
 
 from kstore.cluster.access.rules import AccessRules
 from kstore.cluster.image import ClusterImage, PartitionImage
+from kstore.cluster.zk import stalled
 from kstore.cluster.zk.open_znodes import find_open_znode
 from kstore.cluster.zk.session import Session
+from kstore.cluster.zk.store import ClusterStore
 from kstore.errors import SessionLostError
 from kstore.log.dirs.manager import LogManager
 from kstore.model import TopicPartition
@@ -107,6 +110,30 @@ class ZooKeeperBackend(ClusterBackend):
         self.member.on_log_dir_failure()
         super().on_log_dir_failure()
 
+    # --- a hung disk ---
+
+    def hand_over_stalled(self) -> None:
+        super().hand_over_stalled()
+        self.member.full_disk_handover.check(has_space_again=False)
+
+    async def leave_stalled(self, confirm: Callable[[], bool]) -> bool:
+        session = self.member.session.for_loop(asyncio.get_running_loop())
+        return await stalled.leave(session, self._context.node_id, confirm)
+
+    def on_left(self) -> None:
+        self.member.on_unregistered("a disk hangs")
+
+    async def read_states(self, topics: Collection[str]) -> ClusterImage:
+        store = ClusterStore(self.member.session.for_loop(asyncio.get_running_loop()))
+        return ClusterImage(topics=await store.topics(sorted(topics)))
+
+    async def prepare_return(self) -> bool:
+        return await stalled.prepare_return(self.member.session, self._context.node_id)
+
+    def on_returned(self) -> None:
+        self.on_left()  # A registration that was in flight may have ended since.
+        self._context.start_task(self.member.rejoin())
+
     # --- requests ---
 
     @cached_property
@@ -122,7 +149,7 @@ class ZooKeeperBackend(ClusterBackend):
 
     @property
     def may_lead(self) -> bool:
-        return self.member.is_confirmed
+        return self.member.is_confirmed and not self._context.hung_disks.is_leaving
 
     @property
     def is_controller(self) -> bool:
@@ -142,7 +169,7 @@ class ZooKeeperBackend(ClusterBackend):
         return await self.member.controller.api.reassignments()
 
     def has_controller(self) -> bool:
-        return self.member.is_confirmed and self.member.session.is_connected
+        return self.may_lead and self.member.session.is_connected
 
     def status(self) -> Status:
         member = self.member

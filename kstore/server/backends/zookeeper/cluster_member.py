@@ -231,7 +231,7 @@ class ClusterMember:
         without it (KafkaServer.controlledShutdown)."""
         config = self._config
         self.full_disk_handover.stop()
-        if not config.controlled_shutdown_enable:
+        if not config.controlled_shutdown_enable or self.is_out:
             return
         self._is_handing_over = True
         for left in reversed(range(config.controlled_shutdown_max_retries)):
@@ -284,15 +284,23 @@ class ClusterMember:
         if state == SUSPENDED or self.is_stopping:
             return
         if state == LOST:
-            self.is_registered = self.is_confirmed = False
             self.config_listener.on_session_lost()
-            self.controller.resign("the ZooKeeper session has expired")
+            self.on_unregistered("the ZooKeeper session has expired")
         elif state == CONNECTED and self._context.loop.is_running():
-            self._context.start_task(self._reconnected())
+            self._context.start_task(self.rejoin())
             for callback in self.on_connected:
                 callback()
 
-    async def _reconnected(self) -> None:
+    def on_unregistered(self, reason: str) -> None:
+        self.is_registered = self.is_confirmed = False
+        self.controller.resign(reason)
+
+    @property
+    def is_out(self) -> bool:
+        """True while the broker stays out of the cluster because of a hung disk (rule hang-leave)."""
+        return self._context.hung_disks.has_left
+
+    async def rejoin(self) -> None:
         """Sets watches again, and registers again if the session had expired (rule session-expiry)."""
         if self.broker_epoch < 0:
             return  # the first connection
@@ -314,7 +322,7 @@ class ClusterMember:
 
         Retries until it succeeds: another broker may have the id or the address for a while. Raises SessionLostError.
         """
-        while not self.is_registered and not self.is_stopping:
+        while not (self.is_registered or self.is_stopping or self.is_out):
             try:
                 await self._register()
             except ConfigError as error:

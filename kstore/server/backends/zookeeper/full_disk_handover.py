@@ -1,4 +1,4 @@
-"""Takes the replicas on a full disk out of their ISRs, so that the others go on (rule full-disk).
+"""Takes the replicas on a full or hung disk out of their ISRs (rules full-disk and hang-handover).
 
 The broker uses Kafka's report of a failed log directory, which every controller knows: it writes a notification, gets a
 LeaderAndIsr request, and responds KAFKA_STORAGE_ERROR for these replicas. The controller elects other leaders and
@@ -23,7 +23,7 @@ from kstore.model import TopicPartition
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest
 from kstore.replica.fetcher import Fetcher
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
-from kstore.server.replication.full_disks import FullDisks
+from kstore.server.replication.full_disks import HANDOVER_LINE, FullDisks
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -77,7 +77,7 @@ class FullDiskHandover:
         partition = self._context.replicas.partitions.get(key)
         if partition is None or partition.leader_epoch != state.leader_epoch:
             return error_code
-        if self._has_turn and self._full_disks.should_leave(partition, state.leader, state.isr):
+        if self._has_turn and self._full_disks.should_leave(partition, state.leader, state.isr, len(state.replicas)):
             self._reported.add(key)
             self._offline.add(key)
             return KafkaStorageError.code
@@ -113,7 +113,7 @@ class FullDiskHandover:
                 self._can_create_logs = False
                 await self._wait_while(self._must_return)
         except (SessionLostError, CorruptMetadataError) as error:
-            log.warning("full disk: not reported to the controller yet: %s", error)
+            log.warning("%s: not reported to the controller yet: %s", self._full_disks.reason, error)
         finally:
             self._is_running = False
 
@@ -123,7 +123,7 @@ class FullDiskHandover:
         leaving = self._full_disks.leaving()
         if self._is_stopped or not leaving:
             return
-        log.warning("full disk: handing over leaders and leaving the ISRs, broker=%d", self._context.node_id)
+        log.warning(HANDOVER_LINE, self._full_disks.reason, self._context.node_id)
         self._has_turn = True
         try:
             await self._notify_controller()

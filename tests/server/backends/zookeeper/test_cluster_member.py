@@ -23,7 +23,8 @@ ID, OTHER_ID = bytes(15) + b"\x07", bytes(15) + b"\x08"
 
 
 @pytest.fixture
-def member() -> ClusterMember:
+def member(monkeypatch: pytest.MonkeyPatch) -> ClusterMember:
+    monkeypatch.setattr(ClusterMember, "is_out", False)
     found = object.__new__(ClusterMember)
     found.is_stopping = False
     found.is_registered = found.is_confirmed = True
@@ -207,7 +208,7 @@ def test_registration_is_retried_after_an_error(returning: ClusterMember, error:
         return 20
 
     returning.store = SimpleNamespace(register=register)  # type: ignore[assignment]
-    asyncio.run(returning._reconnected())
+    asyncio.run(returning.rejoin())
     assert (returning.is_registered, returning.broker_epoch) == (True, 20)
 
 
@@ -220,5 +221,5 @@ def test_registration_that_expired_with_its_session_is_repeated(returning: Clust
         return epochs.pop(0)
 
     returning.store = SimpleNamespace(register=register)  # type: ignore[assignment]
-    asyncio.run(returning._reconnected())
+    asyncio.run(returning.rejoin())
     assert (returning.is_registered, returning.broker_epoch) == (True, 30)

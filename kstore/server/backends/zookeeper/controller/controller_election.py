@@ -78,7 +78,7 @@ class ControllerElection:
                 self.term.end(f"broker {self.known_id} is the controller")
             return
         self.term.end("the cluster has no controller")
-        if self.term.is_paused:
+        if self.term.is_paused or self._context.hung_disks.is_leaving:
             self._check_later()
             return
         controller_epoch = await store.elect(me, self._context.clock.now_ms())

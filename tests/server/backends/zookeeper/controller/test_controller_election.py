@@ -149,6 +149,7 @@ class Scene:
             loop=asyncio.get_running_loop(),
             config=ServerConfig([Property(key, value, "test") for key, value in (own | dict(properties)).items()]),
             start_task=self._start_task,
+            hung_disks=SimpleNamespace(is_leaving=False),
         )
         member = SimpleNamespace(
             store=self.store,
