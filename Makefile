@@ -248,6 +248,12 @@ bench-compaction: $(VENV)/.test ## compaction on a model of a cloud volume, besi
 	@$(PYTHON) tests/setup/prepare.py jars fuse
 	$(BIN)/python -m benchmarks.cloud_volume.compaction $(if $(ONLY),--only $(ONLY))
 
+# About 40 minutes, as root. ONLY=broker, follower, controller, log-file or flush.
+.PHONY: bench-hung-disk
+bench-hung-disk: $(VENV)/.test ## the pause of clients when the disk of one broker hangs
+	@$(PYTHON) tests/setup/prepare.py jars fuse
+	$(BIN)/python -m benchmarks.cloud_volume.hung_disk $(if $(ONLY),--only $(ONLY))
+
 # About ten minutes. ONLY=cpu, failover or change.
 bench-kraft: peers ## brokers under a KRaft controller
 	$(BIN)/python -m benchmarks.kraft $(if $(ONLY),--only $(ONLY))
