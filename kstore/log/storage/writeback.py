@@ -26,6 +26,7 @@ PAUSE_S = 1.0
 BACKLOG_PART = 0.75
 MIN_BACKLOG_BYTES = 16 << 20
 LIMIT_CHECK_S = 10.0
+WAIT_ROUNDS = 3
 
 
 class StepSize:
@@ -102,14 +103,20 @@ class Writeback(WritebackCore):
                 self._has_work.notify()
 
     def wait_for(self, file: object, *, leave_bytes: int = 0) -> None:
-        """Waits until the queued pieces of a file are on their way, so that its fsync does not write all at once."""
+        """Waits until the queued pieces of a file are on their way, so that its fsync does not write all at once.
+
+        Further rounds wait for the pieces that were appended meanwhile.
+        """
+        if not isinstance(file, FileRecords):
+            return
         with self._lock:
-            if not isinstance(file, FileRecords) or len(self._queue.get(file, ())) <= leave_bytes:
-                return
-            end = self._queue[file].stop - leave_bytes
             self._awaited.append(file)
-            self._has_work.notify()
-            self._has_progress.wait_for(lambda: end - 1 not in self._queue.get(file, ()))
+            for _ in range(WAIT_ROUNDS):
+                if len(queued := self._queue.get(file, range(0))) <= leave_bytes:
+                    break
+                self._has_work.notify()
+                while queued[-1] - leave_bytes in self._queue.get(file, ()):
+                    self._has_progress.wait()
             self._awaited.remove(file)
 
     def forget(self, file: object) -> None:
