@@ -69,6 +69,26 @@ def test_broker_on_its_own(start_broker: StartBroker) -> None:
         assert broker.run(append_as_coordinator) == [0, 1, 2]
 
 
+def test_snapshots_of_earlier_flushes_are_unlinked_in_a_thread(start_broker: StartBroker, monkeypatch) -> None:
+    loops, unlink = [], os.unlink
+
+    def note_and_unlink(path, **options) -> None:
+        if ".snapshot" in str(path):
+            loops.append(asyncio._get_running_loop())
+        unlink(path, **options)
+
+    monkeypatch.setattr(os, "unlink", note_and_unlink)
+    broker = start_broker(overrides=OFTEN)
+    with broker.connect() as client:
+        client.create_topic("t", retention_ms="-1")
+        for number in range(2):
+            assert (
+                client.produce("t", batch(b"x", producer_id=1, producer_epoch=0, base_sequence=number)).error_code == 0
+            )
+            broker.wait_for(lambda app: not app.context.replicas.get("t", 0).log.unflushed_messages)
+    assert wait_for("the unlink", lambda: loops or None) == [None]
+
+
 async def append_as_coordinator(app: App) -> list[int]:
     app.context.replicas.get("internal", 0).log._require_names()
     done = asyncio.Event()

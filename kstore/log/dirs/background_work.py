@@ -44,8 +44,12 @@ class FlushWork:
 
     def complete(self, now_ms: int) -> None:
         self.flushing.discard(self.log)
+        obsolete = -1
+        if self.log.log_dir.writeback is not None:
+            obsolete, self.job.obsolete_snapshot = self.job.obsolete_snapshot, -1
         with suppress(KafkaStorageError):  # logged by the log directory
             self.log.complete_flush(self.job, now_ms=now_ms)
+            self.log.delete_snapshot_later(obsolete, now_ms)
 
 
 class FlushQueue:

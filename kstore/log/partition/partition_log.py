@@ -428,6 +428,15 @@ class PartitionLog(LogState):
         self.producer_state.snapshots.delete(offset)
         return None
 
+    def delete_snapshot_later(self, offset: int, now_ms: int) -> None:
+        """Leaves the unlink to a broker's thread, because freeing a block may need a read. Raises KafkaStorageError."""
+        try:
+            name = self._mark_snapshot_deleted(offset)
+        except OSError as error:
+            raise self.log_dir.io_error(f"deleting a producer snapshot of {self.topic_partition}", error) from error
+        if name is not None:
+            self.log_dir.files_to_unlink.append(DeletedFiles(self.directory, [name], Delay(now_ms, 0)))
+
     def settle_gap(self, *, is_leader: bool, now_ms: int) -> None:
         """To be called when the partition has a leader, and before this replica takes its role (`gaps`).
 
