@@ -91,6 +91,8 @@ class ClusterMember:
         # True after the first LeaderAndIsr for the current registration. Until then another broker may lead the
         # partitions that this one led before its session expired (rule session-expiry).
         self.is_confirmed = False
+        # The broker epoch of the last LeaderAndIsr, which may arrive before ZooKeeper's response to the registration.
+        self.addressed_epoch = -1
         self._is_connected = False
         # Called after each new connection to ZooKeeper.
         self.on_connected: list[Callable[[], None]] = []
@@ -223,6 +225,7 @@ class ClusterMember:
                     # The registration expired with its session, and the next session has none.
                     raise SessionLostError("the ZooKeeper session expired during the registration")
                 self.broker_epoch, self.is_registered = epoch, True
+                self.is_confirmed |= self.addressed_epoch == epoch
                 log.info("registered, broker=%d broker_epoch=%d", self._context.node_id, self.broker_epoch)
                 return
 

@@ -66,6 +66,7 @@ class ControllerRequestHandler:
 
         The broker then leads exactly the partitions that the controller has assigned to it.
         """
+        self._broker.addressed_epoch = request.broker_epoch
         if self._broker.is_registered and request.broker_epoch in (-1, self._broker.broker_epoch):
             self._broker.is_confirmed = True
 

@@ -15,7 +15,9 @@ from kstore.errors import (
     SessionLostError,
 )
 from kstore.protocol.messages.controlled_shutdown import ControlledShutdownRequest
+from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest
 from kstore.server.backends.zookeeper.cluster_member import ClusterMember
+from kstore.server.backends.zookeeper.controller_request_handler import ControllerRequestHandler
 from tests.fix_broker import Broker, Client, batch, produce_request
 
 NONE, NOT_LEADER = 0, 6
@@ -28,7 +30,7 @@ def member(monkeypatch: pytest.MonkeyPatch) -> ClusterMember:
     found = object.__new__(ClusterMember)
     found.is_stopping = False
     found.is_registered = found.is_confirmed = True
-    found.broker_epoch = 10
+    found.broker_epoch = found.addressed_epoch = 10
     found._incarnation_id = ""
     found._lock_ids = []
     found.first_metadata = SimpleNamespace()  # type: ignore[assignment]
@@ -223,3 +225,17 @@ def test_registration_that_expired_with_its_session_is_repeated(returning: Clust
     returning.store = SimpleNamespace(register=register)  # type: ignore[assignment]
     asyncio.run(returning.rejoin())
     assert (returning.is_registered, returning.broker_epoch) == (True, 30)
+
+
+@pytest.mark.parametrize(("addressed", "is_confirmed"), [(10, False), (11, True)])
+def test_controller_may_confirm_a_registration_before_its_response(
+    returning: ClusterMember, addressed: int, is_confirmed: bool
+) -> None:
+    async def register(*_: object, **__: object) -> int:
+        handler = ControllerRequestHandler(returning._context, returning)
+        handler.confirm_registration(LeaderAndIsrRequest(broker_epoch=addressed))
+        return 11
+
+    returning.is_confirmed, returning.store = False, SimpleNamespace(register=register)  # type: ignore[assignment]
+    asyncio.run(returning.rejoin())
+    assert returning.is_confirmed == is_confirmed
