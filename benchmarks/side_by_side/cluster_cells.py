@@ -13,6 +13,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any, NamedTuple
 
+from benchmarks.side_by_side.bare import copy_seconds
 from benchmarks.side_by_side.cells import BATCH_16K, COMMON, PER_GB, STOLEN_LIMIT, Figure, cpu_per_gb
 from benchmarks.side_by_side.cluster import IDS, Cluster, Departure, rotated
 from benchmarks.side_by_side.load import Run, load, settle_disk
@@ -49,6 +50,13 @@ class ClusterScale(NamedTuple):
 
 FULL = ClusterScale(7, 1.0, 60, 30, 7, 10, 5, 2.0)
 SHORT = ClusterScale(2, 0.2, 15, 3, 1, 2, 1, 0.4)
+
+
+class CatchUp(NamedTuple):
+    seconds: float  # from the follower's first byte to its last
+    size: int
+    sendfile_seconds: float
+    bare_seconds: float
 
 
 class Part(NamedTuple):
@@ -275,6 +283,7 @@ class ClusterContest:
     def catch_up(self) -> list[Figure]:
         times: dict[str, list[float]] = {side: [] for side in SIDES}
         rates: dict[str, list[float]] = {side: [] for side in SIDES}
+        limits: list[float] = []
         touch_free_memory()
         for number, side in self.in_turn(self.scale.catch_ups):
             cluster = self.clusters[side]
@@ -282,22 +291,21 @@ class ClusterContest:
             leaders = [broker for broker in IDS if broker != away]
             assignment = [[leaders[index % 2], leaders[1 - index % 2], away] for index in range(4)]
             with cluster.topic("catch-up", assignment) as where:
-                seconds, size, best = self.follow(cluster, where, away)
+                seconds, size, best, bare = self.follow(cluster, where, away)
+            limits.append(bare / best)
             rates[side].append(size / seconds / 1e6)
             times[side].append(seconds / best)
             self.say(
                 f"cluster-catchup {number + 1}/{self.scale.catch_ups}: {side} {rates[side][-1]:.0f} MB/s,"
-                f" sendfile {size / best / 1e6:.0f} MB/s"
+                f" sendfile {size / best / 1e6:.0f} MB/s, bare.c {size / bare / 1e6:.0f} MB/s"
             )
         title = f"a follower catches up {self.scale.catch_up_gigabytes:g} GB in 4 partitions: time, of sendfile's"
         notes = f"MB/s: Kafka {median(rates['kafka']):.0f}, kstore {median(rates['kstore']):.0f}"
-        unit = "times sendfile"
-        return [
-            Figure("cluster-catchup", title, unit, times["kafka"], times["kstore"], 1 / 0.6, 1 / 0.8, True, notes=notes)
-        ]
+        limit = f"{median(limits):.2f}: a bare C program"
+        figure = Figure("cluster-catchup", title, "times sendfile", times["kafka"], times["kstore"], 1 / 0.6, 1 / 0.8)
+        return [figure._replace(absolute=True, notes=f"{notes}; the limit is {limit}", limit=limit)]
 
-    def follow(self, cluster: Cluster, topic: str, away: int) -> tuple[float, int, float]:
-        """Seconds from its first byte to its last, bytes, and what `sendfile` takes for as many."""
+    def follow(self, cluster: Cluster, topic: str, away: int) -> CatchUp:
         cluster.brokers[away].stop(timeout=120)
         cluster.wait_for_isr(topic, 2)
         records = int(self.scale.catch_up_gigabytes * 1e6)
@@ -308,6 +316,7 @@ class ClusterContest:
         size = cluster.log_bytes(other, topic)
         files = sorted(cluster.brokers[other].log_directory.glob(f"{topic}-*/*.log"))
         best = sendfile_seconds(files, self.workplace / "sendfile")
+        bare = copy_seconds(files, self.workplace / "bare.log")
         settle_disk()
         before = cluster.log_bytes(away, topic)
         cluster.brokers[away].spawn_only()
@@ -323,7 +332,7 @@ class ClusterContest:
             time.sleep(0.005)
         seconds = time.monotonic() - started
         cluster.wait_for_isr(topic)
-        return seconds, size - before, best
+        return CatchUp(seconds, size - before, best, bare)
 
     # --- memory ---
 

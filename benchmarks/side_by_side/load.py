@@ -18,6 +18,7 @@ from tests.judge.java import java_command
 LINKER_FLAGS = {  # of each program in C
     "load": ["-lrdkafka"],
     "wire": [],
+    "bare": ["-lssl", "-lcrypto", "-lpthread"],
     "crowd": ["-lrdkafka", "-lpthread"],
     "slow_disk.so": ["-shared", "-fPIC", "-ldl"],
 }
@@ -88,7 +89,7 @@ def build_programs() -> None:
             continue
         done = subprocess.run(["cc", *FLAGS, "-o", str(built), str(source), *libraries])
         if done.returncode:
-            sys.exit("bench-kafka: librdkafka's headers are missing: apt-get install librdkafka-dev")
+            sys.exit("bench-kafka: headers are missing: apt-get install librdkafka-dev libssl-dev")
 
 
 class Target(Protocol):

@@ -4,12 +4,12 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from statistics import median
-from typing import NamedTuple
 
+from benchmarks.side_by_side.bare import TOPIC, TlsListener, tls_broker
 from benchmarks.side_by_side.brokers import Broker, make_broker, remove
 from benchmarks.side_by_side.cells import CELLS as PLAIN_CELLS
 from benchmarks.side_by_side.cells import Contest, Figure, LoadCell, Scale
-from benchmarks.side_by_side.load import BROKER_CPU, Placement, Run, load
+from benchmarks.side_by_side.load import BROKER_CPU, Placement, Run, load, settle_disk
 from benchmarks.side_by_side.machine import pin
 from tests.judge.java import free_port
 from tests.judge.kafka import KafkaBroker
@@ -29,11 +29,6 @@ SUITE = "TLS_AES_256_GCM_SHA384"
 WINDOW, TOLERANCE, MAX_WARM_UP_RUNS = 3, 0.05, 20
 
 
-class TlsListener(NamedTuple):
-    bootstrap: str
-    pid: int
-
-
 class TlsContest(Contest):
     def __init__(
         self,
@@ -48,9 +43,25 @@ class TlsContest(Contest):
         self._pki = pki
         self._is_steady = False
         self._is_encrypted = True
+        self._limits: list[float] = []
 
     def measure(self, cell: LoadCell) -> Figure:
-        return super().measure(cell)._replace(is_kafka_cold=not self._is_steady)
+        self._limits = []
+        figure = super().measure(cell)._replace(is_kafka_cold=not self._is_steady)
+        if not self._limits:
+            return figure
+        limit = f"{median(self._limits):.2f} s: a bare C program"
+        return figure._replace(limit=limit, notes=f"{figure.notes}; the limit is {limit}")
+
+    def quiet_run(self, cell: LoadCell, name: str, topics: dict[str, str]) -> Run:
+        """Each pair also gets a run of bare.c."""
+        if name == "kstore" and self._is_encrypted and cell.mode == "produce":
+            settle_disk()
+            with tls_broker(self._pki.broker, self._pki.directory) as self._listeners["bare"]:
+                amount = {"records": cell.records(self.scale), "size": cell.size}
+                run = self.measured_load("produce", "bare", topic=TOPIC, **amount, **cell.options)
+            self._limits.append(cell.value(run))
+        return super().quiet_run(cell, name, topics)
 
     def measured_load(self, mode: str, name: str, **options: object) -> Run:
         if not self._is_encrypted:

@@ -28,6 +28,7 @@ PACKAGES: dict[str, Callable[[], bool]] = {
     "chromium-driver": lambda: shutil.which("chromedriver") is not None,
     "bindfs": lambda: shutil.which("bindfs") is not None,
     "librdkafka-dev": lambda: Path("/usr/include/librdkafka/rdkafka.h").exists(),
+    "libssl-dev": lambda: Path("/usr/include/openssl/ssl.h").exists(),
 }
 # Only for `make fuzz`.
 CLANG: dict[str, Callable[[], bool]] = {"clang": lambda: shutil.which("clang") is not None}

@@ -13,6 +13,7 @@ from benchmarks.side_by_side.load import BROKER_CPU, Placement, Run
 from benchmarks.side_by_side.machine import pin
 from benchmarks.side_by_side.partitions.clients import JavaClients, null_brokers
 from benchmarks.side_by_side.partitions.counters import can_count_system_calls, system_calls_per_record
+from benchmarks.side_by_side.partitions.highest_rate import highest_run
 from benchmarks.side_by_side.partitions.loads import BUSY_LOADS, UNLIMITED, Goal, Load, Side
 from benchmarks.side_by_side.workloads import SIDES
 from tests.judge.kafka import KafkaBroker
@@ -24,6 +25,7 @@ WARM_RUNS = 2
 COLD_COMPILER_PART = 0.1
 COUNTED_RUN_S = 3.0
 CEILING_RUN_S = 3.0
+SEARCH_RUN_S = 3.0
 
 
 class PartitionScale(NamedTuple):
@@ -103,10 +105,23 @@ class LoadContest:
         runs: dict[str, list[Run]] = {name: [] for name in SIDES}
         for number in range(self.scale.pairs):
             for name in SIDES if number % 2 == 0 else reversed(SIDES):
-                run = self._run_quietly(sides[name])
+                side = sides[name]
+                run = self._search(side, load.max_p99_ms) if load.max_p99_ms else self._run_quietly(side)
                 runs[name].append(run)
                 self.say(f"{load.name} {number + 1}/{self.scale.pairs}: {name} {summary(run)}")
         return runs
+
+    def _search(self, side: Side, max_p99_ms: int) -> Run:
+        """Begins at the rate at which the side's last search has ended."""
+
+        def run_at(rate: int) -> Run:
+            side.load = side.load._replace(rate=rate)
+            found = side.observe(run, SEARCH_RUN_S)
+            self.say(f"{rate:,} records/s: p99 {found.latency_us['p99'] / 1000:.0f} ms")
+            return found
+
+        with side.loaded() as run:
+            return highest_run(run_at, side.load.rate, max_p99_ms)
 
     def _run_quietly(self, side: Side) -> Run:
         """Repeats the run once if the host took more than 1 % of the machine away."""
@@ -162,10 +177,12 @@ def figures(
         figure("-user", f"{load.name}: user time", f"us {per}", lambda run: run.broker_user / run.records * 1e6),
         figure("-system", f"{load.name}: system time", f"us {per}", lambda run: run.broker_system / run.records * 1e6),
     ]
-    if load.rate == UNLIMITED:
+    if load.rate == UNLIMITED or load.max_p99_ms:
         rate = figure("-rate", f"{load.name}: throughput", f"{load.unit}s/s", rate_of, load.rate_goal)
         limit = rate_limit(runs, ceiling) if ceiling else ""
         found.append(rate._replace(is_more_better=True, notes=limit, limit=limit))
+    if load.max_p99_ms:
+        return found[-1:]  # The other figures would compare different rates.
     title = f"{load.name}: Produce and Fetch requests"
     found.append(figure("-requests", title, per, lambda run: run.requests / run.records))
     if calls["kstore"]:

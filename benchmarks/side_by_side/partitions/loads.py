@@ -44,6 +44,7 @@ class Load(NamedTuple):
     options: Mapping[str, object] = {}  # of Clients.java
     is_secured: bool = False
     unit: str = "record"  # what the clients count
+    max_p99_ms: int | None = None  # with it, `rate` is only the start of a search for the highest rate
 
 
 REPLICATED = "three brokers, three replicas, 120 partitions, Java clients with random keys"
@@ -87,6 +88,7 @@ BUSY_LOADS = {
     load.name: load
     for load in (
         Load("busy-steady", f"{REPLICATED}, 25,000 records/s", 3, 120, 25_000, Goal(0.45, 0.3)),
+        Load("busy-highest", f"{REPLICATED}, p99 below 50 ms", 3, 120, 25_000, None, Goal(5, None), max_p99_ms=50),
         Load(
             "busy-max",
             f"{REPLICATED}, buffer.memory 8 MB",
@@ -245,7 +247,7 @@ class Side:
         if load.is_java:
             chosen = {"bootstrap.servers": self.bootstrap, **self._access, **load.options}
             with self._clients.connected(name, load.partitions, chosen):
-                yield lambda seconds: self._clients.run(self, seconds, load.rate, load.window)
+                yield lambda seconds: self._clients.run(self, seconds, self.load.rate, load.window)
             return
         options = {"producers": 1, "groups": 0, "partitions": load.partitions, "rate": load.rate, "size": VALUE_BYTES}
         settings = {"acks": "all", "linger__ms": 0, "sticky__partitioning__linger__ms": 0}
