@@ -1,17 +1,17 @@
-"""Settings of an SSLContext for which Python has no method. They call the OpenSSL that Python has loaded.
+"""Calls of the OpenSSL that Python has loaded, for which Python has no method or a slow one.
 
-Each returns False if that is not possible, for example because OpenSSL is linked into the interpreter.
+Each returns False or None if that is not possible, for example because OpenSSL is linked into the interpreter.
 """
 
 import ssl
 import sys
 from functools import cache
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
     from cffi import FFI
 
-# Up to this version, the SSL_CTX pointer is known to be the first field of an SSLContext (Modules/_ssl.c).
+# Up to this version, the first fields of an SSLContext and an _SSLSocket are known (Modules/_ssl.c).
 LAST_KNOWN_PYTHON = (3, 14)
 SSL_CTRL_SET_SESS_CACHE_MODE = 44
 SSL_CTRL_SET_DH_AUTO = 118
@@ -19,13 +19,24 @@ SSL_CTRL_SET_DH_AUTO = 118
 DECLARATIONS = """
     typedef struct ssl_ctx_st SSL_CTX;
     typedef struct stack_st_X509_NAME X509_NAMES;
+    typedef struct { uintptr_t socket, ssl, context; } SocketFields;
 
     unsigned long OpenSSL_version_num(void);
     int SSL_CTX_set_ciphersuites(SSL_CTX *context, const char *names);
     long SSL_CTX_ctrl(SSL_CTX *context, int command, long number, void *pointer);
     X509_NAMES *SSL_load_client_CA_file(const char *path);
     void SSL_CTX_set_client_CA_list(SSL_CTX *context, X509_NAMES *names);
+    int SSL_read(void *ssl, void *buffer, int size);
+    long SSL_ctrl(void *ssl, int command, long number, void *pointer);
 """
+
+
+class SessionAddresses(NamedTuple):
+    """The addresses of a session's SSL, and of SSL_read and SSL_ctrl. They are valid as long as the session lives."""
+
+    ssl: int
+    read: int
+    control: int
 
 
 def set_tls13_suites(context: ssl.SSLContext, names: list[str]) -> bool:
@@ -57,6 +68,19 @@ def announce_authorities(context: ssl.SSLContext, pem_path: str) -> bool:
     names = library.SSL_load_client_CA_file(pem_path.encode())
     library.SSL_CTX_set_client_CA_list(_pointer(context), names)
     return bool(names)
+
+
+def addresses_of(session: ssl.SSLObject) -> SessionAddresses | None:
+    library, inner = _library(), getattr(session, "_sslobj", None)
+    if library is None or type(inner).__name__ != "_SSLSocket":
+        return None
+    cast = _ffi().cast
+    fields: Any = cast("SocketFields *", id(inner) + object.__basicsize__)
+    if fields.socket or fields.context != id(session.context):
+        return None
+    return SessionAddresses(
+        fields.ssl, *(int(cast("uintptr_t", each)) for each in (library.SSL_read, library.SSL_ctrl))
+    )
 
 
 @cache

@@ -1,6 +1,8 @@
 import socket
 import ssl
 
+from kstore.security.libssl import SessionAddresses
+
 SCRATCH_BYTES: int
 
 class TlsStream:
@@ -11,6 +13,7 @@ class TlsStream:
         incoming: ssl.MemoryBIO,
         outgoing: ssl.MemoryBIO,
         scratch: bytearray,
+        addresses: SessionAddresses | None,
     ) -> None: ...
     @property
     def scratch(self) -> bytearray: ...

@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from kstore._native.network.tls_stream import SCRATCH_BYTES, TlsStream
+from kstore.security.libssl import addresses_of
 from kstore.server.authentication.places import Place
 from kstore.server.lazy_threads import LazyThreads
 
@@ -85,7 +86,7 @@ class Handshakes:
             if outgoing.pending:
                 await self._loop.sock_sendall(client, outgoing.read())
             if step.is_complete:
-                stream = TlsStream(client, session, incoming, outgoing, self._scratch)
+                stream = TlsStream(client, session, incoming, outgoing, self._scratch, addresses_of(session))
                 return Established(stream, session.getpeercert(binary_form=True))
             data = await self._loop.sock_recv(client, READ_BYTES)
         raise HandshakeError("the client closed the connection")

@@ -18,6 +18,7 @@ from kstore._native.network.memory_budget import MemoryBudget
 from kstore._native.network.tls_stream import SCRATCH_BYTES, TlsStream
 from kstore._native.storage.file_records import FileRecords, FileSlice
 from kstore.protocol import api_keys  # noqa: F401 - tells the header decoder which requests are flexible
+from kstore.security.libssl import addresses_of
 
 NOISE = random.Random(0).randbytes(1_300_000)
 # Sizes around the limits of a connection: its first buffer, a TLS record, joined responses, reading ahead, its queue.
@@ -155,7 +156,7 @@ class Client:
         return bool(data)
 
 
-def shake_hands(client: Client, sock: socket.socket, context: ssl.SSLContext) -> TlsStream:
+def shake_hands(client: Client, sock: socket.socket, context: ssl.SSLContext, *, is_direct: bool = True) -> TlsStream:
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     session = context.wrap_bio(incoming, outgoing, server_side=True)
     assert client.session is not None
@@ -166,7 +167,8 @@ def shake_hands(client: Client, sock: socket.socket, context: ssl.SSLContext) ->
         with suppress(ssl.SSLWantReadError):
             session.do_handshake()
         client.incoming.write(outgoing.read())
-    return TlsStream(sock, session, incoming, outgoing, bytearray(SCRATCH_BYTES))
+    addresses = addresses_of(session) if is_direct else None
+    return TlsStream(sock, session, incoming, outgoing, bytearray(SCRATCH_BYTES), addresses)
 
 
 class Conversation:

@@ -1,6 +1,7 @@
 """Random conversations with a connection: frames of all sizes, pauses, waiting responses, full buffers, close and
 half-close. Each complete request is handled once, in order, and a client that still reads gets all responses."""
 
+import socket
 import ssl
 from collections.abc import Iterator
 from contextlib import closing
@@ -8,7 +9,7 @@ from contextlib import closing
 import pytest
 
 from kstore._native.storage.file_records import FileRecords
-from tests._native.network.conversation import NOISE, Conversation
+from tests._native.network.conversation import NOISE, Client, Conversation, shake_hands
 from tests.judge.secured_listeners import Pki
 from tests.marks import amount
 
@@ -41,3 +42,25 @@ def test_each_complete_request_is_handled_once_and_in_order(
             except Exception as error:
                 error.add_note(f"seed {seed}")
                 raise
+
+
+@pytest.mark.parametrize("is_direct", [False, True])
+@pytest.mark.parametrize("room", [9, 1000, 1009, 1 << 16])
+def test_small_tls_records_before_a_damaged_one_are_all_returned(pki: Pki, room: int, is_direct: bool) -> None:
+    client_context, server_context = contexts(pki, ssl.TLSVersion.TLSv1_3)
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        client, buffer, received = Client(theirs, client_context), bytearray(room), bytearray()
+        stream = shake_hands(client, ours, server_context, is_direct=is_direct)
+        pieces = [bytes([number]) * size for number, size in enumerate([9, 1000] * 30)]
+        for piece in (*pieces, b"damaged"):
+            client.write(piece)
+        client.unsent[-1] ^= 1
+        client.write(b"too late")
+        theirs.sendall(client.unsent)
+        for _ in range(len(client.unsent)):
+            if len(received) < sum(map(len, pieces)):
+                received += buffer[: stream.receive(buffer, 0, room)]
+        assert received == b"".join(pieces)
+        with pytest.raises(OSError, match="bad record mac"):
+            stream.receive(buffer, 0, room)
