@@ -95,6 +95,8 @@ class Fetcher(FetcherCore):
     `partitions` returns the replica of a partition, or None if it is gone.
     """
 
+    __slots__ = ("_quotas", "_rarely", "failed_partitions", "leader_id")
+
     def __init__(
         self,
         leader_id: int,
@@ -365,7 +367,8 @@ class Fetcher(FetcherCore):
         if state is None or state.kept is None:
             return NO_EFFECTS
         kept, state.kept = state.kept, None
-        return NO_EFFECTS if error is not None else self.apply(partition, state, kept, now_ms, monotonic_ms)
+        effect = None if error is not None else self.apply(partition, state, kept, now_ms, monotonic_ms)
+        return NO_EFFECTS if effect is None else (effect,)
 
     def _end_disk_wait(
         self, partition: Partition, error: KafkaError | None, monotonic_ms: int

@@ -2,7 +2,8 @@
 
 For this broker a partition is in one of four states: present (in `partitions`), offline because its log directory has
 failed (KAFKA_STORAGE_ERROR), on other brokers only (NOT_LEADER_OR_FOLLOWER), or unknown. A partition resigns
-when it leaves `partitions`, so one that leads is present. Fetch sessions rely on that.
+when it leaves `partitions`, so one that leads or follows is present. Waiting requests, fetch sessions and fetchers
+rely on that.
 """
 
 import logging

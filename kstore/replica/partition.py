@@ -62,7 +62,7 @@ class Partition(PartitionCore):
     (NO_LEADER). `leader_epoch` is the latest one from the controller. A leader that `awaits_epoch` accepts no records.
     """
 
-    __slots__ = ("is_adding", "leader_id", "leader_since_epoch", "may_be_elected")
+    __slots__ = ("is_adding", "leader_since_epoch", "may_be_elected")
 
     def __init__(self, log: PartitionLog) -> None:
         self.log = log

@@ -75,6 +75,7 @@ class Broker:
 
     def restart(self, high_watermark: int) -> None:
         """With the high watermark that was last written down."""
+        self.partition.resign()
         self.log.close()
         self.open()
         self.log.update_high_watermark(high_watermark)

@@ -1,6 +1,7 @@
 """Fetch sessions of a follower: a request names only changed partitions, and a failed request starts a new session."""
 
 import logging
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -239,6 +240,14 @@ def test_session_epoch_wraps_to_one() -> None:
     session.epoch = 2**31 - 1
     session.on_response(SESSION)
     assert (session.id, session.epoch) == (SESSION, 1)
+
+
+def test_response_does_not_reach_a_partition_that_was_removed(fetcher: Fetcher, partitions: Any) -> None:
+    ask(fetcher)
+    with closing(partitions[KEYS[0]].log):
+        partitions.pop(KEYS[0]).resign()
+        answer(fetcher, part(0, high_watermark=5), part(1, high_watermark=5))
+    assert [fetcher.fetch_states[key].lag for key in KEYS[:2]] == [-1, 5]
 
 
 def test_recreated_topic_is_another_partition_for_the_session(fetcher: Fetcher, partitions: Any) -> None:

@@ -25,6 +25,9 @@ cdef class FollowerFetchRequest:
     # Topic id -> list of RequestedPartition.
     cdef dict topics
     cdef dict forgotten
+    # The entry of `topics` that has got the last partition.
+    cdef bytes last_topic_id
+    cdef list last_topic
 
     cdef int name(self, RequestedPartition partition) except -1
     cdef int forget(self, RequestedPartition partition) except -1

@@ -45,7 +45,9 @@ cdef class FollowerFetchRequest:
         self.forgotten = {}
 
     cdef int name(self, RequestedPartition partition) except -1:
-        (<list>self.topics.setdefault(partition.topic_id, [])).append(partition)
+        if self.last_topic is None or partition.topic_id != self.last_topic_id:
+            self.last_topic_id, self.last_topic = partition.topic_id, self.topics.setdefault(partition.topic_id, [])
+        self.last_topic.append(partition)
         return 0
 
     cdef int forget(self, RequestedPartition partition) except -1:

@@ -26,6 +26,8 @@ cdef class FetchSession:
 
 cdef class PartitionFetchState:
     cdef readonly object topic_partition
+    # The result of the last look-up (`FetcherCore.find`).
+    cdef PartitionCore partition
     # True while it is in `FetcherCore.changed`.
     cdef readonly bint is_changed
     # True when it is no longer in `fetch_states`.
@@ -73,6 +75,7 @@ cdef class FetcherCore:
     cdef int64_t log_starts_checked_ms
 
     cpdef int mark_changed(self, PartitionFetchState state) except -1
+    cdef PartitionCore find(self, PartitionFetchState state)
     cdef int add_to_request(
         self, FollowerFetchRequest request, PartitionFetchState state, int64_t monotonic_ms
     ) except -1
@@ -80,11 +83,11 @@ cdef class FetcherCore:
     cdef bint may_fetch(self, PartitionCore partition, PartitionFetchState state, int64_t monotonic_ms) except -1
     cdef bint update_start(self, PartitionCore partition, PartitionFetchState state) except -1
     cdef int check_log_starts(self, int64_t monotonic_ms) except -1
-    cpdef tuple apply(
+    cpdef object apply(
         self, PartitionCore partition, PartitionFetchState state, FetchedPartition data, int64_t now_ms,
         int64_t monotonic_ms,
     )
-    cdef tuple append(
+    cdef object append(
         self, PartitionCore partition, PartitionFetchState state, FetchedPartition data, int64_t now_ms,
         int64_t monotonic_ms,
     )

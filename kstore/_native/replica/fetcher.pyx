@@ -137,11 +137,17 @@ cdef class FetcherCore:
             self.changed.append(state)
         return 0
 
+    cdef PartitionCore find(self, PartitionFetchState state):
+        """The partition, or None if it is gone. One that is removed resigns, and so knows no leader."""
+        if state.partition is None or state.partition.leader_id < 0:
+            state.partition = self._partitions(state.topic_partition)
+        return state.partition
+
     def drop_state(self, topic_partition):
         """Ends the state of a partition, if it has one. The response to the request in flight does not count for it."""
         cdef PartitionFetchState state = self.fetch_states.pop(topic_partition, None)
         if state is not None:
-            state.requested, state.is_dropped = None, True
+            state.requested, state.partition, state.is_dropped = None, None, True
             self.mark_changed(state)
 
     @property
@@ -186,7 +192,7 @@ cdef class FetcherCore:
             return 0 if key in self.fetch_states else self._session.forget(request, key)
         if state.is_left_out and monotonic_ms < state.delayed_until_ms:
             return self.mark_changed(state)
-        cdef PartitionCore partition = self._partitions(key)
+        cdef PartitionCore partition = self.find(state)
         state.is_left_out = partition is None or not self.may_fetch(partition, state, monotonic_ms)
         if state.is_left_out:
             self.mark_changed(state)  # check it again for the next request
@@ -245,8 +251,8 @@ cdef class FetcherCore:
         cdef PartitionFetchState state
         cdef PartitionCore partition
         self.log_starts_checked_ms = monotonic_ms
-        for key, state in self.fetch_states.items():
-            partition = None if state.requested is None else self._partitions(key)
+        for state in self.fetch_states.values():
+            partition = None if state.requested is None else self.find(state)
             if partition is not None and partition.log.log_start_offset != state.requested.log_start_offset:
                 self.mark_changed(state)
         return 0
@@ -279,12 +285,13 @@ cdef class FetcherCore:
                     self._session.on_error()
                 continue
             key = state.topic_partition
-            partition = self._partitions(key)
+            partition = self.find(state)
             if partition is None:
                 continue
             if state.offset != requested.offset or partition.leader_epoch != state.leader_epoch:
                 continue
-            for effect in self.apply(partition, state, data, now_ms, monotonic_ms):
+            effect = self.apply(partition, state, data, now_ms, monotonic_ms)
+            if effect is not None:
                 effects.append(effect)
             if self._session.epoch == INITIAL_EPOCH and data.size and key in self.fetch_states:
                 # Fetch it last next time, so that the size limit of a response starves no partition. Within a session
@@ -294,15 +301,18 @@ cdef class FetcherCore:
             self.end_start_reports()
         return tuple(effects)
 
-    cpdef tuple apply(
+    cpdef object apply(
         self, PartitionCore partition, PartitionFetchState state, FetchedPartition data, int64_t now_ms,
         int64_t monotonic_ms,
     ):
-        """Applies the response for one partition. Never raises, because one partition must not stop the others."""
+        """Applies the response for one partition, and returns the effect or None.
+
+        Never raises, because one partition must not stop the others.
+        """
         if data.error_code:
             self.mark_changed(state)
             self.on_partition_error(partition, state, data.error_code, monotonic_ms)
-            return ()
+            return None
         try:
             if data.diverging_epoch < 0 or data.diverging_end_offset < 0:
                 return self.append(partition, state, data, now_ms, monotonic_ms)
@@ -311,9 +321,9 @@ cdef class FetcherCore:
         except Exception as error:
             self.on_append_error(partition, state, data, error, monotonic_ms)
         self.mark_changed(state)
-        return ()
+        return None
 
-    cdef tuple append(
+    cdef object append(
         self, PartitionCore partition, PartitionFetchState state, FetchedPartition data, int64_t now_ms,
         int64_t monotonic_ms,
     ):
@@ -325,7 +335,7 @@ cdef class FetcherCore:
         if state.is_copying or start_offset == state.offset < data.high_watermark:
             state.is_copying = True
             self.before_copy(partition, data, now_ms)
-        effects = partition.append_as_follower(
+        effect = partition.append_as_follower(
             data.buffer, state.leader_epoch, data.high_watermark, data.log_start_offset, now_ms, wait=False,
             position=data.position, size=size,
         )
@@ -346,4 +356,4 @@ cdef class FetcherCore:
         self.bytes_in += size
         if log.has_follower_throttle:
             self.count_for_throttle(partition, size, monotonic_ms)
-        return effects
+        return effect

@@ -2,7 +2,7 @@ from libc.stdint cimport int32_t, int64_t
 
 from kstore._native.log.log cimport LogAppendInfo, LogCore
 
-cdef tuple high_watermark_advanced(LogCore log)
+cdef object high_watermark_advanced(LogCore log)
 
 
 cdef class HighWatermarkAdvanced:

@@ -42,11 +42,11 @@ cdef class HighWatermarkAdvanced:
         return f"HighWatermarkAdvanced({self.topic_partition!r}, {self.high_watermark})"
 
 
-cdef tuple high_watermark_advanced(LogCore log):
+cdef object high_watermark_advanced(LogCore log):
     cdef HighWatermarkAdvanced effect = HighWatermarkAdvanced.__new__(HighWatermarkAdvanced)
     effect.topic_partition = log.topic_partition
     effect.high_watermark = log.high_watermark
-    return (effect,)
+    return effect
 
 
 @cython.final
@@ -196,7 +196,7 @@ cdef class LeaderCore:
 
     cpdef tuple advance_high_watermark(self):
         """Raises the high watermark to the smallest log end of the in-sync replicas. Returns the effects."""
-        return high_watermark_advanced(self.log) if self.raise_high_watermark(self.own_end()) else ()
+        return (high_watermark_advanced(self.log),) if self.raise_high_watermark(self.own_end()) else ()
 
     cdef int64_t own_end(self) noexcept:
         """If `flush.messages` is set, records that are not flushed do not count (UnifiedLog.append flushes first)."""

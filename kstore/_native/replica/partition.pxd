@@ -8,6 +8,7 @@ cdef class PartitionCore:
     cdef public object topic_partition
     cdef public LogCore log
     cdef public LeaderCore leader
+    cdef public int32_t leader_id
     cdef public int32_t leader_epoch
     cdef public bint awaits_epoch
 
@@ -16,7 +17,7 @@ cdef class PartitionCore:
         object checked=*, str origin=*,
     )
     cdef LeaderCore leader_for_append(self, str origin)
-    cpdef tuple append_as_follower(
+    cpdef object append_as_follower(
         self, object records, int32_t leader_epoch, int64_t high_watermark, int64_t log_start_offset, int64_t now_ms,
         bint wait=*, Py_ssize_t position=*, Py_ssize_t size=*,
     )

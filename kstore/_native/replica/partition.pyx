@@ -44,14 +44,14 @@ cdef class PartitionCore:
             raise KafkaStorageError(f"{self.topic_partition}: no space left on the disk")
         return leader
 
-    cpdef tuple append_as_follower(
+    cpdef object append_as_follower(
         self, object records, int32_t leader_epoch, int64_t high_watermark, int64_t log_start_offset, int64_t now_ms,
         bint wait=True, Py_ssize_t position=0, Py_ssize_t size=-1,
     ):
         """Appends records that were fetched in `leader_epoch`, then takes over the leader's high watermark and log
-        start, in this order (rules no-later-epoch, watermark-moves-forward and offset-order). Returns the effects.
+        start, in this order (rules no-later-epoch, watermark-moves-forward and offset-order).
 
-        The records are `size` bytes from `position` on, by default all.
+        The records are `size` bytes from `position` on, by default all. Returns the effect, or None.
         Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError, and without `wait` DiskWaitError.
         """
         cdef LogCore log = self.log
@@ -69,7 +69,7 @@ cdef class PartitionCore:
         if log.log_start_offset < log_start_offset <= log.high_watermark:
             log.maybe_increment_log_start_offset(log_start_offset)
         # Report the new high watermark on a follower too, because consumers may wait here (KIP-392).
-        return () if log.high_watermark == old_high_watermark else high_watermark_advanced(log)
+        return None if log.high_watermark == old_high_watermark else high_watermark_advanced(log)
 
     def on_flush(self):
         """Advances the high watermark after a flush, because it may have waited for the flush. Returns the effects."""

@@ -9,8 +9,6 @@ cdef class EffectsCore:
     cdef readonly FetchPurgatory fetches
     cdef object call_soon
     cdef bint is_end_scheduled
-    cdef dict appended
-    cdef dict high_watermarks
 
     cpdef deliver(self, tuple effects)
     cdef int on_commit(self, HighWatermarkAdvanced effect) except -1

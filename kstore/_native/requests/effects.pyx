@@ -1,6 +1,6 @@
 """Wakes the requests that wait for the changes of a turn.
 
-Appends and new high watermarks are collected. At the end of the turn each waiting request is checked once per
+The purgatories collect appends and new high watermarks. At the end of the turn each waiting fetch is checked once per
 partition, however many appends there were.
 """
 
@@ -21,8 +21,6 @@ cdef class EffectsCore:
         self.fetches = fetches
         self.call_soon = call_soon
         self.is_in_request = self.is_end_scheduled = False
-        self.appended = {}
-        self.high_watermarks = {}
 
     cpdef deliver(self, tuple effects):
         """Notes appends and new high watermarks, and passes all other effects to `dispatch` of the subclass."""
@@ -35,15 +33,14 @@ cdef class EffectsCore:
                 self.dispatch(effect)
 
     cdef int on_commit(self, HighWatermarkAdvanced effect) except -1:
-        topic_partition = effect.topic_partition
-        if self.fetches.on_changed(topic_partition) or topic_partition in self.produces.watched:
-            self.high_watermarks[topic_partition] = effect.high_watermark
+        if self.fetches.note_change(effect.topic_partition, is_commit=True):
+            self.schedule_end()
+        if self.produces.note_offset(effect.topic_partition, effect.high_watermark):
             self.schedule_end()
         return 0
 
     cdef int on_append(self, object topic_partition) except -1:
-        if self.fetches.on_changed(topic_partition):
-            self.appended[topic_partition] = None
+        if self.fetches.note_change(topic_partition, is_commit=False):
             self.schedule_end()
         return 0
 
@@ -68,14 +65,5 @@ cdef class EffectsCore:
         - The caller has resumed a handler outside of its connection's turn.
         - The path is frequent, as after a flush or a commit, so that one more iteration of the event loop adds latency.
         """
-        cdef dict appended = self.appended, high_watermarks = self.high_watermarks
-        if not high_watermarks and not appended:
-            return
-        self.appended = {}
-        self.high_watermarks = {}
-        appended.update(high_watermarks)
-        if self.produces.watched:
-            for topic_partition, high_watermark in high_watermarks.items():
-                self.produces.on_offset_reached(topic_partition, high_watermark)
-        for topic_partition in appended:
-            self.fetches.on_new_data(topic_partition)
+        self.produces.complete_ready()
+        self.fetches.report_changes()

@@ -66,7 +66,7 @@ cdef class Fetch:
         self, PartitionCore partition, FetchPartition wanted, int64_t max_bytes, bint min_one_message, bint wait
     )
     cdef int wait_for_data(self, int64_t max_wait_ms) except -1
-    cpdef on_change(self, FetchPartition wanted)
+    cdef on_change(self, FetchPartition wanted)
     cdef int64_t available(self, FetchPartition wanted) except -1
     cpdef complete(self, bint timed_out)
     cdef object respond(self)

@@ -176,9 +176,10 @@ cdef class Fetch:
                 self.topic_id, self.topic = wanted.topic_id, self.handler.context.topics.name_of(wanted.topic_id)
             wanted.set_topic(self.topic)
         cdef PartitionCore partition = self.handler.partitions.get(wanted.topic_partition)
-        if self.payload.replica_id >= 0:
-            # Not for a consumer, whose forgotten session would keep a deleted partition in memory.
-            wanted.found = partition
+        # The abandoned session of a consumer must keep no deleted partition in memory. Only a subscribed one learns of
+        # the end of the leadership.
+        cdef bint is_notified = wanted.subscriber is not None and partition is not None and partition.leader is not None
+        wanted.found = partition if is_notified or self.payload.replica_id >= 0 else None
         if partition is not None:
             # Dictionaries find the same object faster than an equal one.
             wanted.topic_partition = partition.topic_partition
@@ -274,7 +275,13 @@ cdef class Fetch:
     def on_new_data(self, topic_partition):
         self.on_change(self.partitions[topic_partition])
 
-    cpdef on_change(self, FetchPartition wanted):
+    def on_changes(self, list partitions not None):
+        cdef FetchPartition wanted
+        for wanted in partitions:
+            if not wanted.is_forgotten:
+                self.on_change(wanted)
+
+    cdef on_change(self, FetchPartition wanted):
         """Measures a changed partition again. Completes the fetch if all together have `min_bytes`."""
         if self.timer is None:
             return  # An earlier change has completed this fetch.

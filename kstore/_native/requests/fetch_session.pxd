@@ -24,7 +24,7 @@ cdef class FetchPartition:
     cdef public int64_t compared_epoch
     cdef public int64_t sent_high_watermark
     cdef public int64_t sent_log_start_offset
-    # For a follower, the result of the last look-up (`Fetch.find`).
+    # The result of the last look-up, or None (`Fetch.find`).
     cdef PartitionCore found
     # The session that has subscribed to this partition, or None; and the place in the list of subscriptions.
     cdef Session subscriber
@@ -34,6 +34,8 @@ cdef class FetchPartition:
     cdef bint is_forgotten
     # True exactly while it is in `Session.listed`.
     cdef bint is_listed
+    # True exactly while it is in `Session.changes`.
+    cdef bint is_changed
     # A session reads its partitions in this order.
     cdef int64_t order
     # The bytes that a waiting fetch found at its last look.
@@ -57,6 +59,8 @@ cdef class Session:
     cdef list listed
     # The fetch that waits in the purgatory, or None.
     cdef public object delayed_fetch
+    # The partitions at which that fetch has to look at the end of the turn.
+    cdef list changes
     cdef bint is_closed
     cdef dict subscriptions
     cdef int64_t fully_checked_ms
@@ -66,6 +70,9 @@ cdef class Session:
     cdef int check_all_if_due(self, int64_t monotonic_ms) except -1
     cdef int update(self, topic, topic_id, tuple key, FetchFields fields) except -1
     cdef int activate(self, FetchPartition partition) except -1
+    cdef int notify(self, FetchPartition partition) except -1
+    cdef int add_change(self, FetchPartition partition) except -1
+    cdef list take_changes(self)
     cdef int activate_all(self) except -1
     cpdef list active(self)
     cdef int forget(self, tuple key) except -1

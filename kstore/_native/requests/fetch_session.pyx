@@ -120,6 +120,7 @@ cdef class Session:
         self.epoch = next_epoch(INITIAL_EPOCH)
         self.partitions = partitions
         self.listed = []
+        self.changes = []
         self.replica = replica
         self.is_follower = replica != NO_REPLICA
         self.subscriptions = subscriptions
@@ -159,6 +160,29 @@ cdef class Session:
             partition.is_listed = True
             self.listed.append(partition)
         return 0
+
+    cdef int notify(self, FetchPartition partition) except -1:
+        """Activates a subscribed partition. That ends the subscription of a consumer that does not wait."""
+        self.activate(partition)
+        if self.delayed_fetch is None and not self.is_follower:
+            # A consumer's next fetch subscribes again. So the many sessions without a client are notified once.
+            self.unsubscribe(partition)
+            partition.found = None
+        return 0
+
+    cdef int add_change(self, FetchPartition partition) except -1:
+        if not partition.is_changed:
+            partition.is_changed = True
+            self.changes.append(partition)
+        return 0
+
+    cdef list take_changes(self):
+        cdef FetchPartition partition
+        cdef list changes = self.changes
+        self.changes = []
+        for partition in changes:
+            partition.is_changed = False
+        return changes
 
     cdef int activate_all(self) except -1:
         for partition in self.partitions.values():

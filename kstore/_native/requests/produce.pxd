@@ -26,6 +26,7 @@ cdef class ProduceHandler:
 
 
 cdef class UncommittedAppend:
+    cdef PartitionCore partition
     cdef int64_t end_offset
     cdef int32_t since_epoch
 

@@ -101,7 +101,8 @@ cdef class ProduceHandler:
 
 
 @cython.final
-@cython.freelist(64)
+@cython.no_gc
+@cython.freelist(128)
 cdef class UncommittedAppend:
     """Records that have to be committed before the response. `since_epoch` is the first epoch since which this broker
     has led without a break: the append stays valid as long as that does not change (rule acks-all)."""
@@ -200,6 +201,7 @@ cdef class ProduceCore:
             self.congested_dir = log.log_dir
         if self.payload.acks == -1 and log.high_watermark <= info.last_offset:
             uncommitted = UncommittedAppend.__new__(UncommittedAppend)
+            uncommitted.partition = partition
             uncommitted.end_offset = info.last_offset + 1
             uncommitted.since_epoch = partition.leader.since_epoch
             self.uncommitted[partition.topic_partition] = uncommitted
@@ -255,8 +257,8 @@ cdef class ProduceCore:
 
     cdef object commit_error(self, object topic_partition, UncommittedAppend append):
         """Why the append cannot be acknowledged, None if it can. RequestTimedOutError means that it may be later."""
-        cdef PartitionCore partition = self.handler.partitions.get(topic_partition)
-        if partition is None:
+        cdef PartitionCore partition = append.partition
+        if partition.leader is None and topic_partition not in self.handler.partitions:
             return self.handler.context.replicas.missing_error(*topic_partition)
         if partition.leader is None or partition.leader.since_epoch != append.since_epoch:
             return NotLeaderOrFollowerError(f"{topic_partition} has had another leader since the append")

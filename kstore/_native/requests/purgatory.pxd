@@ -24,19 +24,20 @@ cdef class Timers:
 
 cdef class Purgatory:
     cdef readonly object timers
-    # Partition -> the requests that wait for it.
+    # Partition -> the requests that wait for it, each with its value in `partitions`.
     cdef readonly dict watched
+    # The requests whose partitions have all reached their offsets.
+    cdef list ready
     cdef object on_timeout
 
     cpdef watch(self, request, long long timeout_ms)
     cdef int start_timer(self, request, long long timeout_ms) except -1
     cpdef complete(self, request, bint timed_out=*)
     cpdef forget(self, request)
-    cpdef stop_waiting_for(self, topic_partition, request)
     cdef int add(self, object request, dict partitions) except -1
     cdef int remove(self, object request, dict partitions) except -1
-    cdef int unwatch(self, object request, object topic_partition) except -1
-    cpdef on_offset_reached(self, object topic_partition, int64_t offset)
+    cdef bint note_offset(self, object topic_partition, int64_t offset) except -1
+    cdef int complete_ready(self) except -1
 
 
 cdef class FetchPurgatory(Purgatory):
@@ -44,9 +45,10 @@ cdef class FetchPurgatory(Purgatory):
     cdef readonly dict subscriptions
     # The fetches that wait in a session -> their session.
     cdef dict sessions
+    # Since the last `report_changes`: the sessions with `changes`, and the changed partitions of `watched`.
+    cdef list changed_sessions
+    cdef dict changed_partitions
 
     cdef int add_fetch(self, fetch, Session session, long long timeout_ms) except -1
-    cpdef bint activate(self, topic_partition, list waiting=*) except -1
-    cdef list activate_and_list(self, topic_partition)
-    cdef bint on_changed(self, topic_partition) except -1
-    cpdef on_new_data(self, object topic_partition)
+    cdef bint note_change(self, topic_partition, bint is_commit) except -1
+    cdef int report_changes(self) except -1

@@ -94,6 +94,7 @@ cdef class Purgatory:
     def __init__(self, timers):
         self.timers = timers
         self.watched = {}
+        self.ready = []
         self.on_timeout = lambda request: self.complete(request, timed_out=True)
 
     def __len__(self):
@@ -124,60 +125,72 @@ cdef class Purgatory:
 
     cdef int add(self, object request, dict partitions) except -1:
         cdef dict requests
-        for topic_partition in partitions:
+        for topic_partition, value in partitions.items():
             requests = self.watched.get(topic_partition)
             if requests is None:
-                self.watched[topic_partition] = {request: None}
+                self.watched[topic_partition] = {request: value}
             else:
-                requests[request] = None
+                requests[request] = value
         return 0
 
     cdef int remove(self, object request, dict partitions) except -1:
+        cdef dict requests
         for topic_partition in partitions:
-            self.unwatch(request, topic_partition)
+            requests = self.watched.get(topic_partition)
+            if requests is not None:
+                requests.pop(request, None)
+                if not requests:
+                    del self.watched[topic_partition]
         return 0
-
-    cdef int unwatch(self, object request, object topic_partition) except -1:
-        cdef dict requests = self.watched.get(topic_partition)
-        if requests is not None:
-            requests.pop(request, None)
-            if not requests:
-                del self.watched[topic_partition]
-        return 0
-
-    cpdef stop_waiting_for(self, topic_partition, request):
-        self.unwatch(request, topic_partition)
-        del request.partitions[topic_partition]
 
     def on_leader_change(self, topic_partition):
         """Completes all requests that wait for the partition. Their responses report the new state."""
+        self.complete_ready()  # They are earlier.
         for request in list(self.watched.get(topic_partition, ())):
             self.complete(request)
 
-    cpdef on_offset_reached(self, object topic_partition, int64_t offset):
+    def on_offset_reached(self, topic_partition, int64_t offset):
         """Completes the requests whose partitions have all reached their offsets."""
+        self.note_offset(topic_partition, offset)
+        self.complete_ready()
+
+    cdef bint note_offset(self, object topic_partition, int64_t offset) except -1:
+        """Ends the waits for this offset and lower ones. True if `complete_ready` has work."""
         cdef dict partitions, requests = self.watched.get(topic_partition)
         if requests is None:
-            return
-        for request in list(requests):
+            return False
+        for request in [request for request, awaited in requests.items() if offset >= <int64_t>awaited]:
             partitions = request.partitions
-            if offset >= <int64_t>partitions[topic_partition]:
-                self.stop_waiting_for(topic_partition, request)
-                if not partitions:
+            del requests[request], partitions[topic_partition]
+            if not partitions:
+                self.ready.append(request)
+        if not requests:
+            del self.watched[topic_partition]
+        return len(self.ready) > 0
+
+    cdef int complete_ready(self) except -1:
+        cdef list ready = self.ready
+        if ready:
+            self.ready = []
+            for request in ready:
+                if request.timer is not None:  # It may have timed out or lost its connection since.
                     self.complete(request)
+        return 0
 
 
 @cython.final
 cdef class FetchPurgatory(Purgatory):
     """The fetches that wait for records. `subscriptions` are the sessions to notify of each partition.
 
-    A request also has the method `on_new_data(topic_partition)`.
+    A request also has the method `on_new_data(topic_partition)`, and in a session `on_changes(partitions)`.
     """
 
     def __init__(self, timers, dict subscriptions=None):
         Purgatory.__init__(self, timers)
         self.subscriptions = {} if subscriptions is None else subscriptions
         self.sessions = {}
+        self.changed_sessions = []
+        self.changed_partitions = {}
 
     def __len__(self):
         return len({*self.sessions, *(request for requests in self.watched.values() for request in requests)})
@@ -196,56 +209,62 @@ cdef class FetchPurgatory(Purgatory):
             session.delayed_fetch = None
         Purgatory.forget(self, request)
 
-    cpdef bint activate(self, topic_partition, list waiting=None) except -1:
-        """Makes the next fetch of each session read the partition. True if the fetch of a session waits.
-
-        `waiting` gets (Session, FetchPartition) for each of these.
-        """
+    def activate(self, topic_partition):
+        """Makes the next fetch of each session read the partition."""
         cdef FetchPartition partition
         cdef Session session
-        cdef Py_ssize_t slot
-        cdef bint is_waited_for = False
+        for partition in list(self.subscriptions.get(topic_partition, ())):
+            session = partition.subscriber
+            session.notify(partition)
+
+    cdef bint note_change(self, topic_partition, bint is_commit) except -1:
+        """Activates the partition after an append or a commit. True if `report_changes` has work."""
+        cdef FetchPartition partition
+        cdef Session session
+        cdef Py_ssize_t slot = 0
         cdef list subscribed = self.subscriptions.get(topic_partition)
-        if subscribed is None:
-            return False
-        # From the end, because `unsubscribe` moves the last subscription.
-        for slot in reversed(range(len(subscribed))):
+        while subscribed is not None and slot < len(subscribed):
             partition = <FetchPartition>subscribed[slot]
             session = partition.subscriber
-            session.activate(partition)
-            if session.delayed_fetch is not None:
-                is_waited_for = True
-                if waiting is not None:
-                    waiting.append((session, partition))
-            elif not session.is_follower:
-                # A consumer's next fetch subscribes again. So the many sessions without a client are notified once.
-                session.unsubscribe(partition)
-        return is_waited_for
+            # Consumers see nothing of an append before its commit.
+            if is_commit or session.is_follower:
+                session.notify(partition)
+                if session.delayed_fetch is not None:
+                    if not session.changes:
+                        self.changed_sessions.append(session)
+                    session.add_change(partition)
+            if partition.subscriber is not None:
+                slot += 1  # Otherwise another subscription has taken its place.
+        if self.watched and topic_partition in self.watched:
+            self.changed_partitions[topic_partition] = None
+        return len(self.changed_sessions) > 0 or len(self.changed_partitions) > 0
 
-    cdef list activate_and_list(self, topic_partition):
-        """Activates the partition. Returns the sessions whose fetch waits, about in the order of their subscription."""
-        cdef list waiting = []
-        self.activate(topic_partition, waiting)
-        waiting.reverse()
-        return waiting
-
-    cdef bint on_changed(self, topic_partition) except -1:
-        """Activates the partition in all sessions. True if a fetch waits for it."""
-        return self.activate(topic_partition) or (len(self.watched) > 0 and topic_partition in self.watched)
-
-    cpdef on_new_data(self, object topic_partition):
-        """Lets the fetches that wait for the partition look again."""
+    cdef int report_changes(self) except -1:
+        """Lets the waiting fetches look at their changed partitions."""
         cdef Session session
-        for session, partition in self.activate_and_list(topic_partition):
+        cdef FetchPartition partition
+        cdef list changes, sessions = self.changed_sessions
+        cdef dict partitions = self.changed_partitions
+        if not sessions and not partitions:
+            return 0
+        self.changed_sessions, self.changed_partitions = [], {}
+        # All sessions are reset first, because one that keeps its changes after an error is never listed again.
+        for session, changes in [(session, session.take_changes()) for session in sessions]:
             if session.delayed_fetch is not None:
-                session.delayed_fetch.on_change(partition)
-        if self.watched:
+                session.delayed_fetch.on_changes(changes)
+            elif session.is_closed:  # Its fetch is in `watched` now.
+                for partition in changes:
+                    partitions[partition.topic_partition] = None
+        for topic_partition in partitions:
             for request in list(self.watched.get(topic_partition, ())):
                 request.on_new_data(topic_partition)
+        return 0
 
     def on_leader_change(self, topic_partition):
+        cdef FetchPartition partition
         cdef Session session
-        for session, _ in self.activate_and_list(topic_partition):
+        self.activate(topic_partition)
+        for session in [partition.subscriber for partition in self.subscriptions.get(topic_partition, ())]:
             if session.delayed_fetch is not None:
                 self.complete(session.delayed_fetch)
         Purgatory.on_leader_change(self, topic_partition)

@@ -44,6 +44,8 @@ class Effects(EffectsCore):
     `replication` is None for a broker that runs without a cluster.
     """
 
+    __slots__ = ("coordinators", "deletes", "replication")
+
     def __init__(
         self,
         produces: ProducePurgatory,

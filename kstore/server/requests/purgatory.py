@@ -33,6 +33,8 @@ class DelayedRequest:
 class ProducePurgatory(native.Purgatory):
     """Produce requests with acks=all, which wait for the high watermarks to reach their offsets."""
 
+    __slots__ = ()
+
 
 class DeletePurgatory(native.Purgatory):
     """DeleteRecords requests, which wait for the low watermarks to reach their offsets (DelayedDeleteRecords).

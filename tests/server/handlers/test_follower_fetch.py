@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+import sys
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
@@ -783,6 +784,31 @@ def test_waiting_consumer_gets_records_of_an_idle_partition(leader: Leader, is_e
     leader.effects.end_turn()
     assert with_records(asking) == [7]
     assert (len(leader.fetches), leader.fetches.watched, leader.timers.callbacks) == (0, {}, [])
+
+
+def test_waiting_consumer_gets_records_if_its_session_ends_in_the_turn_of_their_commit(leader: Leader) -> None:
+    consumer = Consumer(leader)
+    asking = consumer.ask(max_wait_ms=500)
+    commit(leader, 7)
+    leader.sessions.close(consumer.session_id)
+    leader.effects.end_turn()
+    assert with_records(asking) == [7]
+
+
+def test_uncommitted_records_leave_the_partition_of_a_consumer_idle(leader: Leader) -> None:
+    consumer = Consumer(leader)
+    leader.append(7)
+    assert leader.sessions.sessions[consumer.session_id].active() == []
+
+
+def test_abandoned_session_of_a_consumer_keeps_no_partition_that_has_resigned(leader: Leader) -> None:
+    partition = leader.partitions[place(7)]
+    references = sys.getrefcount(partition)
+    consumer = Consumer(leader)
+    leader.clock.advance(FULL_CHECK_MS)
+    consumer.ask()
+    leader.effects.deliver(partition.resign())
+    assert sys.getrefcount(partition) == references
 
 
 def test_consumer_waits_until_its_partitions_together_have_min_bytes(leader: Leader) -> None:

@@ -29,10 +29,12 @@ def test_end_of_turn_is_scheduled_once_and_not_during_a_request(is_in_request: b
         call_soon=scheduled.append,
     )
     produces.watch(DelayedRequest({KEY: 2}, completed.append), timeout_ms=1000)
+    produces.watch(gone := DelayedRequest({KEY: 1}, completed.append), timeout_ms=1000)
     effects.is_in_request = is_in_request
     effects.deliver((HighWatermarkAdvanced(KEY, 1),))
     effects.deliver((HighWatermarkAdvanced(KEY, 2),))
     assert (len(scheduled), completed) == (0 if is_in_request else 1, [])
+    produces.forget(gone)  # Its connection closes after the commit.
     # The connection does this after the last request of its turn.
     (effects.end_turn if is_in_request else scheduled[0])()
     assert completed == [False]

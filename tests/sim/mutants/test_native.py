@@ -25,9 +25,9 @@ cdef const char *append(int size):
 COMPLETES_EARLY = Mutant(
     "acks-all/4",
     "a waiting request is completed by any move of the high watermark",
-    "_native.requests.purgatory:Purgatory.on_offset_reached",
-    "if offset >= <int64_t>partitions[topic_partition]:",
-    "if True:",
+    "_native.requests.purgatory:Purgatory.note_offset",
+    "if offset >= <int64_t>awaited]",
+    "if True]",
     ("tests/server/requests/test_purgatory.py",),
 )
 
