@@ -10,7 +10,7 @@ from statistics import median
 from typing import NamedTuple
 
 from benchmarks.cloud_volume import compaction
-from benchmarks.side_by_side import cells, contests, workloads
+from benchmarks.side_by_side import cells, cluster_cells, contests, workloads
 from benchmarks.side_by_side.cells import Figure
 from benchmarks.side_by_side.load import Run
 from benchmarks.side_by_side.machine import describe
@@ -27,8 +27,9 @@ PAGE = """`make bench-page` measures this table in one run. The peer is Kafka 4.
 cluster, which runs on ZooKeeper.
 
 {}
-- Values are medians of five interleaved pairs, and of three for compaction. A ratio is the median of the pairs'
-  ratios, with its 95 % interval. That interval covers one run on one host. Other hosts differ more.
+- Values are medians of five interleaved pairs, and of three for compaction and the catch-up.
+- A ratio is the median of the pairs' ratios, with its 95 % interval. That interval covers one run on one host.
+  Other hosts differ more.
 - CPU is the user and system time of all brokers. Brokers and clients share the two vCPUs, so a Kafka that saturates
   them gets larger batches, needs less CPU for each record, and has a long p99.
 - The cluster has three brokers, three replicas, acks=all, and Java clients with keyed records of 500 bytes in 120
@@ -61,6 +62,8 @@ ROWS = (
     Row("busy-steady", "cluster at 25,000 records/s: CPU per record", "us", is_in_readme=True),
     Row("busy-max", "cluster at full speed: CPU per record", "us"),
     Row("busy-max-rate", "cluster at full speed: records/s", "", is_in_readme=True),
+    Row("busy-highest-rate", "cluster with a p99 below 50 ms: highest records/s", ""),
+    Row("cluster-catchup", "a follower catches up 2 GB: time, as a multiple of `sendfile`", ""),
     Row("single-requests", "one record for each request: CPU per request", "us"),
     Row("tls-none", "batches of 16 KB: CPU per GB", "s"),
     Row("tls-produce-16k", "TLS, batches of 16 KB: CPU per GB", "s", is_in_readme=True),
@@ -73,7 +76,7 @@ ROWS = (
 
 
 def measure(workplace: Path, *, is_short: bool) -> tuple[dict[str, Figure], Runs]:
-    kafka, wanted = compaction.KAFKA, [row.figure for row in ROWS]
+    kafka, wanted = compaction.KAFKA, [row.figure.removesuffix("-rate") for row in ROWS]
     costs = compaction.measure(compaction.Load(keys=1_000_000) if is_short else compaction.Load(), 1 if is_short else 3)
     figures = [
         Figure(f"compaction-{name}", "", "", *([getattr(cost, name) for cost in side] for side in costs.values()))
@@ -81,11 +84,13 @@ def measure(workplace: Path, *, is_short: bool) -> tuple[dict[str, Figure], Runs
     ]
     scale = cells.SHORT if is_short else cells.FULL._replace(pairs=5, gigabytes=0.5, restarts=5)
     figures.append(cells.empty_start(kafka, workplace, scale))
+    cluster_scale = cluster_cells.SHORT if is_short else cluster_cells.FULL._replace(catch_ups=3)
     runs: dict[str, dict[str, list[Run]]] = {}
     for contest, peer, its_scale in (
         (contests.contest_with_tls, kafka, scale),
         (contests.workload_contest, kafka, workloads.SHORT if is_short else workloads.FULL),
         (contests.partition_contest, contests.KAFKA_WITH_ZOOKEEPER, partitions.SHORT if is_short else partitions.BUSY),
+        (contests.cluster_contest, contests.KAFKA_WITH_ZOOKEEPER, cluster_scale),
     ):
         its_figures, its_runs, _ = contest(peer, workplace, its_scale, wanted)
         figures += its_figures

@@ -6,8 +6,10 @@ With --against, the kstore of another clone takes Kafka's place.
 """
 
 import argparse
+import json
 import sys
 from pathlib import Path
+from typing import Any
 
 from benchmarks.side_by_side import acl_cost, cluster_cells, growth, tls_cells, workloads
 from benchmarks.side_by_side.brokers import CHECKOUT
@@ -54,10 +56,17 @@ def chosen(only: str | None, kafka: str) -> list[str]:
     return wanted
 
 
+def scaled(arguments: argparse.Namespace, short: Any, full: Any) -> Any:
+    scale = short if arguments.short else full
+    changes = (word.split("=") for word in arguments.scale)
+    return scale._replace(**{name: json.loads(value) for name, value in changes if name in scale._fields})
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(prog="bench-kafka")
     parser.add_argument("--short", action="store_true")
     parser.add_argument("--kafka", default="kafka-3.9.1", choices=[f"kafka-{version}" for version in home.VERSIONS])
+    parser.add_argument("--scale", nargs="+", default=[], help="values of a report's line `scale`, such as pairs=3")
     parser.add_argument("--only", help="cells, with commas between them")
     parser.add_argument("--against", type=Path, help="another clone of kstore, built there, in Kafka's place")
     parser.add_argument("--pinned", action="store_true", help="brokers on CPU 0, the client on CPU 1")
@@ -69,7 +78,7 @@ def main() -> int:
         Placement.pin_clients()
     Disk.is_slow = arguments.slow_disk
     other = f"{CHECKOUT}{arguments.against.resolve()}" if arguments.against else arguments.kafka
-    scale = SHORT if arguments.short else FULL
+    scale = scaled(arguments, SHORT, FULL)
     parent = arguments.directory or home.REPOSITORY / "build" / "bench"
     with prepared(parent) as workplace:
         figures, runs, discarded = contest(other, workplace, scale, wanted)
@@ -77,13 +86,13 @@ def main() -> int:
             if question in wanted:
                 figures += measure(other, workplace, scale, say)
         of_tls = contest_with_tls(other, workplace, scale, wanted)
-        workload_scale = workloads.SHORT if arguments.short else workloads.FULL
+        workload_scale = scaled(arguments, workloads.SHORT, workloads.FULL)
         of_workloads = workload_contest(other, workplace, workload_scale, wanted)
         of_acls = acl_cost.measure(growth.Growth({}, workplace, workload_scale, say)) if "acls" in wanted else []
-        cluster_scale = cluster_cells.SHORT if arguments.short else cluster_cells.FULL
+        cluster_scale = scaled(arguments, cluster_cells.SHORT, cluster_cells.FULL)
         of_clusters = cluster_contest(other, workplace, cluster_scale, wanted)
-        partition_scale = partitions.SHORT if arguments.short else partitions.FULL
-        busy_scale = partitions.SHORT if arguments.short else partitions.BUSY
+        partition_scale = scaled(arguments, partitions.SHORT, partitions.FULL)
+        busy_scale = scaled(arguments, partitions.SHORT, partitions.BUSY)
         of_partitions, of_busy = (
             partition_contest(other, workplace, own_scale, [name for name in wanted if name in cells])
             for cells, own_scale in ((PARTITION_CELLS, partition_scale), (BUSY_LOADS, busy_scale))

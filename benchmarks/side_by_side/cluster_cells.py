@@ -18,6 +18,7 @@ from benchmarks.side_by_side.cells import BATCH_16K, COMMON, PER_GB, STOLEN_LIMI
 from benchmarks.side_by_side.cluster import IDS, Cluster, Departure, rotated
 from benchmarks.side_by_side.load import Run, load, settle_disk
 from benchmarks.side_by_side.machine import (
+    disk_read_bytes,
     memory_mb,
     process_times,
     proportional_mb,
@@ -57,6 +58,7 @@ class CatchUp(NamedTuple):
     size: int
     sendfile_seconds: float
     bare_seconds: float
+    cold_bytes: int  # that the leaders have read from the disk
 
 
 class Part(NamedTuple):
@@ -291,13 +293,14 @@ class ClusterContest:
             leaders = [broker for broker in IDS if broker != away]
             assignment = [[leaders[index % 2], leaders[1 - index % 2], away] for index in range(4)]
             with cluster.topic("catch-up", assignment) as where:
-                seconds, size, best, bare = self.follow(cluster, where, away)
+                seconds, size, best, bare, cold = self.follow(cluster, where, away)
             limits.append(bare / best)
             rates[side].append(size / seconds / 1e6)
             times[side].append(seconds / best)
             self.say(
                 f"cluster-catchup {number + 1}/{self.scale.catch_ups}: {side} {rates[side][-1]:.0f} MB/s,"
-                f" sendfile {size / best / 1e6:.0f} MB/s, bare.c {size / bare / 1e6:.0f} MB/s"
+                f" sendfile {size / best / 1e6:.0f} MB/s, bare.c {size / bare / 1e6:.0f} MB/s;"
+                f" the leaders read {cold / size:.0%} from the disk"
             )
         title = f"a follower catches up {self.scale.catch_up_gigabytes:g} GB in 4 partitions: time, of sendfile's"
         notes = f"MB/s: Kafka {median(rates['kafka']):.0f}, kstore {median(rates['kstore']):.0f}"
@@ -319,6 +322,8 @@ class ClusterContest:
         bare = copy_seconds(files, self.workplace / "bare.log")
         settle_disk()
         before = cluster.log_bytes(away, topic)
+        leaders = without(cluster, away).pids
+        read_before = sum(map(disk_read_bytes, leaders))
         cluster.brokers[away].spawn_only()
         deadline = time.monotonic() + 600
         started = 0.0
@@ -332,7 +337,7 @@ class ClusterContest:
             time.sleep(0.005)
         seconds = time.monotonic() - started
         cluster.wait_for_isr(topic)
-        return CatchUp(seconds, size - before, best, bare)
+        return CatchUp(seconds, size - before, best, bare, sum(map(disk_read_bytes, leaders)) - read_before)
 
     # --- memory ---
 

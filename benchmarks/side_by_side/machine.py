@@ -47,6 +47,10 @@ def proportional_mb(pid: int) -> float:
     raise ValueError(f"no Pss of {pid}")
 
 
+def disk_read_bytes(pid: int) -> int:
+    return int(Path(f"/proc/{pid}/io").read_text().split("read_bytes:")[1].split()[0])
+
+
 def pin(pid: int, cpu: int) -> None:
     """Keeps a process that already runs, with all its threads and those to come, on one CPU."""
     for task in Path(f"/proc/{pid}/task").iterdir():
