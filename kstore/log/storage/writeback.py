@@ -44,7 +44,7 @@ class StepSize:
 
     def __init__(self) -> None:
         self._bytes = self.MIN_BYTES
-        self._latencies_ns: deque[int] = deque(maxlen=5)
+        self._latencies_ns: deque[int] = deque(maxlen=8)
         self._steps = 0
 
     @property
@@ -57,7 +57,7 @@ class StepSize:
         if self._steps % self.PROBE_EACH == 0:
             self._latencies_ns.append(duration_ns)
         elif size == self._bytes:
-            latency_ns = sorted(self._latencies_ns)[(len(self._latencies_ns) - 1) // 2]
+            latency_ns = sorted(self._latencies_ns)[len(self._latencies_ns) // 4]
             fitting = size * max(self.MIN_NS, self.LATENCIES_PER_STEP * latency_ns) // max(1, duration_ns)
             fitting = min(fitting, size * 5 // 4, self.MAX_BYTES)
             self._bytes = max(self.MIN_BYTES, fitting - fitting % self.PROBE_BYTES)
