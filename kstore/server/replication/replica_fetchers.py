@@ -5,6 +5,7 @@ Kafka: ReplicaFetcherManager.scala, AbstractFetcherManager.scala.
 
 import asyncio
 import logging
+from asyncio.tasks import sleep
 from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
@@ -268,7 +269,7 @@ class FetchTask:
         for _ in range(COLD_WAIT_MS):
             if all(each.log.cold_file is None for each in blocked):
                 break
-            await asyncio.sleep(0.001)
+            await sleep(0.001)
 
     def _store(self, starts: dict[Partition, int]) -> None:
         if not self._stopped:
