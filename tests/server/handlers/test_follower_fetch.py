@@ -131,6 +131,7 @@ class Leader:
     def lagging(self) -> set[int]:
         """Runs the ISR check, and returns the replicas that it proposes to remove from any ISR."""
         backend: Any = SimpleNamespace(_context=self.context, _fetchers=SimpleNamespace(match_config=lambda: None))
+        backend._last_turn_s = float("inf")  # the loop has not stood still
         asyncio.run(ClusterBackend.shrink_isrs(backend))
         states = [partition.leader.isr_state for partition in self.replicas if partition.leader is not None]
         return {replica for each in states if each.proposed is not None for replica in each.isr - each.proposed}

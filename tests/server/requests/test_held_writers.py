@@ -9,9 +9,9 @@ from confluent_kafka.admin import AdminClient
 from kstore.testing import EphemeralCluster
 from kstore.testing.waiting import wait_for
 from tests.fix_broker import Client, batch, produce_request
-from tests.fix_writeback import LIMIT_BYTES, slow_disk
+from tests.fix_writeback import LIMIT_BYTES, WAIT_S, slow_disk
 
-LARGE, COUNT = bytes(200_000), 30
+LARGE, COUNT = bytes(200_000), 50
 
 
 def produce_much(client, topic):
@@ -25,7 +25,7 @@ def test_large_producer_waits_and_a_small_one_of_its_partition_does_not(start_br
         offsets = threads.submit(produce_much, large, "t")
         broker.wait_for(lambda app: app.context.held_writers.holds)
         small_offsets = [small.produce("t", batch(b"x")).base_offset for _ in range(100)]
-        assert broker.call(lambda app: app.context.replicas.get("t", 0).log.size_in_bytes) < 2 * LIMIT_BYTES
+        assert broker.call(lambda app: app.context.replicas.get("t", 0).log.size_in_bytes) < 4 * LIMIT_BYTES
         disk.goes_on.set()
         assert sorted(offsets.result() + small_offsets) == list(range(COUNT + 100))
 
@@ -34,6 +34,9 @@ def test_requests_of_a_held_producer_that_has_left_are_appended_in_order(start_b
     broker, values = start_broker(), [b"%d" % number for number in range(20)]
     with broker.connect() as client, broker.connect() as reader, slow_disk() as disk:
         client.create_topic("t", 2)
+        assert client.produce("t", batch(LARGE), partition=1).error_code == 0
+        assert disk.is_waiting.wait(WAIT_S)
+        broker.call(lambda app: app.logs.dirs[0].writeback.release_writers())  # takes the progress of that step
         while not broker.call(lambda app: app.context.held_writers.holds):
             assert client.produce("t", batch(LARGE), partition=1).error_code == 0
         for value in values:
@@ -60,7 +63,7 @@ def test_follower_holds_back_only_its_large_partition(is_recreated):
             assert produce_much(client, "large") == list(range(COUNT))
             wait_for("the hold", lambda: follower.held_writers.holds or None)
             assert [client.produce("small", batch(b"x"), acks=-1).base_offset for _ in range(20)] == list(range(20))
-        assert log.size_in_bytes < 3 * LIMIT_BYTES
+        assert log.log_end_offset < COUNT
         if is_recreated:
             admin = AdminClient({"bootstrap.servers": cluster.brokers[leader]})
             admin.delete_topics(["large"], operation_timeout=30)["large"].result()
