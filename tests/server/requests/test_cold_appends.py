@@ -24,6 +24,7 @@ def broker(start_broker, cold_path):
         client.create_topic(KEY.topic)
         assert client.produce(KEY.topic, batch(b"first")).error_code == 0
     started.run(lambda app: app.tasks.do_all_that_is_due())
+    started.wait_for(lambda app: not app.context.disk_threads._running)
     started.call(lambda app: app.context.replicas.get(*KEY).log.check_end(0))  # its last use was long ago
     evict(started.config.log_dirs[0])
     return started

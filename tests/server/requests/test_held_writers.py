@@ -77,11 +77,10 @@ def test_follower_holds_back_only_its_large_partition(is_recreated):
 
 
 def test_output_of_the_cleaner_is_written_back(start_broker):
-    broker = start_broker()
+    broker = start_broker(overrides={"log.cleaner.backoff.ms": "10"})
     with broker.connect() as client, slow_disk() as disk:
         disk.goes_on.set()
         client.create_topic("t", cleanup_policy="compact", segment_bytes="700000")
         for key in (b"a", b"a", b"b", b"c"):
             assert client.produce("t", batch(LARGE, key=key)).error_code == 0
-        broker.run(lambda app: app.tasks.do_all_that_is_due())
-        assert any(path.endswith(".cleaned") for path, _ in disk.written)
+        broker.wait_for(lambda _: any(path.endswith(".cleaned") for path, _ in disk.written))
