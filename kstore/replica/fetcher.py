@@ -317,14 +317,14 @@ class Fetcher(FetcherCore):
             self._indebted[log_dir, writer] = None
 
     def take_debtors(self) -> list[Debtor]:
-        """Their partitions are not fetched until `on_sync_ended`."""
+        """Their partitions are not fetched until `on_debt_paid`."""
         indebted, self._indebted = self._indebted, {}
         return [Debtor(log_dir, writer, self._take_for(log_dir, writer)) for log_dir, writer in indebted]
 
     def _take_for(self, log_dir: LogDir, writer: "Partition | Fetcher") -> list[Partition]:
         states, found = self.fetch_states, {}
-        keys = [writer.topic_partition] if isinstance(writer, Partition) else [key for key in states if states[key].lag]
-        for key in keys:
+        lagging = (key for key, state in states.items() if state.lag > 0)
+        for key in [writer.topic_partition] if isinstance(writer, Partition) else lagging:
             if key in states and (partition := self._partitions(key)) is not None and partition.log.log_dir is log_dir:
                 self.mark_changed(states[key])
                 found[key] = partition
@@ -367,8 +367,16 @@ class Fetcher(FetcherCore):
         if state is None or state.kept is None:
             return NO_EFFECTS
         kept, state.kept = state.kept, None
-        effect = None if error is not None else self.apply(partition, state, kept, now_ms, monotonic_ms)
+        if error is not None or partition.leader_epoch != state.leader_epoch:
+            return NO_EFFECTS
+        effect = self.apply(partition, state, kept, now_ms, monotonic_ms)
+        if self.has_other_work:  # it may begin only after the next response
+            self.short_waits_until_ms = max(self.short_waits_until_ms, monotonic_ms + self.limits.wait_max_ms)
         return NO_EFFECTS if effect is None else (effect,)
+
+    def on_debt_paid(self, debtor: Debtor, *, monotonic_ms: int) -> None:
+        for partition in debtor.partitions:
+            self._end_disk_wait(partition, None, monotonic_ms)
 
     def _end_disk_wait(
         self, partition: Partition, error: KafkaError | None, monotonic_ms: int

@@ -11,6 +11,8 @@ from kstore._native.replica.fetcher import DISK_WAIT_MS, FetchSession
 from kstore.errors import CorruptRecordError, KafkaStorageError, UnknownLeaderEpochError
 from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.storage.back_pressure import FREE_DEBT_BYTES
+from kstore.log.storage.writeback import Writeback
 from kstore.model import TopicPartition
 from kstore.protocol.messages.fetch import FetchResponse
 from kstore.replica.fetcher import Fetcher, FetchLimits
@@ -286,6 +288,22 @@ def test_partition_is_not_fetched_until_a_refused_flush_is_repeated(fetcher: Fet
     answer(fetcher)
     fetcher.on_flush_ended(partition, None, monotonic_ms=later)
     assert named(ask(fetcher, later)) == [0]
+
+
+def test_partitions_that_catch_up_wait_together_for_a_congested_disk(fetcher: Fetcher, partitions: Any) -> None:
+    log_dir = partitions[KEYS[0]].log.log_dir
+    log_dir.writeback = Writeback(int, log_dir.fail)
+    log_dir.writeback.is_congested = True
+    ask(fetcher)
+    answer(fetcher)
+    for key, lag in zip(KEYS, (5, 5, -1), strict=True):
+        partitions[key].log.log_dir, fetcher.fetch_states[key].lag = log_dir, lag
+        fetcher.on_congestion(partitions[key], fetcher.fetch_states[key], FREE_DEBT_BYTES)
+    (debtor,) = fetcher.take_debtors()
+    assert forgotten(ask(fetcher)) == [0, 1]
+    answer(fetcher)
+    fetcher.on_debt_paid(debtor, monotonic_ms=START)
+    assert named(ask(fetcher)) == [0, 1]
 
 
 @pytest.mark.parametrize("is_slow", [True, False])

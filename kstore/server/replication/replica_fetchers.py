@@ -16,7 +16,7 @@ from kstore.client.broker_client import BrokerClient
 from kstore.cluster.image import ClusterImage
 from kstore.errors import BrokerUnreachableError, InvalidRequestError, KafkaError
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
-from kstore.replica.fetcher import LIST_OFFSETS_VERSION, Fetcher, FetchLimits
+from kstore.replica.fetcher import LIST_OFFSETS_VERSION, Debtor, Fetcher, FetchLimits
 from kstore.replica.partition import Partition
 from kstore.server.replication.member import Member
 from kstore.server.time_slices import in_slices
@@ -247,13 +247,13 @@ class FetchTask:
 
     def _hold_debtors(self) -> None:
         for debtor in self.fetcher.take_debtors():
-            resume = partial(self._resume, debtor.partitions)
+            resume = partial(self._resume, debtor)
             if not self._context.held_writers.hold(debtor.log_dir, debtor.writer, resume):
                 resume()
 
-    def _resume(self, partitions: list[Partition]) -> None:
-        for partition in partitions:
-            self._on_sync(partition, None)
+    def _resume(self, debtor: Debtor) -> None:
+        self.fetcher.on_debt_paid(debtor, monotonic_ms=self._context.clock.monotonic_ms())
+        self._has_work.set()
 
     async def _sync(self) -> None:
         """Starts the fsyncs that appends, truncations and reports of log starts wait for."""
@@ -286,6 +286,8 @@ class FetchTask:
             self._context.loop.call_later(self.fetcher.limits.backoff_ms / 1000, go_on)
 
     def _on_sync(self, partition: Partition, error: KafkaError | None) -> None:
+        if self._stopped:
+            return
         context = self._context
         now_ms, monotonic_ms = context.clock.now_ms(), context.clock.monotonic_ms()
         context.effects.deliver(self.fetcher.on_sync_ended(partition, error, now_ms=now_ms, monotonic_ms=monotonic_ms))
