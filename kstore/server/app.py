@@ -416,6 +416,7 @@ async def serve(
 
         LoopTimer(loop, app.context.loop_delays)
         metrics.without_loop = partial(metrics_of_stuck_loop, app.context.hung_disks)
+        metrics.is_out = app.context.hung_disks.is_out
         metrics.ready(loop, lambda: collect(app.context, app.listeners))
     handle_signals(app, loop)
     from kstore import __version__

@@ -112,6 +112,8 @@ class MetricsServer(Collector):
         self._gather: Gather | None = None
         # Returns the metrics that replace all others while the loop is stuck.
         self.without_loop: Callable[[], list[Metric]] = list
+        # True while a hung disk keeps the broker from serving.
+        self.is_out: Callable[[], bool] = bool
         self._gathering = threading.Lock()
         self._gathered: list[Metric] = []
         self._gathered_at = float("-inf")
@@ -161,7 +163,7 @@ class MetricsServer(Collector):
             return [readiness(is_ready=False), *few]
         with self._gathering:
             if time.monotonic() - self._gathered_at > FRESH_S:
-                self._gathered = [readiness(is_ready=True), *self._on_loop(gather)]
+                self._gathered = [readiness(is_ready=not self.is_out()), *self._on_loop(gather)]
                 self._gathered_at = time.monotonic()
             return self._gathered
 
@@ -196,6 +198,8 @@ class MetricsServer(Collector):
             if is_ready:
                 self._on_loop(lambda: None)
             return "200 OK", "alive"
+        if path == "/readyz" and self.is_out():
+            return "503 Service Unavailable", "not ready: hung disk"
         if path == "/readyz":
             return ("200 OK", "ready") if is_ready else ("503 Service Unavailable", "not ready: starting or stopping")
         return "404 Not Found", "there are /metrics, /healthz and /readyz"

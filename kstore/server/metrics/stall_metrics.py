@@ -49,4 +49,4 @@ def stall_metrics(hung: HungDisks) -> Iterator[Metric]:
 
 def metrics_of_stuck_loop(hung: HungDisks) -> list[Metric]:
     """The metrics that need no event loop, if a disk holds it up. Otherwise none."""
-    return list(stall_metrics(hung)) if hung.loop.is_stuck and hung.is_any_hung else []
+    return list(stall_metrics(hung)) if hung.is_loop_hung else []

@@ -44,6 +44,14 @@ class HungDisks:
         return any(disk.is_hung for disk in self.disks.values())
 
     @property
+    def is_loop_hung(self) -> bool:
+        return self.loop.is_stuck and self.is_any_hung
+
+    def is_out(self) -> bool:
+        """True if the broker serves no request."""
+        return self.has_left or self.is_loop_hung
+
+    @property
     def stalled_paths(self) -> set[str]:
         return {path for path, disk in self.disks.items() if disk.is_stalled}
 

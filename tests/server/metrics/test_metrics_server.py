@@ -100,6 +100,13 @@ def test_readyz_returns_200_until_the_broker_stops(server: MetricsServer, loop: 
     assert get(server.port, "/readyz")[0] == 503
 
 
+def test_broker_that_has_left_for_a_hung_disk_is_alive_and_not_ready(server, loop) -> None:
+    server.ready(loop, list)
+    server.is_out = lambda: True
+    assert [get(server.port, path)[0] for path in ("/healthz", "/readyz")] == [200, 503]
+    assert "\nkstore_ready 0.0\n" in get(server.port, "/metrics")[1]
+
+
 def test_a_loop_that_hangs_is_not_alive(
     server: MetricsServer, loop: asyncio.AbstractEventLoop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
