@@ -233,7 +233,7 @@ bench-page: build peers ## measures docs/performance.md and the README's table
 	@$(PYTHON) tests/setup/prepare.py fuse
 	$(BIN)/python -m benchmarks.performance $(if $(SHORT),--short)
 
-# As root. ONLY="steady burst compaction quiet" selects loads, and FS=xfs the other file system.
+# As root. ONLY="steady burst compaction quiet" selects loads, FS=xfs the other file system, and FS=local no model.
 bench-volume: $(VENV)/.test ## a small producer beside a large client on a cloud volume, beside Kafka 4.4
 	@$(PYTHON) tests/setup/prepare.py jars fuse
 	$(BIN)/python -m benchmarks.cloud_volume.small_producer $(if $(ONLY),--only $(ONLY)) $(if $(FS),--file-system $(FS))

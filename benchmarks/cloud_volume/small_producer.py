@@ -23,7 +23,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 from benchmarks.cloud_volume import compaction
 from benchmarks.cloud_volume.compaction import KAFKA, send
-from benchmarks.cloud_volume.volume import FILE_SYSTEMS, Volume, cloud_volume
+from benchmarks.cloud_volume.volume import FILE_SYSTEMS, Volume, cloud_volume, local_disk
 from benchmarks.side_by_side.brokers import Broker, running
 from benchmarks.side_by_side.machine import process_times
 from kstore import __version__
@@ -31,6 +31,7 @@ from tests.judge.topics import create_topic
 from tests.judge.wire_client import WireClient
 
 LIVE, LIVE_PARTITIONS = "live", 12
+LOCAL = "local"
 RECORD_BYTES = 10_000
 PROCESSES = multiprocessing.get_context("spawn")
 
@@ -172,7 +173,7 @@ def measure(
     with tempfile.TemporaryDirectory() as top:
         for load in loads:
             for side in [*sides] * rounds:
-                with cloud_volume(int(gigabytes) + 9, file_system) as volume:
+                with local_disk() if file_system == LOCAL else cloud_volume(int(gigabytes) + 9, file_system) as volume:
                     LOADS[load](done := Round(side, volume, Path(top, "table"), gigabytes))
                 for row, waits in done.waits.items():
                     results[row, side].append(waits)
@@ -189,7 +190,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--only", nargs="+", choices=LOADS, default=list(LOADS))
     parser.add_argument("--sides", nargs="+", default=[KAFKA, "kstore"], help="also checkout:DIRECTORY")
-    parser.add_argument("--file-system", choices=FILE_SYSTEMS, default="ext4")
+    parser.add_argument("--file-system", choices=[*FILE_SYSTEMS, LOCAL], default="ext4")
     parser.add_argument(
         "--gigabytes", type=float, default=3, help="of the large client; the model keeps them in memory"
     )

@@ -31,7 +31,7 @@ FILE_SYSTEMS = {
 class Volume(NamedTuple):
     path: Path
     block: Path
-    pid: int
+    pid: int | None
 
     def written_bytes(self) -> int:
         return int((self.block / "stat").read_text().split()[SECTORS_WRITTEN]) * SECTOR_BYTES
@@ -49,6 +49,7 @@ class Volume(NamedTuple):
     @contextmanager
     def hanging(self) -> Iterator[None]:
         """The disk completes no request within this context."""
+        assert self.pid is not None
         os.kill(self.pid, signal.SIGSTOP)
         try:
             yield
@@ -68,6 +69,14 @@ def run(*command: str | Path) -> str:
 def configure(directory: Path, values: dict[str, str]) -> None:
     for name, value in values.items():
         (directory / name).write_text(value)
+
+
+@contextmanager
+def local_disk() -> Iterator[Volume]:
+    """The disk of temporary files in place of the model. It cannot hang."""
+    with tempfile.TemporaryDirectory() as top:
+        device = os.stat(top).st_dev
+        yield Volume(Path(top), Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}").resolve(), None)
 
 
 @contextmanager
