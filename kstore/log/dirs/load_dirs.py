@@ -40,6 +40,7 @@ from kstore.log.storage.directory import (
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import OUT_OF_DESCRIPTORS, LogDir
+from kstore.log.storage.lost_pages import unmark_failed
 from kstore.model import METADATA_TOPIC, TopicPartition
 
 logger = logging.getLogger(__name__)
@@ -120,6 +121,10 @@ class LogDirLoader:
         self.loaded = len(pending)
         clean = all(self.clean.values())
         run_all(pending, 1 if clean else recovery_threads, "loaded" if clean else "recovered")
+        unrecovered = {found.log_dir for found in self.not_loaded.values()}
+        for log_dir in log_dirs:
+            if log_dir.failure is None and log_dir not in unrecovered:
+                unmark_failed(log_dir.path)
         is_all_online = all(log_dir.failure is None for log_dir in log_dirs)
         for topic_partition, future in list(self.futures.items()):
             source = self.logs.get(topic_partition)

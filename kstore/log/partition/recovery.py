@@ -25,6 +25,7 @@ from kstore.log.storage.directory import DELETED_SUFFIX
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import CheckedHeaders, Header
 from kstore.log.storage.log_dir import DeletedFiles
+from kstore.log.storage.lost_pages import has_failed, restore_lost_pages
 
 logger = logging.getLogger(__name__)
 
@@ -178,6 +179,8 @@ class Recovery:
         Returns the number of bytes behind the last valid batch, and the offset after that batch.
         """
         position = segment.prepare_recovery(from_offset)
+        if has_failed(self.log_dir.path):
+            restore_lost_pages(f"{self.directory.path}/{segment.file_names()[0]}", position)
         epochs = self.epochs
         next_offset = segment.base_offset
         checked = segment.records.check(position)

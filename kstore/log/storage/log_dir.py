@@ -22,6 +22,7 @@ from kstore.log.storage.checkpoint_file import (
 from kstore.log.storage.delay import Delay
 from kstore.log.storage.disk_space import NO_SPACE, DiskSpace
 from kstore.log.storage.files import Directory
+from kstore.log.storage.lost_pages import mark_failed
 from kstore.log.storage.offset_checkpoint import OffsetCheckpoint
 from kstore.model import TopicPartition
 from kstore.rate_limited_logger import RateLimitedLogger
@@ -154,6 +155,7 @@ class LogDir(LogDirCore):
         """Takes the directory offline, and returns an error for the caller to raise."""
         if self.failure is None:
             self.failure = f"{doing}: {error}"
+            mark_failed(self.path)
             logger.error("%s: log directory is offline: %s", self.path, self.failure)
         return KafkaStorageError(f"{self.path} failed {doing}: {error}")
 

@@ -35,6 +35,7 @@ from kstore.log.storage.directory import (
 )
 from kstore.log.storage.disk_space import PROBE_FILE, RESERVE_FILE
 from kstore.log.storage.log_dir import INCARNATION_FILE, KEEP_FILE, PULSE_FILE
+from kstore.log.storage.lost_pages import FAILED_FILE
 from kstore.model import TopicPartition, uuid_to_text
 
 SIDE_DIRS = {
@@ -50,6 +51,7 @@ KNOWN_ROOT_FILES = {
     KEEP_FILE,
     RESERVE_FILE,
     PULSE_FILE,
+    FAILED_FILE,
     PROBE_FILE,
     BOOTSTRAP_CHECKPOINT,
 }

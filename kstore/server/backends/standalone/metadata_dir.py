@@ -20,6 +20,7 @@ from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.directory import LOG_SUFFIX, parse_partition_dir_name
 from kstore.log.storage.log_dir import LogDir
+from kstore.log.storage.lost_pages import unmark_failed
 from kstore.model import TopicPartition, random_uuid, uuid_to_text
 from kstore.server.config.endpoints import parse_endpoints
 from kstore.server.config.server_config import ServerConfig
@@ -66,7 +67,7 @@ def open_metadata(config: ServerConfig, logs: LogManager, *, now_ms: int) -> Met
             raise ConfigError(f"{path} is to hold the metadata log and cannot be used: {log_dir.failure}")
         if lock is None:
             directory_id = logs.directory_ids[path]
-        return MetadataLog.open(
+        metadata = MetadataLog.open(
             path,
             quorum_voter_of(config, node_id, directory_id),
             now_ms=now_ms,
@@ -78,6 +79,9 @@ def open_metadata(config: ServerConfig, logs: LogManager, *, now_ms: int) -> Met
         if lock is not None:
             lock.release()
         raise
+    if lock is not None:
+        unmark_failed(path)
+    return metadata
 
 
 def refuse_lost_metadata(path: str, logs: LogManager) -> None:
