@@ -20,7 +20,7 @@ cdef struct Range:
 
 
 def start_writeback(list files):
-    """Starts to write the changed pages of each open FileRecords before its fsync, so that the disk works on all of them
+    """Starts to write the changed pages of each open FileRecords before its fsync, so that the disk works on all
     at once. Skips other objects, and leaves errors to the fsync."""
     cdef FileHandle handle
     for file in files:
