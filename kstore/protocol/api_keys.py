@@ -124,6 +124,7 @@ class Api(IntEnum):
     ALTER_SHARE_GROUP_OFFSETS = 91, 0
     DELETE_SHARE_GROUP_OFFSETS = 92, 0
     STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE = 93, 0
+    UNREGISTER_CONTROLLER = 94, 0
 
 
 _NAMES: Final[dict[int, str]] = {api: api.name.title().replace("_", "") for api in Api}

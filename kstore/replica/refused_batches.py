@@ -59,6 +59,11 @@ def producer_batch(buffer: "Buffer", position: int, size: int) -> ProducerBatch 
     return batch if batch.producer_id >= 0 and batch.sequence >= 0 else None
 
 
+def unknown_topic(topic_id: bytes) -> str:
+    """Stands for the name of a topic whose id this broker does not know yet. No topic can have it."""
+    return f"id {topic_id.hex()}"
+
+
 def is_sent_again(batch: ProducerBatch, error: KafkaError) -> bool:
     """True if a client repeats the sequence after this error. Java's producer splits a batch that is too large."""
     return isinstance(error, RetriableError) or (isinstance(error, MessageTooLargeError) and batch.record_count > 1)
@@ -97,14 +102,18 @@ class RefusedBatches:
         if len(self.waiting) > MAX_REFUSALS:
             self.waiting.popitem(last=False)
 
-    def check(self, batch: ProducerBatch, producers: ProducerState, monotonic_ms: int) -> None:
+    def check(
+        self, batch: ProducerBatch, producers: ProducerState, monotonic_ms: int, topic_id: bytes | None = None
+    ) -> None:
         """Raises a retriable error if the batch would overtake a refused one. Clients then retry both in order."""
-        refusal = self._current((*producers.topic_partition, batch.producer_id), producers, monotonic_ms)
-        if refusal is not None and _comes_before(refusal, batch):
-            raise refusal.error_of_later(
-                f"producer {batch.producer_id}: sequence {batch.sequence} must wait for sequence {refusal.sequence},"
-                " which was refused"
-            )
+        topic, index = producers.topic_partition
+        for name in (topic, unknown_topic(topic_id or b"")):
+            refusal = self._current((name, index, batch.producer_id), producers, monotonic_ms)
+            if refusal is not None and _comes_before(refusal, batch):
+                raise refusal.error_of_later(
+                    f"producer {batch.producer_id}: sequence {batch.sequence} must wait for sequence"
+                    f" {refusal.sequence}, which was refused"
+                )
 
     def _current(self, key: tuple[str, int, int], producers: ProducerState | None, monotonic_ms: int) -> Refusal | None:
         """The refusal of a batch that is still expected. Refusals that are over are removed."""

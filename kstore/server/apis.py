@@ -60,7 +60,7 @@ STREAMS_APIS = served_together(
 APIS = served_by(
     "handlers",
     {
-        Api.PRODUCE: (3, 12),
+        Api.PRODUCE: (3, 13),
         Api.FETCH: (4, 18),
         Api.LIST_OFFSETS: (1, 11),
         Api.METADATA: (0, 13),

@@ -5,7 +5,7 @@ A producer reports them only to a callback, so a test often sees no more than an
 
 import threading
 from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
 from kstore.error_names import error_codes, error_name
@@ -44,8 +44,8 @@ class Refusals:
             if refusal in self._counts or len(self._counts) < MAX_KEPT:
                 self._counts[refusal] += 1
 
-    def add_response(self, api_key: int, client_id: str | None, response: object) -> None:
-        for topic, reason in dict.fromkeys(_errors(response, None)):
+    def add_response(self, api_key: int, client_id: str | None, response: object, names: Mapping[bytes, str]) -> None:
+        for topic, reason in dict.fromkeys(_errors(response, None, names)):
             self.add(api_key, client_id, topic, reason)
 
     def clear(self) -> None:
@@ -73,9 +73,9 @@ class Refusals:
         ]
 
 
-def _errors(struct: object, topic: str | None) -> Iterator[tuple[str | None, str]]:
+def _errors(struct: object, topic: str | None, names: Mapping[bytes, str]) -> Iterator[tuple[str | None, str]]:
     """The errors of a response and of its parts, each with its topic."""
-    topic = getattr(struct, "name", None) or topic
+    topic = getattr(struct, "name", None) or names.get(getattr(struct, "topic_id", b"")) or topic
     code = getattr(struct, "error_code", 0) or getattr(struct, "partition_error_code", 0)
     if code not in ROUTINE:
         message = getattr(struct, "error_message", None)
@@ -84,4 +84,4 @@ def _errors(struct: object, topic: str | None) -> Iterator[tuple[str | None, str
         parts = getattr(struct, name)
         for part in parts if isinstance(parts, list) else ():
             if not isinstance(part, int | str):
-                yield from _errors(part, topic)
+                yield from _errors(part, topic, names)

@@ -12,9 +12,10 @@ from kstore.error_names import error_name
 from kstore.log.topic_keys import TOPIC_KEYS
 from kstore.protocol.messages.metadata_records import RECORD_TYPES
 from kstore.server.apis import APIS
+from kstore.server.backends.kraft.backend import FORWARDED
 from kstore.server.backends.kraft.features import NOT_SERVED, SUPPORTED
 from kstore.server.config.config_keys import broker_key_names
-from tests.fix_broker import Client
+from tests.fix_broker import Client, batch
 from tests.judge import home
 from tests.judge.java import free_port, wait_until
 from tests.judge.kafka import KafkaBroker
@@ -24,12 +25,11 @@ from tests.server.config.test_config_keys import NEWEST, real_keys
 
 pytestmark = pytest.mark.kafka
 
-# The reason -> keys, and Kafka's highest version or level where kstore's is lower.
+# The way in which a sender gets along without them -> keys, and Kafka's highest version or level where kstore's is
+# lower. Kafka's brokers insist on their highest version of some requests, so none that they send may be here.
 MISSING = {
-    "tools send these to the controllers": "AddRaftVoter:1 RemoveRaftVoter:0 UnregisterController:0",
-    "metrics of clients": "GetTelemetrySubscriptions:0 PushTelemetry:0",
-    "two-phase commit": "InitProducerId:6",
-    "clients fall back to topic names": "Produce:13",
+    "clients send no metrics, as to a Kafka without a plugin for them": "GetTelemetrySubscriptions:0 PushTelemetry:0",
+    "producers fall back to 5, as with Kafka, which hides this unstable version": "InitProducerId:6",
     "for Kafka's own tests": "internal.segment.bytes",
 }
 SCHEMA = re.compile(r'"apiKey": *(\d+).*?"name": *"(\w+)".*?"validVersions": *"(?:\d+-)?(\d+)"', re.DOTALL)
@@ -45,6 +45,8 @@ def missing_schemas():
                 continue
             key, name, highest = SCHEMA.search(text).groups()
             ours = RECORD_TYPES.get(int(key)) if is_record else APIS.get(int(key))
+            if ours is None and not is_record and int(key) in FORWARDED:
+                continue  # It changes the controllers, and is passed on in each version that they have.
             if ours is None or (ours.max_version if is_record else ours.highest) < int(highest):
                 yield f"{name.removesuffix('Request')}:{highest}"
 
@@ -64,6 +66,7 @@ def answers_of(broker, login_port):
             for node_id in (-1, cluster.brokers[0].node_id, 77)
         }
         found |= transactional_commits(admin, topic_id)
+        found |= appends_by_id(admin, topic_id)
         found["deletion"] = ask(admin, "DeleteGroups", 3, groups_names=["none"]).results[0].error_code
         for host in ("10.0.0.0/33", "10.0.0/8", "fd00::/8", "010.0.0.1/8"):
             [found[host]] = create_acls(admin, [acl("bob", f"Read Topic orders {host}")])
@@ -71,6 +74,16 @@ def answers_of(broker, login_port):
         with log_in(login_port, "alice", host) as client:
             found[host] = ask(client, "Metadata", 12, topics=[{"name": "orders"}]).topics[0].error_code
     return {question: error_name(code) for question, code in found.items()}
+
+
+def appends_by_id(client, topic_id):
+    def append(topic_id, index):
+        topic = {"topic_id": topic_id, "partition_data": [{"index": index, "records": batch(b"v")}]}
+        [found] = ask(client, "Produce", 13, acks=-1, timeout_ms=30_000, topic_data=[topic]).responses
+        assert found.topic_id == topic_id
+        return found.partition_responses[0].error_code
+
+    return {(each, index): append(each, index) for each in (topic_id, b"x" * 16, bytes(16)) for index in (0, 9)}
 
 
 def transactional_commits(client, topic_id):

@@ -26,7 +26,7 @@ def judged_keys() -> list[int]:
 
 
 def test_kio_checks_every_header_except_those_of_removed_and_newest_apis() -> None:
-    assert set(Api) - set(judged_keys()) == {4, 5, 6, 7, 93}
+    assert set(Api) - set(judged_keys()) == {4, 5, 6, 7, 93, 94}
 
 
 @pytest.mark.parametrize("api_key", Api)

@@ -92,7 +92,7 @@ def test_the_versions_that_the_broker_will_advertise_are_declared() -> None:
     """Produce begins at 3: the versions below are refused, although they are advertised."""
     newest = {key: messages.schema(key)[0].max_version for key in messages.declared_api_keys()}
     assert newest == {
-        0: 12, 1: 18, 2: 11, 3: 13, 4: 7, 5: 4, 6: 8, 7: 3, 8: 10, 9: 10, 10: 6, 11: 9, 12: 4, 13: 5, 14: 5, 15: 6,
+        0: 13, 1: 18, 2: 11, 3: 13, 4: 7, 5: 4, 6: 8, 7: 3, 8: 10, 9: 10, 10: 6, 11: 9, 12: 4, 13: 5, 14: 5, 15: 6,
         16: 5, 17: 1, 18: 5, 19: 7, 20: 6, 21: 2, 22: 5, 23: 4, 24: 5, 25: 4, 26: 5, 27: 2, 28: 6, 29: 3, 30: 3, 31: 3,
         32: 4, 33: 2, 34: 2, 35: 5, 36: 2, 37: 3, 38: 3, 39: 2, 40: 2, 41: 3, 42: 3, 43: 2, 44: 1, 45: 1, 46: 0,
         47: 0, 48: 1, 49: 1, 50: 0, 51: 0, 55: 2, 56: 3, 57: 2, 58: 0, 59: 1, 60: 2, 61: 0, 62: 4, 63: 2, 64: 0,

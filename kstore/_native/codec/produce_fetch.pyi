@@ -128,7 +128,7 @@ def decode_produce(buffer: Buffer, position: int, limit: int, version: int) -> P
 def encode_produce_response(
     correlation_id: int,
     version: int,
-    topics: Sequence[tuple[str, Sequence[ProduceResult]]],
+    topics: Sequence[tuple[str | bytes, Sequence[ProduceResult]]],
     throttle_time_ms: int = 0,
     node_endpoints: Sequence[NodeEndpoint] = (),
 ) -> bytes: ...

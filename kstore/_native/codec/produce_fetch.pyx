@@ -31,8 +31,10 @@ cdef extern from "Python.h":
 
 cdef enum:
     PRODUCE_MIN = 3
-    PRODUCE_MAX = 12
+    PRODUCE_MAX = 13
     PRODUCE_FLEXIBLE = 9
+    # From this version on, the id of a topic stands in the place of its name.
+    PRODUCE_BY_ID = 13
     FETCH_MIN = 4
     FETCH_MAX = 18
     FETCH_FLEXIBLE = 12
@@ -234,13 +236,17 @@ cdef ProducePayload read_produce(bytes_ptr data, Py_ssize_t position, Py_ssize_t
     c.field = b"timeout_ms"
     payload.timeout_ms = read_int32(&c)
     c.field = b"topic_data"
-    topics = read_elements(&c, compact, 3 if compact else 6)
+    topics = read_elements(&c, compact, 18 if version >= PRODUCE_BY_ID else 3 if compact else 6)
     topic_list = []
     while topics > 0:
         topics -= 1
         charge(&c, TOPIC_COST)
-        c.field = b"topic_data.name"
-        name = read_text(&c, compact)
+        if version >= PRODUCE_BY_ID:
+            c.field = b"topic_data.topic_id"
+            name = read_uuid(&c)
+        else:
+            c.field = b"topic_data.name"
+            name = read_text(&c, compact)
         c.field = b"topic_data.partition_data"
         partitions = read_elements(&c, compact, 6 if compact else 8)
         partition_list = []
@@ -269,7 +275,7 @@ cdef ProducePayload read_produce(bytes_ptr data, Py_ssize_t position, Py_ssize_t
 
 
 def decode_produce(buffer, Py_ssize_t position, Py_ssize_t limit, int version):
-    """Decodes a Produce request. Raises InvalidRequestError, and UnsupportedVersionError outside versions 3 to 12."""
+    """Decodes a Produce request. Raises InvalidRequestError, and UnsupportedVersionError outside versions 3 to 13."""
     cdef Py_buffer view
     PyObject_GetBuffer(buffer, &view, PyBUF_SIMPLE)
     try:
@@ -605,6 +611,12 @@ cdef int write_produce_partition(Writer* w, int version, ProduceResult result) e
     return 0
 
 
+cdef int write_uuid(Writer* w, object topic_id) except -1:
+    if type(topic_id) is not bytes or len(<bytes>topic_id) != 16:
+        raise ValueError(f"an id of 16 bytes wanted, not {topic_id!r}")
+    return write_raw(w, <const char*><bytes>topic_id, 16)
+
+
 cpdef bytes encode_produce_response(
     int32_t correlation_id, int version, topics, int32_t throttle_time_ms=0, node_endpoints=()
 ):
@@ -619,7 +631,10 @@ cpdef bytes encode_produce_response(
         write_response_header(&w, correlation_id, compact)
         write_count(&w, compact, len(topics))
         for name, partitions in topics:
-            write_text(&w, compact, name)
+            if version >= PRODUCE_BY_ID:
+                write_uuid(&w, name)
+            else:
+                write_text(&w, compact, name)
             write_count(&w, compact, len(partitions))
             for result in partitions:
                 write_produce_partition(&w, version, <ProduceResult?>result)
@@ -791,9 +806,7 @@ cpdef list encode_fetch_response(
         write_count(&w, compact, len(topics))
         for name, topic_id, partitions in topics:
             if version >= 13:
-                if type(topic_id) is not bytes or len(<bytes>topic_id) != 16:
-                    raise ValueError(f"an id of 16 bytes wanted, not {topic_id!r}")
-                write_raw(&w, <const char*><bytes>topic_id, 16)
+                write_uuid(&w, topic_id)
             else:
                 write_text(&w, compact, name)
             write_count(&w, compact, len(partitions))

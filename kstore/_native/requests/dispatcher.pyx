@@ -28,7 +28,10 @@ cdef class DispatcherCore:
         handler, lowest, highest = entry
         # An unknown version of ApiVersions has an answer of its own (KIP-511).
         if not lowest <= request.api_version <= highest and request.api_key != API_VERSIONS_KEY:
-            raise self.unsupported_version(request, lowest, highest)
+            # The versions of a forwarded request follow those of the controller, which may have been upgraded.
+            _, lowest, highest = self.context.backend.apis.get(request.api_key, entry)
+            if not lowest <= request.api_version <= highest:
+                raise self.unsupported_version(request, lowest, highest)
         effects.is_in_request = True
         try:
             return handler(self.context, request)

@@ -56,6 +56,10 @@ class ProduceCore:
     # The steps that `ProduceOperation` in `server/handlers/produce.py` adds:
 
     @abstractmethod
+    def deny_unknown_id(self, topic_id: bytes) -> str:
+        """Adds the topic to `denials`, under the name that it returns."""
+
+    @abstractmethod
     def refuse(self, topic: str, index: int, position: int, size: int, error: KafkaError) -> ProduceResult:
         """The result of a batch that is refused before its append."""
 

@@ -32,6 +32,7 @@ from kstore.errors import (
     NotEnoughReplicasAfterAppendError,
     NotLeaderOrFollowerError,
     RequestTimedOutError,
+    UnknownTopicIdError,
     UnsupportedCompressionTypeError,
 )
 
@@ -39,6 +40,7 @@ cpdef enum:
     ZSTD_FROM = 7
     # From this version on the broker adds partitions to a transaction, instead of the producer (KIP-890).
     ADDITION_FROM = 12
+    TOPIC_IDS_FROM = 13
 
 # The client id that may write to internal topics (AdminUtils.ADMIN_CLIENT_ID).
 ADMIN_CLIENT = "__admin_client"
@@ -90,6 +92,8 @@ cdef class ProduceHandler:
         if self.quotas.is_enabled:
             # Counted now and not with the response, because later requests do not wait for that response.
             operation.throttle_time_ms = self.quotas.charge(request)
+        if request.api_version >= TOPIC_IDS_FROM:
+            name_topics(operation)
         if self.has_authorizer:
             operation.denials = operation.find_denials()
         return operation.start()
@@ -98,6 +102,23 @@ cdef class ProduceHandler:
         """True if the ZooKeeper session has expired, so that another broker may be the leader. With acks=all the append
         is allowed, because it still needs the followers (rule session-expiry)."""
         return acks != -1 and not self.context.backend.may_lead
+
+
+cdef int name_topics(ProduceCore operation) except -1:
+    """Puts names in the place of the payload's topic ids, which go to `topic_ids` (`server/handlers/produce.py`)."""
+    cdef list topics = operation.payload.topics, topic_ids = []
+    cdef Py_ssize_t slot
+    names = operation.handler.context.topics.image.topic_names
+    for slot in range(len(topics)):
+        topic_id, batches = <tuple>topics[slot]
+        name = names.get(topic_id)
+        if name is None:
+            operation.denials = operation.denials or {}
+            name = operation.deny_unknown_id(topic_id)
+        topics[slot] = name, batches
+        topic_ids.append(topic_id)
+    operation.topic_ids = topic_ids
+    return 0
 
 
 @cython.final
@@ -137,6 +158,7 @@ cdef class ProduceCore:
         cdef list results, batches, slow = []
         cdef int64_t now_ms = self.handler.clock.now_ms()
         for topic, batches in self.payload.topics:
+            topic_id = self.topic_ids[len(self.topics)] if self.request.api_version >= TOPIC_IDS_FROM else None
             results = []
             self.topics.append((topic, results))
             is_closed = topic in self.handler.internal_topics and self.request.client_id != ADMIN_CLIENT
@@ -148,6 +170,8 @@ cdef class ProduceCore:
                 try:
                     if partition is None:
                         raise self.handler.context.replicas.missing_error(topic, index)
+                    if topic_id is not None and topic_id != partition.log.topic_id:
+                        raise UnknownTopicIdError(f"the log of {topic}-{index} has another topic id")
                     if is_closed:
                         raise InvalidTopicError(f"{topic!r} is an internal topic, clients cannot write to it")
                     reason = self.check_batch(partition, position, size)
@@ -277,6 +301,10 @@ cdef class ProduceCore:
         if errors:
             self.fail_partitions(errors)
         endpoints = self.add_leader_hints() if self.has_failed else ()
+        cdef list topics = self.topics, topic_ids
+        if self.request.api_version >= TOPIC_IDS_FROM:
+            topic_ids = self.topic_ids
+            topics = [(topic_ids[slot], results) for slot, (_, results) in enumerate(topics)]
         return encode_produce_response(
-            self.request.correlation_id, self.request.api_version, self.topics, self.throttle_time_ms, endpoints
+            self.request.correlation_id, self.request.api_version, topics, self.throttle_time_ms, endpoints
         )

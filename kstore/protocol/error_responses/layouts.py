@@ -50,7 +50,10 @@ SHARE_STATES = (others("topics", "results", "topic_id"), others("partitions", "p
 
 LAYOUTS: dict[int, list[Layout]] = {
     Api.PRODUCE: [
-        (topics("topic_data", "responses"), partitions("partition_data", "partition_responses", "index", "index"))
+        (
+            topics("topic_data", "responses", has_id=True),
+            partitions("partition_data", "partition_responses", "index", "index"),
+        )
     ],
     Api.FETCH: [(topics(response="responses", key="topic", has_id=True), partitions(key="partition"))],
     Api.LIST_OFFSETS: [(topics(), partitions())],

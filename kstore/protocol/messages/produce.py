@@ -2,31 +2,33 @@
 
 Versions 0 to 2 carried older record formats and are refused, yet the broker's list of versions begins at 0:
 librdkafka would otherwise not compress (KAFKA-18659). Record errors: KIP-467; leader hints: KIP-951. Version
-12 lets a transaction take in a partition with its first batch (KIP-890). The broker itself uses the hand-written
-`produce_fetch`, which tests hold equal to these tables.
+12 lets a transaction take in a partition with its first batch (KIP-890), and 13 has topic ids (KIP-516). The broker
+itself uses the hand-written `produce_fetch`, which tests hold equal to these tables.
 """
 
 from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
 
 
-class ProduceRequest(Message, api_key=Api.PRODUCE, versions="3-12", flexible="9+"):
+class ProduceRequest(Message, api_key=Api.PRODUCE, versions="3-13", flexible="9+"):
     TABLE = """
         transactional_id    string                  3+  null 3+ = null
         acks                int16                   0+
         timeout_ms          int32                   0+
         topic_data          []TopicProduceData      0+
-            name            string                  0+
+            name            string                  0-12 ignorable
+            topic_id        uuid                    13+ ignorable
             partition_data  []PartitionProduceData  0+
                 index       int32                   0+
                 records     records                 0+  null 0+
     """
 
 
-class ProduceResponse(Message, api_key=Api.PRODUCE, versions="3-12", flexible="9+"):
+class ProduceResponse(Message, api_key=Api.PRODUCE, versions="3-13", flexible="9+"):
     TABLE = """
         responses                              []TopicProduceResponse       0+
-            name                               string                       0+
+            name                               string                       0-12 ignorable
+            topic_id                           uuid                         13+  ignorable
             partition_responses                []PartitionProduceResponse   0+
                 index                          int32                        0+
                 error_code                     int16                        0+

@@ -1,7 +1,7 @@
 """Produce: appends the batches of producers.
 
-API 0, versions 3-12. Versions 0-2 are advertised for librdkafka and refused (KAFKA-18659).
-KIP-467 errors of single records, KIP-951 current leader.
+API 0, versions 3-13. Versions 0-2 are advertised for librdkafka and refused (KAFKA-18659).
+KIP-467 errors of single records, KIP-951 current leader, KIP-516 topic ids.
 Kafka: KafkaApis.handleProduceRequest, ReplicaManager.appendRecords, ProduceRequest.json.
 
 A request gets its response at once, or after up to five waits: another broker verifies the transaction, a thread checks
@@ -34,6 +34,7 @@ from kstore.errors import (
     NotLeaderOrFollowerError,
     RecordListTooLargeError,
     TransactionalIdAuthorizationError,
+    UnknownTopicIdError,
     UnknownTopicOrPartitionError,
     UnsupportedCompressionTypeError,
 )
@@ -41,7 +42,7 @@ from kstore.log.partition.append import CheckedBatch, SlowBatchError, single_bat
 from kstore.model import TopicPartition
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.partition import Partition
-from kstore.replica.refused_batches import producer_batch
+from kstore.replica.refused_batches import producer_batch, unknown_topic
 from kstore.server.access.actions import WRITE_TOPIC, WRITE_TRANSACTIONAL_ID
 from kstore.server.context import Context
 from kstore.server.responses.failure import fail_request
@@ -101,9 +102,14 @@ def create_handler(context: Context) -> ProduceHandler:
 
 
 class ProduceOperation(ProduceCore):
-    __slots__ = ()
+    __slots__ = ("topic_ids",)  # from version 13 on, one for each topic of the payload
 
     # --- refusals ---
+
+    def deny_unknown_id(self, topic_id: bytes) -> str:
+        assert self.denials is not None
+        self.denials[name := unknown_topic(topic_id)] = UnknownTopicIdError("there is no topic with this id")
+        return name
 
     def find_denials(self) -> dict[str, KafkaError]:
         """The errors of the topics that the client may not write to.
@@ -118,10 +124,12 @@ class ProduceOperation(ProduceCore):
             and (denial := authorizer.denial(request, WRITE_TRANSACTIONAL_ID, payload.transactional_id))
         ):
             return {topic: denial for topic, _ in payload.topics}
+        unknown = self.denials or {}
         for topic, _ in payload.topics:
             if not authorizer.allows(request, WRITE_TOPIC, topic):
-                return authorizer.denials(request, WRITE_TOPIC, [name for name, _ in payload.topics])
-        return {}
+                known = [name for name, _ in payload.topics if name not in unknown]
+                return unknown | authorizer.denials(request, WRITE_TOPIC, known)
+        return unknown
 
     def refuse(self, topic: str, index: int, position: int, size: int, error: KafkaError) -> ProduceResult:
         self.has_failed = True
@@ -131,7 +139,8 @@ class ProduceOperation(ProduceCore):
         """Raises KafkaError if the batch would overtake a refused one (rule refused-batch-first)."""
         context, batch = self.handler.context, producer_batch(self.buffer, position, size)
         if batch is not None and partition.leader is not None:
-            context.replicas.refused_batches.check(batch, partition.log.producer_state, context.clock.monotonic_ms())
+            stored, now_ms = partition.log, context.clock.monotonic_ms()
+            context.replicas.refused_batches.check(batch, stored.producer_state, now_ms, stored.topic_id)
 
     def on_refusal(
         self, topic: str, index: int, partition: Partition | None, position: int, size: int, error: KafkaError

@@ -12,6 +12,7 @@ from kstore.protocol.api_keys import Api
 from kstore.protocol.error_responses.targets import Target
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import Message
+from kstore.replica.refused_batches import unknown_topic
 from kstore.server.handlers.produce import refuse_batch
 from kstore.server.responses.respond import respond
 from kstore.testing.faults.fault import DELAY, ERROR, NO_ANSWER, WRONG_CHECKSUM, Fault, FaultList
@@ -90,7 +91,8 @@ class Exchange:
 
             frame = with_wrong_checksum(self._request, self._faults, frame)
         elif frame is not None and header.api_key != Api.API_VERSIONS:
-            self._faults.refusals.add_response(header.api_key, header.client_id, decode_response(header, frame))
+            names = self._request.context.topics.image.topic_names
+            self._faults.refusals.add_response(header.api_key, header.client_id, decode_response(header, frame), names)
         self._copy = None
         if self._is_pending:
             header.complete(frame)
@@ -163,7 +165,7 @@ class Exchange:
         """Makes later batches of the producer wait, as after a refusal by the broker itself."""
         error = error_of(error_code, "injected by a fault")
         for target in targets:
-            assert target.topic is not None
+            topic = target.topic or unknown_topic(target.elements[0].topic_id)
             assert target.partition is not None
             records = target.elements[-1].records or b""
-            refuse_batch(self._request.context, target.topic, records, (target.partition, 0, len(records)), error)
+            refuse_batch(self._request.context, topic, records, (target.partition, 0, len(records)), error)

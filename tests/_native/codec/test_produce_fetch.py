@@ -22,7 +22,7 @@ from tests.protocol.slow_codec import SlowEncoder, uvarint
 from tests.protocol.test_hostile import bombs, mutate
 from tests.protocol.values import random_message
 
-PRODUCE_VERSIONS = range(3, 12)
+PRODUCE_VERSIONS = range(3, 14)
 FETCH_VERSIONS = range(4, 18)
 CASES = [(ProduceRequest, version) for version in PRODUCE_VERSIONS]
 CASES += [(FetchRequest, version) for version in FETCH_VERSIONS]
@@ -68,7 +68,10 @@ def by_table(request: Any, version: int) -> dict[str, Any]:
             "acks": request.acks,
             "timeout_ms": request.timeout_ms,
             "topics": [
-                (topic.name, [(partition.index, partition.records) for partition in topic.partition_data])
+                (
+                    topic.topic_id if version >= 13 else topic.name,
+                    [(partition.index, partition.records) for partition in topic.partition_data],
+                )
                 for topic in request.topic_data
             ],
         }
@@ -232,7 +235,7 @@ def endpoints_of(response: Any) -> list[tuple[int, str, int, str | None]]:
 def produce_frame(response: Any, correlation_id: int, version: int) -> bytes:
     topics = [
         (
-            topic.name,
+            topic.topic_id if version >= 13 else topic.name,
             [
                 ProduceResult(
                     partition.index,
@@ -367,7 +370,7 @@ def test_leader_hints_are_left_out_where_the_version_has_no_room() -> None:
     assert len(produce_fetch.encode_produce_response(1, 10, produced, 0, nodes)) > 60
 
 
-@pytest.mark.parametrize("version", [-1, 0, 1, 2, 13])
+@pytest.mark.parametrize("version", [-1, 0, 1, 2, 14])
 def test_versions_of_produce_that_are_not_spoken_are_refused(version: int) -> None:
     with pytest.raises(UnsupportedVersionError):
         produce_fetch.decode_produce(bytes(64), 0, 64, version)

@@ -17,6 +17,7 @@ from kstore.replica.refused_batches import REMEMBERED_MS
 from kstore.server.transactions.transaction_coordinator import TransactionCoordinator
 from kstore.server.transactions.verification import Verification
 from tests.fix_broker import batch, produce_request
+from tests.server.access.requests import ask
 
 ALL_ERRORS = [kind for kind in vars(errors).values() if isinstance(kind, type) and issubclass(kind, KafkaError)]
 RETRIABLE = [kind for kind in ALL_ERRORS if issubclass(kind, RetriableError) and kind.code > 0]
@@ -208,3 +209,23 @@ def test_number_of_remembered_refusals_is_limited(start_broker, monkeypatch):
         for producer_id in range(3):
             producer.send(0, producer_id=producer_id)
     assert [producer.send(1, producer_id=each) in WAITS for each in range(3)] == [False, True, True]
+
+
+@pytest.mark.parametrize("behind", ["metadata", "log"])
+def test_batch_waits_for_one_whose_topic_id_was_not_known(broker, client, monkeypatch, behind):
+    def send(number):
+        records = batch(b"%d" % number, producer_id=7, producer_epoch=0, base_sequence=number)
+        topics = [{"topic_id": each, "partition_data": [{"records": records}]} for each in (b"x" * 16, topic_id)]
+        unknown, known = ask(client, "Produce", 13, acks=1, topic_data=topics).responses
+        assert (unknown.topic_id, known.topic_id) == (b"x" * 16, topic_id)
+        return known.partition_responses[0].error_code
+
+    topic_id, context = client.create_topic(topic := f"late-{behind}"), broker.app.context
+    with monkeypatch.context() as patch:
+        if behind == "log":
+            patch.setattr(context.replicas.get(topic, 0).log, "topic_id", b"o" * 16)
+        else:
+            patch.delitem(context.topics.image.topic_names, topic_id)
+        assert send(0) == errors.UnknownTopicIdError.code
+    assert [send(1), send(0), send(1)] == [KafkaStorageError.code, 0, 0]
+    assert client.values(topic) == [b"0", b"1"]

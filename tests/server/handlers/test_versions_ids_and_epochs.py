@@ -32,7 +32,7 @@ def test_api_versions_lists_the_apis_in_every_version(client, version):
     told = {each.api_key: (each.min_version, each.max_version) for each in answer.api_keys}
     ranges = {key: (lowest, highest) for key, (_, lowest, highest) in APIS.items()}
     # librdkafka does not compress where version 0 of Produce is missing.
-    assert told == ranges | {0: (0, 12)}
+    assert told == ranges | {0: (0, 13)}
 
 
 @pytest.mark.parametrize("version", [6, 100, 32767, -1])

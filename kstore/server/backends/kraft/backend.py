@@ -70,6 +70,7 @@ FORWARDED: dict[int, str] = dict.fromkeys(
         Api.UNREGISTER_BROKER,
         Api.ADD_RAFT_VOTER,
         Api.REMOVE_RAFT_VOTER,
+        Api.UNREGISTER_CONTROLLER,
     ),
     "backends.kraft.forwarding",
 ) | dict.fromkeys((Api.ALTER_CONFIGS, Api.INCREMENTAL_ALTER_CONFIGS), "backends.kraft.forward_configs")
