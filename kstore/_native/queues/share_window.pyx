@@ -3,6 +3,9 @@ right (KIP-932, KIP-1206, KIP-1222; SharePartition.java). `deliveries.pyx` has t
 
 Records that were first acquired together are a *unit*. A unit returns as a whole, until it has failed often. Then it
 returns in halves, quarters, and for the last delivery record by record, so that one bad record archives no others.
+Such a part is a *suspect*, and has its response to itself.
+
+A record that fails is ARCHIVING, until `settle` decides on it with the settings of that moment.
 
 Always true: the units cover all unfinished records, and `unwritten` has each change that the stored state needs.
 """
@@ -36,6 +39,8 @@ from kstore.errors import CorruptRecordError, InvalidRecordStateError, InvalidRe
 cdef enum:
     # A stored state is restored up to this number of unfinished offsets. Later records count as new.
     MAX_RESTORED = 1_000_000
+    # The owner of a failed record that is settled, and waits for its dead letter.
+    LETTER_WRITER = -1
     # Positions in a batch: its checksum, and the first byte that the checksum covers.
     CRC_AT = 17
     CHECKED_FROM = 21
@@ -148,6 +153,8 @@ cdef class Demand:
     cdef readonly int64_t max_records
     cdef int64_t batch_size
     cdef bint is_exact
+    cdef bint has_records
+    cdef readonly bint has_suspect
 
     def __init__(self, int64_t owner, int32_t max_records, int32_t batch_size, bint is_exact):
         self.owner, self.max_records, self.batch_size, self.is_exact = owner, max_records, max(batch_size, 1), is_exact
@@ -160,9 +167,11 @@ cdef class ShareWindow:
     cdef list units
     cdef list unwritten
     cdef bint may_renew
+    cdef bint has_dead_letters
 
     def __cinit__(self, int64_t start_offset):
         self.deliveries = Deliveries(start_offset, max_deliveries=1)
+        self.deliveries.failed_state = ARCHIVING
         self.units, self.unwritten = [], []
 
     def configure(
@@ -170,12 +179,11 @@ cdef class ShareWindow:
     ):
         cdef Deliveries deliveries = self.deliveries
         deliveries.max_deliveries, deliveries.lock_ms, deliveries.max_distance = max_deliveries, lock_ms, max_distance
-        deliveries.failed_state = ARCHIVING if has_dead_letters else ARCHIVED
-        self.may_renew = may_renew
+        self.may_renew, self.has_dead_letters = may_renew, has_dead_letters
 
     def restore(self, ranges):
         """Applies stored ranges, which are in order. The records between them were never acknowledged."""
-        cdef int64_t first, last, unfinished
+        cdef int64_t first, last, unfinished, owner
         cdef int32_t state, count, cause
         cdef Deliveries deliveries = self.deliveries
         for first, last, state, count in ranges:
@@ -190,7 +198,8 @@ cdef class ShareWindow:
             if first > deliveries.end_offset:
                 self.add_unit(new_change(deliveries.end_offset, first - 1, Status(AVAILABLE, 0, 0, NO_OWNER, 0)))
             cause = 0 if state != ARCHIVING else RELEASE if count >= deliveries.max_deliveries else REJECT
-            self.add_unit(new_change(first, last, Status(state, max(count, 0), cause, NO_OWNER, 0)))
+            owner = LETTER_WRITER if state == ARCHIVING else <int64_t>NO_OWNER
+            self.add_unit(new_change(first, last, Status(state, max(count, 0), cause, owner, 0)))
 
     cdef int add_unit(self, Change unit) except -1:
         self.deliveries.apply(unit)
@@ -226,7 +235,7 @@ cdef class ShareWindow:
 
     def archiving(self):
         """The records that wait for their dead letters."""
-        return [change for change in self.deliveries.snapshot() if change.state == ARCHIVING]
+        return [change for change in self.deliveries.snapshot() if change.owner == LETTER_WRITER]
 
     def take_unwritten(self):
         changes, self.unwritten = self.unwritten, []
@@ -238,6 +247,7 @@ cdef class ShareWindow:
         """Acquires records of a slice that was read at `next_offset`. Returns their ranges and their batches.
 
         Offsets before the slice and the batches of `aborted` transactions are archived, so there may be no ranges.
+        The ranges are None if a suspect is next, and the response has other records.
         After NotCachedError or CorruptRecordError nothing is acquired.
         """
         cdef Change change
@@ -254,6 +264,11 @@ cdef class ShareWindow:
             new_units = self.choose_new(acquired, batches, demand, wanted, now_ms)
         if not acquired:
             return acquired, b""
+        cdef bint is_suspect = False
+        for change in acquired:
+            is_suspect |= change.status.count > self.suspicious_count()
+        if is_suspect and demand.has_records:
+            return None, b""
         cdef bytes data = batches.read_up_to((<Change>acquired[len(acquired) - 1]).last_offset)
         if batches.end_before_damage(data):
             return self.acquire(batches, aborted, demand, now_ms)
@@ -269,6 +284,7 @@ cdef class ShareWindow:
             return [], b""
         for change in acquired:
             demand.max_records -= change.last_offset + 1 - change.first_offset
+        demand.has_records, demand.has_suspect = True, is_suspect
         return acquired, data
 
     cdef int64_t choose_again(self, list acquired, Batches batches, Demand demand, int64_t wanted, int64_t now_ms):
@@ -292,7 +308,7 @@ cdef class ShareWindow:
 
     cdef int32_t suspicious_count(self) noexcept:
         """A unit with a record that has failed so often is delivered alone, and in parts."""
-        return max(2, (self.deliveries.max_deliveries + 1) // 2)
+        return (self.deliveries.max_deliveries + 1) // 2
 
     cdef int32_t highest_available_count(self, Change unit) noexcept:
         cdef Unfinished record
@@ -319,7 +335,7 @@ cdef class ShareWindow:
                 break
             if record.status.state != AVAILABLE:
                 continue
-            is_last_delivery = 2 < deliveries.max_deliveries <= record.status.count + 1
+            is_last_delivery = deliveries.max_deliveries <= record.status.count + 1
             if (is_last_delivery and taken) or not batches.reaches(record.offset):
                 break
             halvings = record.status.count + 1 - self.suspicious_count()
@@ -422,6 +438,20 @@ cdef class ShareWindow:
 
     def release(self, int64_t owner, int64_t now_ms):
         self.unwritten += self.deliveries.release_owners((owner,), now_ms)
+
+    def settle(self, list changes not None):
+        """Decides on the failed records among these unwritten changes, which get the result."""
+        cdef Change change
+        for change in changes:
+            if change.status.state != ARCHIVING:
+                continue
+            if change.status.cause == RELEASE and change.status.count < self.deliveries.max_deliveries:
+                change.status = Status(AVAILABLE, change.status.count, 0, NO_OWNER, 0)
+            elif self.has_dead_letters:
+                change.status.owner = LETTER_WRITER
+            else:
+                change.status.state = ARCHIVED
+            self.deliveries.apply(change)
 
     cpdef int archive(self, int64_t first_offset, int64_t last_offset, int32_t state) except -1:
         """Archives the records of the range that are in this state."""

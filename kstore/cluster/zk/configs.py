@@ -63,6 +63,9 @@ class ConfigStore:
         groups = [(GROUP_RESOURCE, unquote(name)) for name in await self._session.children(znodes.CONFIG_GROUPS)]
         return [*((TOPIC_RESOURCE, name) for name in names), *groups, (BROKER_RESOURCE, "")]
 
+    async def sync(self) -> None:
+        await self._session.sync(znodes.CONFIG_CHANGES)
+
     async def read(self, resources: Iterable[Resource]) -> dict[Resource, StoredConfig]:
         """Reads the configurations of these resources, with their znode versions.
 

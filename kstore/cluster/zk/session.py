@@ -304,6 +304,10 @@ class Session:
         """True if the znode exists. `watcher` is called once, when the znode is created, changed or deleted."""
         return await self._result(self._client.exists_async, path, self._on_loop(watcher)) is not None
 
+    async def sync(self, path: str) -> None:
+        """Lets later reads see each confirmed write, because this session's server may be behind ZooKeeper's leader."""
+        await self._result(self._client.sync_async, path)
+
     async def children(self, path: str, *, watcher: Callable[[], None] | None = None) -> list[str]:
         try:
             found: list[str] = await self._result(self._client.get_children_async, path, self._on_loop(watcher))

@@ -10,13 +10,13 @@ from kstore.log.dirs.incarnation import end_incarnation
 from kstore.model import TopicPartition
 from kstore.replica.stalls import TICK_MS
 from kstore.server.context import Context
+from kstore.server.coordinators.other_brokers import OtherBrokers
 from kstore.server.metadata.backend import FollowerLag, MetadataBackend, Periodic, Status
 from kstore.server.replication.all_have_it import QUESTIONS_MS, AllHaveIt
 from kstore.server.replication.member import Member
 from kstore.server.replication.replica_fetchers import ReplicaFetchers
 from kstore.server.requests.effects import Replication
 from kstore.server.time_slices import TimeSlices
-from kstore.server.transactions.other_brokers import OtherBrokers
 
 
 class ClusterBackend(MetadataBackend, ABC):

@@ -43,7 +43,7 @@ def handle(context: Context, request: Request) -> object:
         session = context.shares.sessions.resume(*identify(context, request, asked), asked.share_session_epoch)
     except KafkaError as error:
         return respond(request, Response(**error_fields(error)))
-    return Acknowledgement(context, request, session).start(asked)
+    return ShareRequest(context, request, session).start(asked)
 
 
 def identify(context: Context, request: Request, asked: Asked) -> tuple[str, str]:
@@ -57,17 +57,19 @@ def identify(context: Context, request: Request, asked: Asked) -> tuple[str, str
     return asked.group_id, asked.member_id
 
 
-class Acknowledgement:
+class ShareRequest:
     """One request in a session, from its acknowledgements to its response."""
 
     RESPONSE: MessageStruct = Response
     TOPIC: MessageStruct = Response.ShareAcknowledgeTopicResponse
+    # Whether a partition without acknowledgements gets a result for them.
+    ACKNOWLEDGES_ALL = True
 
     def __init__(self, context: Context, request: Request, session: Session) -> None:
         self.context = context
         self.request = request
         self.session = session
-        self.lock_ms = session.group.settings.lock_ms
+        self.lock_ms = session.group.update_settings().lock_ms
         self.results: dict[PartitionId, MessageStruct] = {}
         self._hints: LeaderHints | None = None
         self._outstanding = 1  # steps before `proceed`
@@ -78,7 +80,7 @@ class Acknowledgement:
         """Returns the response, or PENDING."""
         for topic in asked.topics:
             for part in topic.partitions:
-                if part.acknowledgement_batches or self.RESPONSE is Response:
+                if part.acknowledgement_batches or self.ACKNOWLEDGES_ALL:
                     self._acknowledge((topic.topic_id, part.partition_index), part, asked.is_renew_ack)
         if asked.share_session_epoch == CLOSING_EPOCH:
             self.context.shares.sessions.close(self.session)
@@ -93,7 +95,7 @@ class Acknowledgement:
             topic, share = self.readable_topic(key), group.partitions.get(key)
             if share is None or not share.is_current or not share.is_loaded:
                 group.led_partition(topic, key)
-                raise UnknownTopicOrPartitionError("the group has acquired no records here in this leader epoch")
+                raise UnknownTopicOrPartitionError("the group has acquired no records from this leader")
             share.acknowledge(part.acknowledgement_batches, self.session.owner, waiter, is_renewal=is_renewal)
         except KafkaError as error:
             waiter(error)

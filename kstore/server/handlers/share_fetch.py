@@ -25,7 +25,7 @@ from kstore.model import TopicPartition
 from kstore.protocol.messages.share_fetch import ShareFetchRequest
 from kstore.protocol.messages.share_fetch import ShareFetchResponse as Response
 from kstore.server.context import Context
-from kstore.server.handlers.share_acknowledge import Acknowledgement, identify
+from kstore.server.handlers.share_acknowledge import ShareRequest, identify
 from kstore.server.requests.cold_reads import warm_all
 from kstore.server.requests.purgatory import Timer
 from kstore.server.responses.respond import error_fields, respond, run_for
@@ -80,11 +80,12 @@ def session_of(context: Context, request: Request, asked: ShareFetchRequest) -> 
     return session
 
 
-class Fetch(Acknowledgement):
+class Fetch(ShareRequest):
     """While it waits for records, it is in the purgatory of fetches and in `waiting` of its group."""
 
     RESPONSE = Response
     TOPIC = Response.ShareFetchableTopicResponse
+    ACKNOWLEDGES_ALL = False
 
     def __init__(self, context: Context, request: Request, session: Session, asked: ShareFetchRequest) -> None:
         super().__init__(context, request, session)
@@ -102,13 +103,11 @@ class Fetch(Acknowledgement):
         self.report(key, error, "acknowledge_")
 
     def prepare(self) -> None:
-        """Finds the partitions. Their order turns with each request, so that none has to wait for the others."""
+        """Finds the partitions."""
         session = self.session
         if session.is_closed or self._asked.is_renew_ack or not session.partitions:
             return
-        keys, first = list(session.partitions), session.fetch_count % len(session.partitions)
-        session.fetch_count += 1
-        for key in keys[first:] + keys[:first]:
+        for key in session.next_order():
             try:
                 share = session.group.load(self.readable_topic(key), key)
             except KafkaError as error:
@@ -134,6 +133,7 @@ class Fetch(Acknowledgement):
         if self.session.is_closed or connection.closed or connection.has_client_left:
             self.respond()
             return
+        self.session.group.update_settings()
         ready = self._partitions_with_records()
         wait_ms = self._deadline_ms - self.context.clock.monotonic_ms() if may_wait else 0
         if wait_ms > 0 and self.partitions and not self._has_errors and not self._has_min_bytes(ready):
@@ -157,6 +157,8 @@ class Fetch(Acknowledgement):
                 self._report_error(share.partition_id, share.error)
             elif share.has_records():
                 ready.append(share)
+            else:
+                share.report_if_stopped()
         return ready
 
     def _has_min_bytes(self, ready: list[SharePartition]) -> bool:
@@ -176,7 +178,7 @@ class Fetch(Acknowledgement):
         demand = Demand(self.session.owner, asked.max_records, asked.batch_size, is_exact)
         for share in ready:
             room = self._max_bytes - self._size
-            if demand.max_records <= 0 or (room <= 0 and self._size):
+            if demand.max_records <= 0 or demand.has_suspect or (room <= 0 and self._size):
                 break
             try:
                 topic = self.readable_topic(share.partition_id)  # ACLs may have changed during a wait.
@@ -187,7 +189,9 @@ class Fetch(Acknowledgement):
             except KafkaError as error:
                 self._report_error(share.partition_id, error)
                 continue
-            if acquired:
+            if acquired is None:
+                self.session.on_suspect_left_out(share.partition_id)
+            elif acquired:
                 result = self.report(share.partition_id)
                 result.records = batches
                 result.acquired_records = [

@@ -146,6 +146,10 @@ class Catalog(ABC):
     async def image_with_configs(self, resources: Sequence[tuple[int, str]]) -> ClusterImage:
         """The image with these configurations as they are now. Raises RequestTimedOutError."""
 
+    async def refresh_configs(self, resources: Sequence[tuple[int, str]]) -> None:
+        """Waits until `image` has each confirmed change of these configurations. Raises KafkaError."""
+        return
+
     @abstractmethod
     def creation(self, image: ClusterImage) -> TopicCreation:
         """Decides on the new topics of one request."""

@@ -1,16 +1,15 @@
 """Writes a dead letter for each record that was rejected or has failed too often (KIP-1191).
 
-A letter names its record in headers, and with `errors.deadletterqueue.copy.record.enable` has its key and value. It is
-written at least once, to the partition with the record's number, modulo the count (ShareGroupDLQStateManager.java).
+A letter is written at least once, to the partition with the record's number, modulo the count
+(ShareGroupDLQStateManager.java).
 """
 
+import logging
 from contextlib import suppress
 from typing import NamedTuple
 
 from kstore._native.batches.batch import iter_batches
-from kstore._native.batches.builder import BatchBuilder
-from kstore._native.batches.record import Record
-from kstore._native.queues.deliveries import REJECT, RELEASE, Change
+from kstore._native.queues.deliveries import Change
 from kstore._native.storage.file_records import FileSlice
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.cluster.topic_changes import TopicSize
@@ -29,20 +28,22 @@ from kstore.errors import (
     TopicAuthorizationError,
     error_of,
 )
+from kstore.log.config import LogConfig
 from kstore.model import TopicPartition
 from kstore.protocol.messages.produce import ProduceRequest
 from kstore.replica.partition import Partition
 from kstore.server.coordinators.coordinator import Reply
 from kstore.server.coordinators.coordinator_append import ALL_REPLICAS, CoordinatorAppend
 from kstore.server.coordinators.internal_topic import create_topic
-from kstore.server.coordinators.shared_batch import BATCH_OVERHEAD_BYTES
 from kstore.server.groups.group_configs import ShareSettings
 from kstore.server.metadata.catalog import log_config
+from kstore.server.shares.fresh_configs import FreshConfigs
+from kstore.server.shares.letter_batches import UNREADABLE, Letter, Original, fitting_batches
 from kstore.server.shares.state_client import StateClient
 
+log = logging.getLogger(__name__)
+
 TOPIC_CONFIGS = {"errors.deadletterqueue.group.enable": "true", "message.timestamp.type": "CreateTime"}
-# Kafka's texts, which programs may compare.
-MESSAGES = {REJECT: "Offset rejected by client.", RELEASE: "Offset delivery count exceeded the threshold."}
 # These errors need an operator. Any other may pass.
 REFUSALS = (
     InvalidConfigError,
@@ -56,62 +57,51 @@ REFUSALS = (
 PRODUCE_VERSION = 9
 LETTERS_AT_ONCE = 500
 READ_BYTES = 256 * 1024
-# More than a record and its six headers need for their lengths.
-LETTER_OVERHEAD_BYTES = 64
 
 
-class Destination(NamedTuple):
-    partition: TopicPartition
-    max_bytes: int
-    needs_keys: bool
+class Source(NamedTuple):
+    group_id: str
+    settings: ShareSettings
+    partition: Partition
 
 
-async def write_letters(
-    client: StateClient, group_id: str, settings: ShareSettings, source: Partition, failed: list[Change]
-) -> list[int]:
+async def write_letters(client: StateClient, configs: FreshConfigs, source: Source, failed: list[Change]) -> list[int]:
     """Writes one batch for the first of these records, and returns their offsets. Raises KafkaError."""
-    context = client.context
-    destination = await _destination(client, settings.dead_letter_topic, source.topic_partition.partition)
+    context, key = client.context, source.partition.topic_partition
+    destination, config = await _destination(client, configs, source.settings.dead_letter_topic, key.partition)
+    batches = fitting_batches(await _letters(client, source, failed), config, context.clock.now_ms())
+    while found := await context.loop.run_in_executor(context.cold_reads, lambda: next(batches, None)):
+        letters, batch = found
+        try:
+            await _produce(client, destination, batch)
+        except (MessageTooLargeError, RecordListTooLargeError):
+            continue
+        if bare := [each for each in letters if each.omission]:
+            message = "%s: share group %r has written %d dead letters without a copy, first_offset=%d: %s"
+            log.warning(message, key, source.group_id, len(bare), bare[0].offset, bare[0].omission)
+        return [each.offset for each in letters]
+    raise MessageTooLargeError(f"max.message.bytes of {destination.topic!r} is too small for the headers of a letter")
+
+
+async def _letters(client: StateClient, source: Source, failed: list[Change]) -> list[Letter]:
     wanted: dict[int, Change] = {}
     for change in failed:
         offsets = range(change.first_offset, change.last_offset + 1)
         wanted |= dict.fromkeys(offsets[: LETTERS_AT_ONCE - len(wanted)], change)
-    originals: dict[int, Record] = {}
-    if settings.copies_dead_letters:
-        originals, end_offset = await _originals(client, source, wanted)
-        wanted = {offset: change for offset, change in wanted.items() if offset < end_offset}
-    builder, room, written = BatchBuilder(), destination.max_bytes - BATCH_OVERHEAD_BYTES, list[int]()
-    for offset, change in wanted.items():
-        headers = _headers(group_id, source.topic_partition, offset, change)
-        key, value = (originals[offset].key, originals[offset].value) if offset in originals else (None, None)
-        own_key = f"{source.topic_partition}-{offset}".encode() if destination.needs_keys else None
-        room -= LETTER_OVERHEAD_BYTES + len(key or own_key or b"") + len(value or b"")
-        room -= sum(len(name) + len(text) for name, text in headers)
-        if room < 0:
-            if written:
-                break
-            key = value = None  # The copy is too large for the topic, but the letter still names the record.
-        builder.append(context.clock.now_ms(), own_key if key is None else key, value, headers)
-        written.append(offset)
-    await _produce(client, destination.partition, builder.build())
-    return written
-
-
-def _headers(group_id: str, source: TopicPartition, offset: int, change: Change) -> list[tuple[str, bytes]]:
-    facts = {
-        "topic": source.topic,
-        "partition": source.partition,
-        "offset": offset,
-        "group": group_id,
-        "delivery.count": change.count,
-        "message": MESSAGES[change.cause],
-    }
-    return [(f"__dlq.errors.{name}", str(value).encode()) for name, value in facts.items()]
+    letters = [Letter(source.group_id, source.partition.topic_partition, *each) for each in wanted.items()]
+    if not source.settings.copies_dead_letters:
+        return letters
+    found, end_offset = await _originals(client, source.partition, wanted)
+    return [
+        each._replace(original=found[each.offset]) if each.offset in found else each._replace(omission=UNREADABLE)
+        for each in letters
+        if each.offset < end_offset
+    ]
 
 
 async def _originals(
     client: StateClient, source: Partition, wanted: dict[int, Change]
-) -> tuple[dict[int, Record], int]:
+) -> tuple[dict[int, Original], int]:
     """As `_read`. A record that cannot be read gets a letter without a copy."""
     try:
         found = source.log.read(max(min(wanted), source.log.log_start_offset), READ_BYTES).records
@@ -122,7 +112,7 @@ async def _originals(
     return await client.context.loop.run_in_executor(client.context.cold_reads, _read, found, wanted)
 
 
-def _read(records: FileSlice, wanted: dict[int, Change]) -> tuple[dict[int, Record], int]:
+def _read(records: FileSlice, wanted: dict[int, Change]) -> tuple[dict[int, Original], int]:
     """The wanted records, and the offset up to which the slice was searched. A damaged batch ends the search."""
     found, size, end_offset = {}, 0, min(wanted) + 1
     with suppress(CorruptRecordError):
@@ -131,35 +121,38 @@ def _read(records: FileSlice, wanted: dict[int, Change]) -> tuple[dict[int, Reco
             end_offset = max(end_offset, batch.next_offset)
             for record in () if batch.is_control else batch.records():
                 if record.offset in wanted:
-                    found[record.offset] = record
+                    found[record.offset] = Original(record, batch.compression)
                     size += len(record.key or b"") + len(record.value or b"")
+                    size += sum(len(name) + len(value or b"") for name, value in record.headers)
                 if size >= READ_BYTES or len(found) == len(wanted):
                     return found, record.offset + 1
     return found, end_offset
 
 
-async def _destination(client: StateClient, name: str, source_index: int) -> Destination:
+async def _destination(
+    client: StateClient, configs: FreshConfigs, name: str, source_index: int
+) -> tuple[TopicPartition, LogConfig]:
     context = client.context
     prefix = context.config.errors_deadletterqueue_topic_name_prefix
     validate_topic_name(name)
     if not name.startswith(prefix):
         raise InvalidConfigError(f"{name!r} does not begin with {prefix!r} (errors.deadletterqueue.topic.name.prefix)")
-    if name not in context.topics.image.topics:
+    is_fresh = await configs.refresh(TOPIC_RESOURCE, name)
+    # ZooKeeper has the configuration of a new topic before the controller announces the topic.
+    if name not in context.topics.image.topics and not (is_fresh and context.topics.image.topic_config(name)):
         if not context.config.errors_deadletterqueue_auto_create_topics_enable:
             raise InvalidConfigError(f"there is no topic {name!r} (errors.deadletterqueue.auto.create.topics.enable)")
         await create_topic(context, name, TopicSize(), TOPIC_CONFIGS)
-    image = await context.topics.image_with_configs([(TOPIC_RESOURCE, name)])
+        is_fresh = await configs.refresh(TOPIC_RESOURCE, name)
+    image = context.topics.image
     if name not in image.topics:
         raise LeaderNotAvailableError(f"topic {name!r} is being created")
+    if not is_fresh and not image.topic_config(name):
+        raise LeaderNotAvailableError(f"the configuration of topic {name!r} is not known here")
     config = log_config(context.config, image.topic_config(name))
     if not config.errors_deadletterqueue_group_enable:
         raise InvalidConfigError(f"topic {name!r} needs errors.deadletterqueue.group.enable=true")
-    index = source_index % len(image.topics[name].partitions)
-    return Destination(
-        TopicPartition(name, index),
-        min(config.max_message_bytes, config.segment_bytes),
-        "compact" in config.cleanup_policy,
-    )
+    return TopicPartition(name, source_index % len(image.topics[name].partitions)), config
 
 
 async def _produce(client: StateClient, key: TopicPartition, batch: bytearray) -> None:

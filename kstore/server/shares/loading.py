@@ -8,10 +8,12 @@ Two steps keep records that Kafka would skip:
 """
 
 import logging
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple
 
 from kstore._native.queues.deliveries import ACKNOWLEDGED, ARCHIVED
 from kstore.coordinator.share_state.state import NO_STATE, UNSET, ShareKey, ShareState
-from kstore.errors import NotCachedError
+from kstore.errors import NotCachedError, NotLeaderOrFollowerError
 from kstore.log.segment.page_cache_warmup import warm_page_cache
 from kstore.replica.partition import Partition
 from kstore.server.groups.group_configs import reset_age_ms
@@ -20,35 +22,80 @@ from kstore.server.shares.state_client import INITIALIZE, READ, SUMMARIZE, WRITE
 log = logging.getLogger(__name__)
 
 
+class Term(NamedTuple):
+    """The time in which this broker leads a partition without a break."""
+
+    since_epoch: int
+    epoch: int  # at the start of the load
+    is_standalone: bool
+    may_follow_kafka: bool
+
+    def is_restored(self, stored_epoch: int) -> bool:
+        """A standalone broker finds a later epoch only after a restore of its metadata log."""
+        return self.is_standalone and stored_epoch > self.epoch
+
+    def last_writing_epoch(self, stored_epoch: int) -> int:
+        """A Kafka leader keeps its first epoch while it stays the leader, so it may have written in any later one."""
+        if not self.may_follow_kafka:
+            return stored_epoch
+        return (self.since_epoch if stored_epoch < self.since_epoch else self.epoch) - 1
+
+
+class LogEnds(NamedTuple):
+    """End offsets of the log. The first is negative if the log cannot tell it."""
+
+    of_writer: int  # of the last epoch in which the state may have been written
+    before_term: int
+    now: int
+
+
+def cut_offset(term: Term, stored_epoch: int, used_end: int, ends: LogEnds) -> int | None:
+    """The offset from which the state describes records that the log has lost. None if the state can stay."""
+    if term.is_restored(stored_epoch):
+        return ends.now
+    if UNSET < stored_epoch < term.epoch and 0 <= ends.of_writer < used_end:
+        return ends.of_writer
+    if ends.now < used_end:
+        # A state without an epoch was reset. Otherwise all records of this leader are new to the group.
+        return ends.now if stored_epoch == UNSET else ends.before_term
+    return None
+
+
 async def load_state(
-    client: StateClient, key: ShareKey, partition: Partition, offset_reset: str, latest_offset: int
+    client: StateClient,
+    key: ShareKey,
+    partition: Partition,
+    offset_reset: Callable[[], Awaitable[str]],
+    latest_offset: int,
 ) -> ShareState:
     """The state, with a start offset. Raises KafkaError."""
-    leader_epoch = partition.leader_epoch
+    backend, leader = client.context.backend, partition.require_leader(partition.leader_epoch)
+    term = Term(leader.since_epoch, leader.epoch, not backend.has_other_brokers, backend.may_share_with_kafka)
     stored_epoch = (await client.ask(SUMMARIZE, key, NO_STATE)).leader_epoch
-    # On its own, a broker finds a later epoch only after a restore of its metadata log.
-    is_restored = stored_epoch > leader_epoch and not client.context.backend.has_other_brokers
-    if is_restored or UNSET < stored_epoch < leader_epoch:
-        # This read has the stored epoch, because the next leader needs it if this one fails before the cut.
-        state = await client.ask(READ, key, ShareState(leader_epoch=stored_epoch))
-        partition.require_leader(leader_epoch)
-        # A Kafka leader keeps its first epoch while it stays the leader, so it may have written in any later one.
-        last_epoch = leader_epoch - 1 if client.context.backend.may_share_with_kafka else stored_epoch
-        end_offset = partition.log.epoch_end_offset(last_epoch).end_offset
-        if is_restored:
-            await _cut(client, key, partition, state, partition.log.log_end_offset)
-        elif 0 <= end_offset < _used_end(state):
-            await _cut(client, key, partition, state, end_offset)
-    state = await client.ask(READ, key, ShareState(leader_epoch=leader_epoch))
-    leader, end_offset = partition.require_leader(leader_epoch), partition.log.log_end_offset
-    if end_offset < _used_end(state):
-        is_reset = stored_epoch == UNSET  # Otherwise all records since the start of this leader are new to the group.
-        state = await _cut(client, key, partition, state, end_offset if is_reset else leader.epoch_start_offset)
+    # A first read keeps the stored epoch, because the next leader needs it if this one fails before the cut.
+    is_inherited = term.is_restored(stored_epoch) or UNSET < stored_epoch < term.epoch
+    epochs = [stored_epoch, term.epoch] if is_inherited else [term.epoch]
+    for epoch in epochs:
+        state = await client.ask(READ, key, ShareState(leader_epoch=epoch))
+        end_offset = cut_offset(term, stored_epoch, _used_end(state), _log_ends(partition, term, stored_epoch))
+        if end_offset is not None:
+            state = await _cut(client, key, partition, state._replace(leader_epoch=term.epoch), end_offset)
+            break
     if state.start_offset < 0:
-        start_offset = await _choose_start(client, partition, offset_reset, latest_offset)
-        state = ShareState(state.state_epoch, leader_epoch, start_offset, 0)
+        start_offset = await _choose_start(client, partition, await offset_reset(), latest_offset)
+        state = ShareState(state.state_epoch, term.epoch, start_offset, 0)
         await client.ask(WRITE, key, state)
     return state
+
+
+def _log_ends(partition: Partition, term: Term, stored_epoch: int) -> LogEnds:
+    """Raises NotLeaderOrFollowerError."""
+    leader, stored = partition.leader, partition.log
+    if leader is None or leader.since_epoch != term.since_epoch:
+        raise NotLeaderOrFollowerError(f"{partition.topic_partition} has had another leader")
+    of_writer = stored.epoch_end_offset(term.last_writing_epoch(stored_epoch)).end_offset
+    before_term = stored.epoch_end_offset(term.since_epoch - 1).end_offset if term.since_epoch < leader.epoch else -1
+    return LogEnds(of_writer, leader.epoch_start_offset if before_term < 0 else before_term, stored.log_end_offset)
 
 
 def _used_end(state: ShareState) -> int:
@@ -58,8 +105,8 @@ def _used_end(state: ShareState) -> int:
 async def _cut(
     client: StateClient, key: ShareKey, partition: Partition, state: ShareState, end_offset: int
 ) -> ShareState:
-    """Stores the part below the offset, with the present leader epoch."""
-    kept = _below(state._replace(leader_epoch=partition.leader_epoch), end_offset)
+    """Stores the part below the offset."""
+    kept = _below(state, end_offset)
     message = "%s: the state of share group %r is ahead of the log, and is cut, end_offset=%d new_end_offset=%d"
     log.warning(message, partition.topic_partition, key.group_id, _used_end(state), _used_end(kept))
     # Only an initialization removes ranges, and only a leader that has read may write.

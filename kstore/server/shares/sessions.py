@@ -23,6 +23,7 @@ from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.groups.group_configs import ShareSettings, share_settings
 from kstore.server.shares.counters import ShareCounters
+from kstore.server.shares.fresh_configs import FreshConfigs
 from kstore.server.shares.share_partition import SharePartition
 from kstore.server.shares.state_client import StateClient
 
@@ -45,10 +46,27 @@ class Session:
         self.owner = owner  # of its locks
         self.connection = connection
         self.next_epoch = 1
-        self.fetch_count = 0
+        self._turns = 0
+        self._suspect: PartitionId | None = None
+        self._is_extra_turn = False
         self.is_closed = False
         # Partition -> True if the next response has to name it, because it is new or had an error.
         self.partitions: dict[PartitionId, bool] = {}
+
+    def next_order(self) -> list[PartitionId]:
+        """The partitions for one fetch. They take turns at the front, so that none has to wait for the others."""
+        keys, suspect, self._suspect = list(self.partitions), self._suspect, None
+        if suspect is not None and suspect in self.partitions:
+            first, self._is_extra_turn = keys.index(suspect), True
+        else:
+            first, self._is_extra_turn = self._turns % len(keys), False
+            self._turns += 1
+        return keys[first:] + keys[:first]
+
+    def on_suspect_left_out(self, key: PartitionId) -> None:
+        """Its records need a response to themselves, so it gets an extra turn at the front."""
+        if self._suspect is None and not self._is_extra_turn:
+            self._suspect = key
 
     def end_wait(self) -> None:
         if fetch := self.group.waiting.get(self):
@@ -60,22 +78,22 @@ class LocalGroup:
 
     def __init__(self, owner: "Sessions", group_id: str) -> None:
         self.group_id = group_id
-        self.client, self.counters = owner.client, owner.counters
+        self.client, self.configs, self.counters = owner.client, owner.configs, owner.counters
         self.sessions: dict[str, Session] = {}
         self.partitions: dict[PartitionId, SharePartition] = {}
         self.waiting: dict[Session, WaitingFetch] = {}  # the longest waiting first
         self._owner = owner
-        self._settings = self._read_settings()
+        self.settings = self._read_settings()
 
-    @property
-    def settings(self) -> ShareSettings:
-        """The present ones. The partitions get each change."""
+    def update_settings(self) -> ShareSettings:
+        """Takes the settings from the present image, and passes a change on to the partitions."""
         context = self.client.context
         if context.topics.image is not self._image or context.config is not self._config:
-            before, self._settings = self._settings, self._read_settings()
-            for share in self.partitions.values() if self._settings != before else ():
-                share.configure()
-        return self._settings
+            before, self.settings = self.settings, self._read_settings()
+            if self.settings != before:
+                for share in self.partitions.values():
+                    share.configure()
+        return self.settings
 
     def _read_settings(self) -> ShareSettings:
         context = self.client.context
@@ -93,7 +111,7 @@ class LocalGroup:
         return partition
 
     def load(self, topic: str, key: PartitionId) -> SharePartition:
-        """The partition in its present leader epoch, which may still be loading. Raises KafkaError."""
+        """The partition under its present leader, which may still be loading. Raises KafkaError."""
         if (old := self.partitions.get(key)) and not old.is_current:
             old.end()
         if key not in self.partitions:
@@ -120,6 +138,7 @@ class LocalGroup:
 class Sessions:
     def __init__(self, context: "CoreContext", client: StateClient) -> None:
         self.client = client
+        self.configs = FreshConfigs(client)
         self.counters = ShareCounters()
         self.groups: dict[str, LocalGroup] = {}
         self.count = 0

@@ -1,8 +1,10 @@
-"""One share group in one partition that this broker leads, for one leader epoch (SharePartition.java).
+"""One share group in one partition, while this broker leads it without a break (SharePartition.java).
 
-- A change takes effect in memory at once, and is never undone. One write to the share coordinator is under way at a
-  time, and the next has all changes since. A write is repeated until it succeeds or is fenced.
-- An acknowledgement is confirmed when all changes up to it are committed.
+    LOADING --> LOADING_LONG --> SERVING <--> STALLED        each of them --> ENDED
+       +----------------------------^
+
+- A change takes effect in memory at once, and is never undone. Its write is repeated until it succeeds or is fenced.
+- The first start offset and the fate of a failed record cannot be undone, so they get fresh settings.
 - Acquiring is not written, so a new leader knows no locks.
 - After `end` the object does nothing more, and the next fetch loads a new one.
 """
@@ -10,13 +12,16 @@
 import asyncio
 import logging
 from asyncio.tasks import sleep
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
+from enum import Enum, auto
+from functools import partial
 from typing import Protocol
 
 from kstore._native.log.log import HIGH_WATERMARK, TXN_COMMITTED, FetchData
 from kstore._native.queues.deliveries import ACKNOWLEDGED, ARCHIVED, ARCHIVING, REJECT, RELEASE, Change
 from kstore._native.queues.share_window import Batches, Demand, ShareWindow
-from kstore.coordinator.share_state.state import NO_STATE, Range, ShareKey, ShareState
+from kstore.cluster.image import GROUP_RESOURCE
+from kstore.coordinator.share_state.state import NO_STATE, ShareKey, ShareState
 from kstore.errors import (
     CoordinatorNotAvailableError,
     CorruptRecordError,
@@ -32,9 +37,11 @@ from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.partition import Partition
 from kstore.server.groups.group_configs import ShareSettings
 from kstore.server.shares.counters import ShareCounters
-from kstore.server.shares.dead_letters import REFUSALS, write_letters
+from kstore.server.shares.dead_letters import REFUSALS, Source, write_letters
+from kstore.server.shares.fresh_configs import FreshConfigs
 from kstore.server.shares.loading import load_state
 from kstore.server.shares.state_client import LONGEST_BACKOFF_S, SUMMARIZE, WRITE, Call, Result, StateClient
+from kstore.server.shares.state_writes import StateWrites, Waiter
 
 log = logging.getLogger(__name__)
 rarely = RateLimitedLogger(log)
@@ -44,7 +51,16 @@ MAX_READS = 20
 # A full window counts as a stop when its first record has not changed for this time.
 STOPPED_AFTER_MS = 5000
 
-Waiter = Callable[[KafkaError | None], None]
+
+class Phase(Enum):
+    LOADING = auto()  # Fetches wait for it, and it goes on without members, because it may store `latest`.
+    LOADING_LONG = auto()  # Fetches go on with their other partitions.
+    SERVING = auto()
+    STALLED = auto()  # A write has failed. No records are acquired, so that changes do not pile up.
+    ENDED = auto()
+
+
+LOADING, LOADING_LONG, SERVING, STALLED, ENDED = Phase  # The members of an enum are slow to look up.
 
 
 class Readers(Protocol):
@@ -52,9 +68,10 @@ class Readers(Protocol):
 
     counters: ShareCounters
     client: StateClient
+    configs: FreshConfigs
+    settings: ShareSettings
 
-    @property
-    def settings(self) -> ShareSettings: ...
+    def update_settings(self) -> ShareSettings: ...
 
     def on_change(self, share: "SharePartition") -> None:
         """The partition may have records for a waiting fetch, or has finished its work."""
@@ -65,21 +82,17 @@ class SharePartition:
         self.key = key
         self.partition_id = key.topic_id, key.partition
         self.partition = partition
-        self.leader_epoch = partition.leader_epoch
+        self.phase = LOADING
         self.error: KafkaError | None = None  # the reason of its end
-        self.is_loaded = False
         self.window = ShareWindow(0)
         self._readers = readers
         self._client = readers.client
         self._context = readers.client.context
-        self._stored = NO_STATE  # the last committed write
-        self._writing: ShareState | None = None
-        self._is_stalled = False  # the write has failed once; no records are acquired, so that changes do not pile up
+        self._since_epoch = partition.require_leader(partition.leader_epoch).since_epoch
+        self._writes = StateWrites(NO_STATE)
         self._has_letters_task = False
         self._verifications = 0  # one is under way, and the others share the next
-        self._waiting_for_load: list[Waiter] | None = []  # None after the first seconds
-        self._waiting_for_write: list[Waiter] = []
-        self._waiting_for_next_write: list[Waiter] = []
+        self._waiting_for_load: list[Waiter] = []
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ms = 0
         self._full_at_offset, self._stopped_ms = -1, 0
@@ -92,23 +105,40 @@ class SharePartition:
 
     @property
     def is_current(self) -> bool:
-        partition = self.partition
-        return self.error is None and partition.leader is not None and partition.leader_epoch == self.leader_epoch
+        """A new epoch of the same leader, as after the stop of a follower, changes nothing."""
+        leader = self.partition.leader
+        return self.phase is not ENDED and leader is not None and leader.since_epoch == self._since_epoch
+
+    @property
+    def is_loaded(self) -> bool:
+        return self.phase is SERVING or self.phase is STALLED
 
     @property
     def is_busy(self) -> bool:
-        """True while it has work that goes on without members. The first seconds of a load may store `latest`."""
-        is_loading = self._waiting_for_load is not None
-        return self.is_current and (self._writing is not None or self._has_letters_task or is_loading)
+        """True while it has work that goes on without members."""
+        return self.is_current and (self.phase is LOADING or not self._writes.is_idle or self._has_letters_task)
+
+    def _enter(self, phase: Phase) -> None:
+        if self.phase is ENDED:
+            return
+        self.phase = phase
+        waiting, self._waiting_for_load = self._waiting_for_load, []
+        for waiter in waiting:
+            waiter(self.error)
+
+    async def _refresh_settings(self) -> bool:
+        """False if the last known ones stay."""
+        is_fresh = await self._readers.configs.refresh(GROUP_RESOURCE, self.key.group_id)
+        self._readers.update_settings()
+        return is_fresh
 
     async def _load(self, latest_offset: int) -> None:
-        # Fetches wait only briefly, because their other partitions may have records.
         wait_s = self._context.config.share_coordinator_write_timeout_ms / 1000
-        timer = self._context.loop.call_later(wait_s, self._end_wait_for_load)
+        timer = self._context.loop.call_later(wait_s, self._enter, LOADING_LONG)
         try:
+            offset_reset = partial(self._offset_reset, await self._refresh_settings())
             await self._client.take_turn()
             while self.is_current and not self.is_loaded:
-                offset_reset = self._readers.settings.offset_reset
                 try:
                     self._begin(await load_state(self._client, self.key, self.partition, offset_reset, latest_offset))
                 except CoordinatorNotAvailableError as error:
@@ -124,35 +154,41 @@ class SharePartition:
             if not self.is_loaded:
                 self.end()
 
+    async def _offset_reset(self, is_fresh: bool) -> str:
+        """Waits for fresh settings, unless the known ones skip no record. Raises NotLeaderOrFollowerError."""
+        while self.is_current:
+            if is_fresh or self._readers.settings.offset_reset == "earliest":
+                return self._readers.settings.offset_reset
+            message = "%s does not start before share.auto.offset.reset can be read"
+            rarely.log((self.key.group_id, "start"), logging.WARNING, message, self)
+            await sleep(LONGEST_BACKOFF_S)
+            is_fresh = await self._refresh_settings()
+        raise NotLeaderOrFollowerError(f"{self} is not served here any more")
+
     def _begin(self, state: ShareState) -> None:
         if not self.is_current:
             return
-        self._stored, self.window, self.is_loaded = state, ShareWindow(state.start_offset), True
+        self._writes, self.window = StateWrites(state), ShareWindow(state.start_offset)
         self.configure()
         self.window.restore(state.state_batches)
         if self.window.archiving():
             self._begin_letters()
-        self._end_wait_for_load()
+        self._enter(SERVING)
         self._readers.on_change(self)
-
-    def _end_wait_for_load(self) -> None:
-        waiting, self._waiting_for_load = self._waiting_for_load, None
-        for waiter in waiting or ():
-            waiter(self.error)
 
     def when_loaded(self, waiter: Waiter) -> None:
         """Calls `waiter` after the load, or when that takes long."""
-        if self._waiting_for_load is None:
-            waiter(self.error)
-        else:
+        if self.phase is LOADING:
             self._waiting_for_load.append(waiter)
+        else:
+            waiter(self.error)
 
     def verify(self) -> None:
         """Ends if the stored state was reset. A write would show that, but there is none while no records arrive."""
         self._verifications += 1
         if self._verifications > 1:
             return
-        known = self._stored
+        known = self._writes.stored
 
         def compare(found: Result) -> None:
             is_wanted_again, self._verifications = self._verifications > 1, 0
@@ -185,13 +221,13 @@ class SharePartition:
         self.end(error)
 
     def end(self, error: KafkaError | None = None) -> None:
-        if self.error is not None:
+        if self.phase is ENDED:
             return
         self.error = error or NotLeaderOrFollowerError(f"{self} is not served here any more")
         if self._timer is not None:
             self._timer.cancel()
+        self._enter(ENDED)
         self._readers.on_change(self)
-        self._end_wait_for_load()
         self._end_wait_for_writes(self.error)
 
     # --- acquiring ---
@@ -201,12 +237,7 @@ class SharePartition:
         return stored.last_stable_offset if self._readers.settings.is_read_committed else stored.high_watermark
 
     def has_records(self) -> bool:
-        if not self.is_loaded or self._is_stalled:
-            return False
-        offset = self.window.next_offset()
-        if offset < 0 and self.window.end_offset < self._bound():
-            self._on_full_window()
-        return 0 <= offset < self._bound()
+        return self.phase is SERVING and 0 <= self.window.next_offset() < self._bound()
 
     def read(self, max_bytes: int, *, is_first: bool, wait: bool) -> FetchData:
         """The batches from the next record on. The first batch of a response may exceed `max_bytes`."""
@@ -214,9 +245,12 @@ class SharePartition:
         bound = TXN_COMMITTED if self._readers.settings.is_read_committed else HIGH_WATERMARK
         return stored.read(max(self.window.next_offset(), stored.log_start_offset), max_bytes, bound, is_first, wait)
 
-    def acquire(self, demand: Demand, max_bytes: int, *, is_first: bool, wait: bool) -> tuple[list[Change], bytes]:
-        """The acquired ranges and their batches. Raises KafkaError, and without `wait` NotCachedError."""
+    def acquire(
+        self, demand: Demand, max_bytes: int, *, is_first: bool, wait: bool
+    ) -> tuple[list[Change] | None, bytes]:
+        """As `ShareWindow.acquire`. Raises KafkaError, and without `wait` NotCachedError."""
         now_ms, wanted = self._context.clock.monotonic_ms(), demand.max_records
+        acquired: list[Change] | None = []
         for _ in range(MAX_READS):
             self._skip_deleted()
             if not self.has_records():
@@ -238,12 +272,14 @@ class SharePartition:
                 raise
             except OSError as error:
                 raise self.partition.log.log_dir.io_error(f"reading for {self}", error) from error
+            if acquired is None:
+                break
             if acquired:
                 self._readers.counters.acquired += wanted - demand.max_records
                 self._set_timer(now_ms + self._readers.settings.lock_ms)
                 return acquired, batches
         self._context.loop.call_soon(self._write)  # not at once, because it wakes other fetches
-        return [], b""
+        return acquired, b""
 
     def _skip_deleted(self) -> None:
         offset, log_start_offset = self.window.next_offset(), self.partition.log.log_start_offset
@@ -252,7 +288,10 @@ class SharePartition:
             rarely.log((self.key, "deleted"), logging.WARNING, message, self, offset, log_start_offset)
             self.window.skip_to(log_start_offset)
 
-    def _on_full_window(self) -> None:
+    def report_if_stopped(self) -> None:
+        """Logs and counts a window that stays full while records wait."""
+        if self.phase is not SERVING or self.window.next_offset() >= 0 or self.window.end_offset >= self._bound():
+            return
         start_offset, now_ms = self.window.start_offset, self._context.clock.monotonic_ms()
         if start_offset != self._full_at_offset:
             self._full_at_offset, self._stopped_ms = start_offset, now_ms + STOPPED_AFTER_MS
@@ -268,17 +307,17 @@ class SharePartition:
     def acknowledge(self, batches: Sequence[object], owner: int, waiter: Waiter, *, is_renewal: bool) -> None:
         """Raises KafkaError, or calls `waiter` when the changes are committed."""
         self.window.acknowledge(batches, owner, self._context.clock.monotonic_ms(), is_renewal)
-        self._waiting_for_next_write.append(waiter)
+        self._writes.add_waiter(waiter)
         self._write()
 
     def release(self, owner: int) -> None:
-        self.configure()
+        self._readers.update_settings()
         self.window.release(owner, self._context.clock.monotonic_ms())
         self._write()
 
     def expire(self, monotonic_ms: int) -> int:
         """Releases the records whose locks end by this time, and returns their number."""
-        self.configure()
+        self._readers.update_settings()
         count = self.window.expire(monotonic_ms) if self.is_current else 0
         self._readers.counters.expired += count
         self._write()
@@ -294,31 +333,43 @@ class SharePartition:
     def _on_timer(self) -> None:
         self._timer = None
         self.expire(self._context.clock.monotonic_ms())
-        if self.error is None and (due_ms := self.window.next_expiry_ms()) is not None:
+        if self.phase is not ENDED and (due_ms := self.window.next_expiry_ms()) is not None:
             self._set_timer(due_ms)
 
     # --- writing ---
 
     def _write(self) -> None:
-        if self._writing is not None:
+        if not self._writes.is_idle:
             return
         if not self.is_current:
             self.end()
             return
-        window = self.window
-        changes, start_offset = window.take_unwritten(), window.start_offset
-        if not changes:
+        if not (changes := self.window.take_unwritten()):
             self._end_wait_for_writes(None)
             return
-        ranges = []
+        self._writes.begin()
+        if self._context.backend.has_other_brokers and any(each.state == ARCHIVING for each in changes):
+            self._context.start_task(self._write_with_fresh_settings(changes))
+        else:
+            self._write_changes(changes)
+
+    async def _write_with_fresh_settings(self, changes: list[Change]) -> None:
+        await self._refresh_settings()
+        if self.is_current:
+            self._write_changes(changes)
+        else:
+            self.end()
+
+    def _write_changes(self, changes: list[Change]) -> None:
+        self.window.settle(changes)
         for each in changes:
             self._count(each)
-            if each.last_offset >= start_offset:
-                ranges.append(Range(max(each.first_offset, start_offset), each.last_offset, each.state, each.count))
-        finished_count = min(window.end_offset - start_offset - window.unfinished_count, 2**31 - 1)
-        self._waiting_for_write, self._waiting_for_next_write = self._waiting_for_next_write, []
-        self._writing = ShareState(self._stored.state_epoch, self.leader_epoch, start_offset, finished_count, ranges)
-        self._client.send(Call(self._client, WRITE, self.key, self._writing, self._on_written))
+        # The present epoch, because the next leader cuts the state at the end of the stored one.
+        self._writes.compose(changes, self.window, self.partition.leader_epoch)
+        self._send()
+
+    def _send(self) -> None:
+        self._client.send(Call(self._client, WRITE, self.key, self._writes.sent, self._on_written))
 
     def _count(self, change: Change) -> None:
         counters, size = self._readers.counters, change.last_offset + 1 - change.first_offset
@@ -335,12 +386,12 @@ class SharePartition:
         log.warning(message, self, change.first_offset, change.last_offset, change.count, reason)
 
     def _on_written(self, result: Result) -> None:
-        assert self._writing is not None
         if isinstance(result, ShareState):
-            self._stored, self._writing, self._is_stalled = self._writing, None, False
-            if any(each.delivery_state == ARCHIVING for each in self._stored.state_batches):
+            confirmed = self._writes.commit()
+            if self.phase is STALLED:
+                self._enter(SERVING)
+            if any(each.delivery_state == ARCHIVING for each in self._writes.stored.state_batches):
                 self._begin_letters()
-            confirmed, self._waiting_for_write = self._waiting_for_write, []
             self._write()
             self._readers.on_change(self)
             for waiter in confirmed:
@@ -349,16 +400,14 @@ class SharePartition:
             self.end()
         elif isinstance(result, CoordinatorNotAvailableError):
             rarely.log(self.key.group_id, logging.WARNING, "%s waits, its state is not written: %s", self, result)
-            self._is_stalled = True
+            self._enter(STALLED)
             self._end_wait_for_writes(result)
-            self._client.send(Call(self._client, WRITE, self.key, self._writing, self._on_written))
+            self._send()
         else:
             self._fail(result)
 
     def _end_wait_for_writes(self, error: KafkaError | None) -> None:
-        waiting = self._waiting_for_write + self._waiting_for_next_write
-        self._waiting_for_write, self._waiting_for_next_write = [], []
-        for waiter in waiting:
+        for waiter in self._writes.take_waiters():
             waiter(error)
 
     # --- dead letters ---
@@ -374,7 +423,8 @@ class SharePartition:
         try:
             while self.is_current and (failed := self.window.archiving()):
                 try:
-                    for offset in await write_letters(self._client, group_id, readers.settings, self.partition, failed):
+                    source = Source(group_id, readers.update_settings(), self.partition)
+                    for offset in await write_letters(self._client, readers.configs, source, failed):
                         self.window.archive(offset, offset, ARCHIVING)
                         readers.counters.dead_letters += 1
                 except REFUSALS as error:

@@ -9,17 +9,17 @@ from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.coordinators.coordinator import Coordinator
 from kstore.server.coordinators.internal_topic import InternalTopic
-from kstore.server.transactions.marker_connections import MarkerConnections
+from kstore.server.coordinators.marker_connections import MarkerConnections
 
 if TYPE_CHECKING:
     from kstore.coordinator.transaction.metadata import TransactionMetadata
     from kstore.coordinator.writes import ProducerEpoch
+    from kstore.server.coordinators.other_brokers import OtherBrokers
     from kstore.server.core_context import CoreContext
     from kstore.server.groups.group_coordinator import GroupCoordinator
     from kstore.server.transactions.addition import Addition
     from kstore.server.transactions.marker_repair import MarkerRepair
     from kstore.server.transactions.marker_writer import MarkerWriter
-    from kstore.server.transactions.other_brokers import OtherBrokers
     from kstore.server.transactions.stored_producers import StoredProducers
     from kstore.server.transactions.transaction_runner import TransactionRunner
     from kstore.server.transactions.verification import Verification

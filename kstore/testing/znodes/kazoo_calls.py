@@ -52,6 +52,9 @@ class KazooCalls(ABC):
     def exists_async(self, path: str, watch: Watcher | None = None) -> Result:
         return self._call(Operation("exists", path, watched=watch is not None), watch)
 
+    def sync_async(self, path: str) -> Result:
+        return self.exists_async(path)  # One tree is never behind.
+
     def get_children_async(self, path: str, watch: Watcher | None = None) -> Result:
         return self._call(Operation("children", path, watched=watch is not None), watch)
 

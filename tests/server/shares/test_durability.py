@@ -8,6 +8,7 @@ from confluent_kafka import Producer
 
 from kstore.errors import UnknownServerError
 from kstore.server.shares import dead_letters, state_client
+from kstore.server.shares.letter_batches import OMISSION, UNREADABLE
 from kstore.testing import EphemeralCluster
 from tests.server.access.requests import ask
 from tests.server.shares.share_clients import ACCEPT, REJECT, RELEASE, SMALL, letters, wait
@@ -45,7 +46,8 @@ def test_acknowledgements_survive_and_the_end_of_a_broker_is_no_failed_delivery(
     assert member.fetch((0, 2, ACCEPT, RELEASE, REJECT), (4, 4, ACCEPT)) == [(1, 1, 2)]
     getattr(server, end)()
     restart(server, queue)
-    assert queue.member().take() == [(1, 1, 2), (3, 3, 1), (5, 5, 1)]
+    member = queue.member()
+    assert (member.take(), member.take()) == ([(1, 1, 2)], [(3, 3, 1), (5, 5, 1)])
 
 
 def test_new_records_at_the_offsets_of_a_lost_tail_are_delivered(server, new_queue):
@@ -180,7 +182,8 @@ def test_damaged_record_gets_a_letter_without_a_copy(server, new_queue, position
     flip_in_batch(server, queue, 1, 2, position, 128)
     assert member.acknowledge((0, 1, REJECT)) == "NONE"
     wait(lambda: queue.offsets() == {0: (2, 0)})
-    assert [value for _, value, _ in letters(queue.client, "dlq.jobs")] == [b"job", None]
+    found = [(value, headers.get(OMISSION)) for _, value, headers in letters(queue.client, "dlq.jobs")]
+    assert found == [(b"job", None), (None, UNREADABLE)]
 
 
 def test_letter_is_tried_again_after_an_unknown_error(broker, new_queue, monkeypatch):

@@ -6,9 +6,12 @@ from time import time
 import pytest
 from confluent_kafka import Producer
 
+from kstore._native.batches.builder import BatchBuilder
 from kstore.clock import ManualClock
 from kstore.error_names import error_name
 from kstore.server.metrics.share_metrics import share_metrics
+from kstore.server.shares.letter_batches import OMISSION, TOO_LARGE
+from tests.fix_broker import records_in
 from tests.judge.java import free_port
 from tests.server.access.requests import ask, error_codes
 from tests.server.access.scene import acl, create_acls, delete_acls, log_in, settings
@@ -227,17 +230,49 @@ def test_record_is_dropped_with_the_reason_if_its_letter_is_refused(start_broker
     assert (metric(broker, "dropped_records"), reason in caplog.text) == (1, True)
 
 
-def test_letters_fit_their_topic(broker, new_queue):
+def test_letters_fit_their_topic(broker, new_queue, caplog):
     copying = {"errors_deadletterqueue_topic_name": "dlq.small", "errors_deadletterqueue_copy_record_enable": "true"}
     queue = new_queue(broker.port, **copying)
     queue.client.create_topic("dlq.small", errors_deadletterqueue_group_enable="true", max_message_bytes="2000")
+    queue.produce(1, value=os.urandom(5000))
     queue.produce(1, value=bytes(5000))
-    queue.produce(20)
+    queue.produce(19)
     member = queue.member()
     assert (member.take(), member.leave((0, 20, REJECT))) == ([(0, 20, 1)], "NONE")
     wait(lambda: queue.offsets() == {0: (21, 0)})
-    assert [value for _, value, _ in letters(queue.client, "dlq.small")] == [None, *[b"job"] * 20]
+    found = [(value, headers.get(OMISSION)) for _, value, headers in letters(queue.client, "dlq.small")]
+    assert found == [(None, TOO_LARGE), (bytes(5000), None), *[(b"job", None)] * 19]
+    assert "1 dead letters without a copy, first_offset=0" in caplog.text
     assert broker.app.context.topics.image.features["share.version"] == 2
+
+
+@pytest.mark.parametrize(("codec", "size"), [("producer", 5000), ("gzip", 5000), ("uncompressed", 500)])
+def test_copy_has_the_headers_of_its_record(broker, new_queue, codec, size):
+    topic, builder = f"dlq.{codec}", BatchBuilder()
+    configs = {"errors_deadletterqueue_group_enable": "true", "max_message_bytes": "2000", "compression_type": codec}
+    copying = {"errors_deadletterqueue_topic_name": topic, "errors_deadletterqueue_copy_record_enable": "true"}
+    queue = new_queue(broker.port, **copying)
+    queue.client.create_topic(topic, **configs)
+    headers = [("__value_schema_id", b"\1\xff"), ("twice", None), ("twice", bytes(size))]
+    builder.append(1000, None, b"job", [*headers, ("__dlq.errors.topic", b"earlier")])
+    queue.client.produce(queue.name, bytes(builder.build()))
+    member = queue.member()
+    assert (member.take(), member.leave((0, 0, REJECT))) == ([(0, 0, 1)], "NONE")
+    wait(lambda: queue.offsets() == {0: (1, 0)})
+    [letter] = records_in(queue.client.fetch(topic, 0).records)
+    assert list(letter.headers[:4]) == [*headers, ("__dlq.errors.topic", queue.name.encode())]
+
+
+def test_last_delivery_has_its_response_to_itself_and_waits_for_one_fetch_at_most(broker, new_queue):
+    queue = new_queue(broker.port, partitions=4, share_delivery_count_limit=2)
+    queue.produce(2, partition=3)
+    failing = queue.member(partitions=[3])
+    assert (failing.take(), failing.acknowledge((0, 1, RELEASE))) == ([(0, 1, 1)], "NONE")
+    member, found = queue.member("b", partitions=range(4)), []
+    for _ in range(4):
+        queue.produce(1, partition=2)
+        found.append(member.fetch())
+    assert found == [[(0, 0, 1)], [(0, 0, 2)], [(1, 2, 1)], [(1, 1, 2)]]
 
 
 def test_streams_groups_are_refused(client):

@@ -32,9 +32,9 @@ from kstore.protocol.messages.list_transactions import ListTransactionsRequest
 from kstore.protocol.messages.transaction_records import TransactionLogValue
 from kstore.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
+from kstore.server.coordinators.marker_connections import client_id_of
 from kstore.server.descriptors import raise_descriptor_limit
 from kstore.server.metrics.transaction_metrics import partition_transactions
-from kstore.server.transactions.marker_connections import client_id_of
 from tests.fix_broker import batch, produce_request
 from tests.judge.java import wait_until
 from tests.server.handlers.raw_member import Member

@@ -321,6 +321,14 @@ class KraftMember:
     ) -> ResponseType:
         return await self.quorum.ask(api_name(type(request).api_key), request, version, timeout_ms)
 
+    async def read_committed_metadata(self) -> None:
+        """Waits until the image has all that the controllers have committed. Raises BrokerUnreachableError."""
+        end_offset = await self.observer.committed_offset()
+        while self.image.offset + 1 < end_offset:
+            if self.is_stopping:
+                raise BrokerUnreachableError("this broker is stopping")
+            await sleep(RETRY_S / 5)
+
     async def deleted_partitions(self, partitions: Collection[TopicPartition]) -> set[TopicPartition]:
         """The image tells it, because a coordinator has the metadata up to its own election."""
         return {key for key in partitions if not self.image.has_partition(key)}

@@ -26,7 +26,7 @@ from kstore.server.time_slices import in_slices
 
 rarely = RateLimitedLogger(logging.getLogger(__name__))
 
-PURPOSE = "metadata"
+PURPOSE, WATERMARK_PURPOSE = "metadata", "watermark"
 METADATA_TOPIC_ID = (1).to_bytes(16)
 # With version 18 the leader responds as soon as its high watermark is above ours (KIP-1166).
 HIGHEST_FETCH_VERSION = 18
@@ -91,8 +91,7 @@ class Observer:
     async def _follow(self, address: ControllerAddress) -> list[ControllerAddress]:
         """Fetches from one controller while it is the leader. Returns the addresses of the leader that it names."""
         await self._quorum.read_versions(address, PURPOSE)
-        offered = [each.max_version for each in self._quorum.versions.api_keys if each.api_key == Api.FETCH]
-        version = min([HIGHEST_FETCH_VERSION, *offered])
+        version = self._fetch_version()
         is_first = True
         while True:
             asked_s = get_running_loop().time()
@@ -118,6 +117,22 @@ class Observer:
             replay = self.follower.replay
             if 0 < result.high_watermark <= replay.offset + 1 and not replay.in_transaction:
                 self._current_until_s = asked_s + CURRENT_S
+
+    async def committed_offset(self) -> int:
+        """The high watermark that the leader has now. Raises BrokerUnreachableError."""
+        request = self._request()
+        # It has no replica id, because the leader would take it for a step back of this observer.
+        request.replica_state, request.max_wait_ms = FetchRequest.ReplicaState(), 0
+        response = await self._quorum.ask(WATERMARK_PURPOSE, request, self._fetch_version(), QUICK_TIMEOUT_MS)
+        code = response.error_code or response.responses[0].partitions[0].error_code
+        if code or (offset := response.responses[0].partitions[0].high_watermark) <= 0:
+            self._quorum.disconnect(WATERMARK_PURPOSE)
+            raise BrokerUnreachableError(f"the controller tells no high watermark, error={error_name(code)}")
+        return offset
+
+    def _fetch_version(self) -> int:
+        offered = [each.max_version for each in self._quorum.versions.api_keys if each.api_key == Api.FETCH]
+        return min([HIGHEST_FETCH_VERSION, *offered])
 
     def _request(self) -> FetchRequest:
         position = FetchRequest.FetchPartition(

@@ -6,10 +6,11 @@ from kstore._native.network.connection import Connection
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize
 from kstore.error_names import error_name
-from kstore.errors import BrokerUnreachableError, NotControllerError
+from kstore.errors import BrokerUnreachableError, NotControllerError, RequestTimedOutError
 from kstore.protocol.headers import encode_request_header
 from kstore.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from kstore.server.backends.kraft import envelope
+from kstore.server.backends.kraft.member import KraftMember
 from kstore.server.backends.kraft.stores import ONLY_CONTROLLERS
 from kstore.server.metadata.catalog import Decision
 from kstore.server.replication.member_topics import CREATE_TOPICS_VERSION, TIMEOUT_MS, MemberTopics
@@ -19,6 +20,8 @@ RESPONSE_HEADER_BYTES = 5
 
 
 class KraftTopics(MemberTopics):
+    _member: KraftMember
+
     async def change(self, decide: Decision) -> ClusterImage:
         raise NotControllerError(ONLY_CONTROLLERS)
 
@@ -27,6 +30,12 @@ class KraftTopics(MemberTopics):
 
     async def image_with_configs(self, resources: Sequence[tuple[int, str]]) -> ClusterImage:
         return self.image
+
+    async def refresh_configs(self, resources: Sequence[tuple[int, str]]) -> None:
+        try:
+            await self._member.read_committed_metadata()
+        except BrokerUnreachableError as error:
+            raise RequestTimedOutError(str(error)) from None
 
     def automatic_size(self) -> TopicSize:
         """The controller's defaults count, unless this broker sets the keys (DefaultAutoTopicCreationManager)."""

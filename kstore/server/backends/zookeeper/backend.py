@@ -58,7 +58,7 @@ class ZooKeeperBackend(ClusterBackend):
         member.controller_request_handler.on_brokers_failed = self.attach_replication(member).on_brokers_failed
         member.controller_request_handler.on_topics_deleted = context.groups.on_topics_deleted
         member.config_listener.reconfigure_broker = reconfigure
-        context.topics = ClusterTopics(context, member, member.controller.api)
+        context.topics = ClusterTopics(context, member, member.controller.api, member.config_listener)
         context.producer_ids = ProducerIds(member.claim_producer_ids)
 
     async def load_stores(self, rules: AccessRules | None, quotas: ClientQuotas) -> Stores:

@@ -18,6 +18,7 @@ from kstore.errors import (
     InvalidUpdateVersionError,
 )
 from kstore.model import ZERO_UUID
+from kstore.server.backends.zookeeper.config_listener import ConfigListener
 from kstore.server.backends.zookeeper.controller.topic_change_set import TopicChangeSet
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker, TopicChanges
 from kstore.server.metadata.catalog import Catalog, Decision
@@ -33,10 +34,13 @@ CONFIG_TRIES = 20
 class ClusterTopics(MemberTopics):
     has_stale_configs = True
 
-    def __init__(self, context: "CoreContext", broker: ClusterBroker, controller: TopicChanges) -> None:
+    def __init__(
+        self, context: "CoreContext", broker: ClusterBroker, controller: TopicChanges, listener: ConfigListener
+    ) -> None:
         super().__init__(context, broker)
         self._broker = broker
         self._controller = controller
+        self._listener = listener
 
     async def change(self, decide: Decision) -> ClusterImage:
         """Lets the controller execute the records that `decide` returns.
@@ -77,6 +81,10 @@ class ClusterTopics(MemberTopics):
         async with zookeeper_call():
             stored = await self._broker.configs.read(resources)
         return self._with({resource: found.configs for resource, found in stored.items()})
+
+    async def refresh_configs(self, resources: Sequence[Resource]) -> None:
+        async with zookeeper_call():
+            await self._listener.refresh(resources)
 
     def _with(self, configs: Mapping[Resource, Mapping[str, str]]) -> ClusterImage:
         return self.image._replace(configs={**self.image.configs, **configs})

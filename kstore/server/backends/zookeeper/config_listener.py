@@ -8,7 +8,7 @@ ZkConfigManager.scala, ConfigHandler.scala, DynamicBrokerConfig.scala.
 import asyncio
 import logging
 from asyncio.tasks import sleep
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
@@ -63,6 +63,13 @@ class ConfigListener:
     async def read_topics(self, names: Iterable[str]) -> None:
         """Reads the configurations of topics that are new to this broker, before their logs are created."""
         await self._read([(TOPIC_RESOURCE, name) for name in names])
+
+    async def refresh(self, resources: Sequence[Resource]) -> None:
+        """Reads configurations without waiting for their notifications. Raises SessionLostError."""
+        await self._broker.configs.sync()
+        await self._read(resources)
+        if not self._missing.isdisjoint(resources):
+            raise SessionLostError("a configuration was not read")
 
     async def update(self) -> None:
         """Applies the changes since the last call, and watches for more."""

@@ -20,6 +20,11 @@ def handle(context: Context, request: Request) -> object:
     except (StaleControllerEpochError, StaleBrokerEpochError) as error:
         return respond(request, UpdateMetadataResponse(error_code=error.code))
     cluster = member_of(context)
+    if context.backend.share_version:
+        # Each broker may write dead letters, also without ZooKeeper. The creation of a topic has no notification.
+        new = (each.topic_name for each in asked.topic_states if each.topic_id not in cluster.image.topic_names)
+        if names := [name for name in new if name.startswith(context.config.errors_deadletterqueue_topic_name_prefix)]:
+            context.start_task(cluster.config_listener.read_topics(names))
     cluster.controller_request_handler.apply_update_metadata(asked)
     cluster.first_metadata.on_update(has_topics=bool(cluster.image.topics))
     return respond(request, UpdateMetadataResponse())

@@ -12,8 +12,8 @@ from kstore.errors import NONE, BrokerUnreachableError, CoordinatorNotAvailableE
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
 from kstore.protocol.schema import RequestMessage, ResponseType
+from kstore.server.coordinators.marker_connections import client_id_of
 from kstore.server.replication.member import Member
-from kstore.server.transactions.marker_connections import client_id_of
 
 # A connection can break without notice, and consumers wait for the markers on it. So the first time-out is short. It
 # is twice the time that the last request has waited, because the other broker may only be slow.

@@ -9,8 +9,8 @@ import pytest
 from kstore.cluster.image import BrokerEndpoint
 from kstore.errors import BrokerUnreachableError
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
-from kstore.server.transactions import other_brokers
-from kstore.server.transactions.other_brokers import OtherBrokers
+from kstore.server.coordinators import other_brokers
+from kstore.server.coordinators.other_brokers import OtherBrokers
 
 
 def test_requests_to_a_failed_broker_fail_at_once() -> None:
