@@ -1,7 +1,6 @@
 """One share group in one partition, while this broker leads it without a break (SharePartition.java).
 
-    LOADING --> LOADING_LONG --> SERVING <--> STALLED        each of them --> ENDED
-       +----------------------------^
+    LOADING --> (LOADING_LONG, AWAITING_SETTINGS) --> SERVING <--> STALLED        each of them --> ENDED
 
 - A change takes effect in memory at once, and is never undone. Its write is repeated until it succeeds or is fenced.
 - The first start offset and the fate of a failed record cannot be undone, so they get fresh settings.
@@ -55,12 +54,13 @@ STOPPED_AFTER_MS = 5000
 class Phase(Enum):
     LOADING = auto()  # Fetches wait for it, and it goes on without members, because it may store `latest`.
     LOADING_LONG = auto()  # Fetches go on with their other partitions.
+    AWAITING_SETTINGS = auto()  # The same, but it outlasts its members, so that `latest` stays at their first fetch.
     SERVING = auto()
     STALLED = auto()  # A write has failed. No records are acquired, so that changes do not pile up.
     ENDED = auto()
 
 
-LOADING, LOADING_LONG, SERVING, STALLED, ENDED = Phase  # The members of an enum are slow to look up.
+LOADING, LOADING_LONG, AWAITING_SETTINGS, SERVING, STALLED, ENDED = Phase  # An enum is slow to look up.
 
 
 class Readers(Protocol):
@@ -116,7 +116,8 @@ class SharePartition:
     @property
     def is_busy(self) -> bool:
         """True while it has work that goes on without members."""
-        return self.is_current and (self.phase is LOADING or not self._writes.is_idle or self._has_letters_task)
+        may_store_start = self.phase in (LOADING, AWAITING_SETTINGS)
+        return self.is_current and (may_store_start or not self._writes.is_idle or self._has_letters_task)
 
     def _enter(self, phase: Phase) -> None:
         if self.phase is ENDED:
@@ -134,7 +135,7 @@ class SharePartition:
 
     async def _load(self, latest_offset: int) -> None:
         wait_s = self._context.config.share_coordinator_write_timeout_ms / 1000
-        timer = self._context.loop.call_later(wait_s, self._enter, LOADING_LONG)
+        timer = self._context.loop.call_later(wait_s, self._on_long_load)
         try:
             offset_reset = partial(self._offset_reset, await self._refresh_settings())
             await self._client.take_turn()
@@ -154,6 +155,10 @@ class SharePartition:
             if not self.is_loaded:
                 self.end()
 
+    def _on_long_load(self) -> None:
+        if self.phase is LOADING:
+            self._enter(LOADING_LONG)
+
     async def _offset_reset(self, is_fresh: bool) -> str:
         """Waits for fresh settings, unless the known ones skip no record. Raises NotLeaderOrFollowerError."""
         while self.is_current:
@@ -161,6 +166,7 @@ class SharePartition:
                 return self._readers.settings.offset_reset
             message = "%s does not start before share.auto.offset.reset can be read"
             rarely.log((self.key.group_id, "start"), logging.WARNING, message, self)
+            self._enter(AWAITING_SETTINGS)
             await sleep(LONGEST_BACKOFF_S)
             is_fresh = await self._refresh_settings()
         raise NotLeaderOrFollowerError(f"{self} is not served here any more")
