@@ -17,6 +17,7 @@ from pathlib import Path
 
 from tests.chaos.cluster import KAFKA, KSTORE, Cluster
 from tests.chaos.disk import why_disks_cannot_fail
+from tests.chaos.faults import RollingRestart
 from tests.chaos.history import History
 from tests.chaos.kraft_cluster import KraftCluster
 from tests.chaos.load import JavaProducer, Where, Worker
@@ -39,6 +40,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--seconds", type=float, default=60, help="how long the faults of one history last")
     parser.add_argument("--kafka", action="store_true", help="one of the three is an Apache Kafka broker")
     parser.add_argument("--kraft", action="store_true", help="KRaft controllers of Kafka 4 in place of ZooKeeper")
+    parser.add_argument("--rolling-restarts", action="store_true", help="each history begins with one")
     parser.add_argument("--directory", type=Path, default=None, help="where clusters live; kept after a failure")
     options = parser.parse_args(arguments)
     seed = random.SystemRandom().randrange(1 << 31) if options.seed is None else options.seed
@@ -129,6 +131,9 @@ class Chaos:
         transactions = Story(cluster, f"{topic}-transactions", partitions=PARTITIONS, load=load_transactions)
         shares = ShareStory(cluster, f"{topic}-jobs", partitions=PARTITIONS)
         with story, transactions, shares if self.has_share_groups else nullcontext():
+            if self.options.rolling_restarts:
+                self.say(RollingRestart().begin(cluster))
+                self.faults["rolling restart"] += 1
             faults.run(cluster, min(self.options.seconds, max(20.0, self.left_s)))
         self.shares.update(shares.counts)
         self.say(f"history {number}: share group: {counted(shares.counts) or 'none'}")

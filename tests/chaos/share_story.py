@@ -23,7 +23,7 @@ from tests.chaos.load import LibrdkafkaProducer, Where, Worker, read_everything
 from tests.chaos.story import SHOWN_ANOMALIES, Report, Story
 from tests.fix_broker import Client
 from tests.judge.kafka import KafkaBroker
-from tests.server.shares.share_clients import configure
+from tests.server.shares.share_clients import configure, letters
 
 WITH_ZOOKEEPER = {"group.coordinator.rebalance.protocols": "classic,share"}
 MAX_DELIVERIES = 10
@@ -108,7 +108,8 @@ class ShareStory(Story):
         return [LibrdkafkaProducer(history, "jobs", where, idempotent=True, per_second=100), *members]
 
     def start(self) -> None:
-        self.cluster.create_topic(self._letters.topic, 1, configs={"errors.deadletterqueue.group.enable": "true"})
+        enabled = {"errors.deadletterqueue.group.enable": "true"}
+        self.cluster.create_topic(self._letters.topic, assignment=[sorted(self.cluster.brokers)], configs=enabled)
         configs = {
             "share.auto.offset.reset": "earliest",
             "share.delivery.count.limit": MAX_DELIVERIES,
@@ -118,7 +119,13 @@ class ShareStory(Story):
         with Client(self.cluster.brokers[1].clients_port) as client:
             assert configure(client, self.topic, configs) == "NONE"
         super().start()
-        eventually(lambda: self.deliveries, wanted=bool, timeout=90, what="the share group has begun")
+        # Before any fault, because later a Kafka leader is excused for missing letters.
+        count = self.where.partitions
+        eventually(self._partitions_with_letters, wanted=count.__eq__, timeout=90, what="each leader writes letters")
+
+    def _partitions_with_letters(self) -> int:
+        with Client(self.cluster.brokers[self.cluster.leader(self._letters.topic) or 1].clients_port) as client:
+            return len({headers["__dlq.errors.partition"] for _, _, headers in letters(client, self._letters.topic)})
 
     def _lags(self) -> list[int]:
         with Pool(self.cluster.bootstrap, 30) as pool:
@@ -130,13 +137,16 @@ class ShareStory(Story):
         eventually(self._lags, wanted=finished.__eq__, timeout=2 * self.recovery_s, what="the share group has no lag")
 
     def _judge(self, recovered: float) -> Report:
-        read_everything(letters := History(), "letters", self._letters)
-        dead = {record.value for poll in letters.polls for record in poll.records}
+        read_everything(read := History(), "letters", self._letters)
+        dead = {record.value for poll in read.polls for record in poll.records}
         self.counts.update(records=len(self.history.acked), deliveries=len(self.deliveries), letters=len(dead))
         self.counts["returns from old leaders"] = len(returns_after_acceptance(self.deliveries))
+        values = [send.value for send in self.history.acked]
+        accepted = {each.value for each in self.deliveries if each.answer == ACCEPT}
+        self.counts["failed without a letter"] = len(set(values) - accepted - dead)
         if any(isinstance(each.server, KafkaBroker) for each in self.cluster.brokers.values()):
             # Kafka gives a letter up after a few tries.
             dead |= {each.value for each in self.deliveries if each.answer == REJECT or each.count >= MAX_DELIVERIES}
-        found = share_anomalies([send.value for send in self.history.acked], self.deliveries, dead)
+        found = share_anomalies(values, self.deliveries, dead)
         assert not found, f"{len(found)} anomalies\n" + "\n".join(found[:SHOWN_ANOMALIES])
         return super()._judge(recovered)
