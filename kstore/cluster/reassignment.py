@@ -2,7 +2,8 @@
 
 During a reassignment `replicas` has the target replicas in their order, then the replicas that will be removed.
 `adding_replicas` and `removing_replicas` name the differences. When all target replicas are in sync, the reassignment
-is complete: the removed replicas leave the ISR and the leadership, and their logs are deleted.
+is complete: the removed replicas leave the ISR and the leadership, and their logs are deleted. A replica that stays
+may be out of sync, if each removed one has a successor in the ISR, because then no record loses a copy (KAFKA-19975).
 
 Kafka: KafkaController.onPartitionReassignment, ControllerContext.ReplicaAssignment.
 """
@@ -96,13 +97,14 @@ def start_reassignment(
 def complete_reassignment(
     partition: PartitionImage, *, online: Container[int], electable: Container[int], raises_epoch: bool = True
 ) -> PartitionImage | None:
-    """The state with the target replicas only. None until all of them are in sync and one of them can lead."""
+    """The state with the target replicas only. None until enough of them are in sync and one of them can lead."""
     target = target_replicas(partition)
-    if not set(target) <= set(partition.isr):
+    has_successors = len(partition.adding_replicas) >= len(partition.removing_replicas) and partition.leader in online
+    if not set(partition.adding_replicas if has_successors else target) <= set(partition.isr):
         return None
     leader = partition.leader
     if leader not in target or leader not in online:
-        leader = next((replica for replica in target if replica in electable), NO_LEADER)
+        leader = next((replica for replica in target if replica in electable and replica in partition.isr), NO_LEADER)
     if leader == NO_LEADER:
         return None
     return partition._replace(

@@ -81,3 +81,22 @@ def test_invalid_targets_are_refused(target: tuple[int, ...]) -> None:
 
 def test_dead_broker_may_keep_its_replica() -> None:
     check_target(partition(), (4, 3), live={1, 2, 4})
+
+
+@pytest.mark.parametrize(
+    ("target", "isr", "expected"),
+    [
+        ((1, 4, 3), (1, 2, 4), (1, (1, 4))),
+        ((3, 4, 2), (1, 2, 4), (4, (2, 4))),
+        ((1, 2, 3, 4), (1, 4), (1, (1, 4))),
+        ((1, 4, 3), (1, 2), None),
+        ((1, 3), (1, 2), None),
+        ((1, 3), (1,), None),
+    ],
+)
+def test_replica_that_stays_may_lag_if_no_record_loses_a_copy(
+    target: tuple[int, ...], isr: tuple[int, ...], expected: object
+) -> None:
+    moving = start_reassignment(partition(), target, electable=ALL)._replace(isr=isr)
+    done = complete_reassignment(moving, online=ALL, electable=ALL)
+    assert (done and (done.leader, done.isr)) == expected

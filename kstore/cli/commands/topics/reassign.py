@@ -249,6 +249,11 @@ def list_reassignments(client: ClusterClient, keys: Collection[Key] | None) -> l
     return [moves[key] | {"isr": partitions[key].isr if key in partitions else None} for key in chosen]
 
 
+def _laggards(rows: Sequence[JsonObject]) -> str:
+    found = {each for row in rows for each in row["replicas"] if each not in (*row["removing"], *(row["isr"] or ()))}
+    return f". Brokers that are not in sync: {', '.join(map(str, sorted(found)))}" if found else ""
+
+
 def wait(client: ClusterClient, options: argparse.Namespace, plan: Plan) -> None:
     """Waits until the reassignments are complete. Raises CommandError after --wait."""
     deadline = time.monotonic() + options.wait
@@ -262,7 +267,7 @@ def wait(client: ClusterClient, options: argparse.Namespace, plan: Plan) -> None
                 return
             if time.monotonic() > deadline:
                 moving = count_text(len(left), "partition")
-                raise CommandError(f"{moving} still being moved after {options.wait:g} s; see --list")
+                raise CommandError(f"{moving} still being moved after {options.wait:g} s; see --list{_laggards(rows)}")
             most = max(most, len(left))
             if progress.is_enabled:
                 with suppress(CommandError):  # missing sizes must not end the wait
