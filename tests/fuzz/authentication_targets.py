@@ -64,7 +64,7 @@ def scram_client() -> Parts:
 def bearer() -> Parts:
     """Signs each mutated header and payload, so that they reach the checks behind the signature."""
     key = Ed25519PrivateKey.from_private_bytes(bytes(32))
-    keys = parse_key_set(b'{"keys":[%b]}' % OKPAlgorithm.to_jwk(key.public_key()).encode())
+    keys, _ = parse_key_set(b'{"keys":[%b]}' % OKPAlgorithm.to_jwk(key.public_key()).encode())
     rules = SignedRules(KeySource("", 0, 0, 0, {}), "sub", "scope", 0, "i", frozenset("a"))
 
     def parse(data: bytes) -> None:

@@ -41,9 +41,7 @@ def validate_signed(token: bytes, rules: SignedRules, keys: Sequence[SigningKey]
         raise TokenError(f"the issuer is {claims.get('iss')!r:.200}, expected {rules.issuer!r}")
     if rules.audiences is not None:
         _check_audience(claims, rules.audiences)
-    scopes = _scopes(claims, rules.scope_claim)
-    if "" in scopes or len(set(scopes)) < len(scopes):
-        raise TokenError(f"the claim {rules.scope_claim} has an empty or repeated entry")
+    _scopes(claims, rules.scope_claim)  # Only their form counts, because ACLs give the rights.
     return _identity(claims, rules.subject_claim, now_ms)
 
 

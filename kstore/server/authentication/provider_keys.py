@@ -15,7 +15,7 @@ from kstore.clock import Clock
 from kstore.errors import ConfigError
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.security.oauth.settings import KeySource
-from kstore.security.oauth.signing_keys import SigningKey, parse_key_set
+from kstore.security.oauth.signing_keys import KeySet, SigningKey, parse_key_set
 from kstore.security.stores import with_java_trust_store
 from kstore.security.tls import TlsConfig
 from kstore.server.authentication.key_download import download
@@ -29,6 +29,7 @@ DEMAND_INTERVAL_S = 2
 # A login with an unknown key waits at most so long for a download.
 MAX_WAIT_S = 5
 # Also the interval at which a file is read.
+MAX_LOGGED_KEYS = 100
 MIN_REFRESH_MS = 1000
 MIN_BACKOFF_MS = 10
 
@@ -41,6 +42,7 @@ class ProviderKeys:
         if allowed is not None and source.url not in map(str.strip, allowed.split(",")):
             raise ConfigError(f"{JWKS_URL}: {self._shown_url} is not in -D{ALLOWED_URLS} of KAFKA_OPTS")
         self.current: list[SigningKey] = []
+        self._left_out: list[str] = []
         self._listener = listener
         self._source = source
         self._clock = clock
@@ -116,19 +118,23 @@ class ProviderKeys:
     async def _load(self) -> str | None:
         """Downloads once. Returns the reason of a failure."""
         try:
-            keys = await asyncio.get_running_loop().run_in_executor(self._thread, self._download)
+            keys, left_out = await asyncio.get_running_loop().run_in_executor(self._thread, self._download)
         except Exception as error:  # of any kind, because the refreshes must go on
             reason = without_query(str(error) or repr(error))
             message = "listener %s: cannot load the OAuth keys, url=%s known_keys=%d: %s"
             self._rarely.log("", logging.WARNING, message, self._listener, self._shown_url, len(self.current), reason)
             return reason
+        if left_out != self._left_out:
+            self._left_out = left_out
+            for each in left_out[:MAX_LOGGED_KEYS]:
+                log.warning("listener %s: OAuth key left out, %s", self._listener, each)
         if keys != self.current:
             level, key_ids = logging.INFO if keys else logging.WARNING, [key.key_id for key in keys]
             log.log(level, "listener %s: OAuth keys loaded, kids=%.500r", self._listener, key_ids)
         self.current, self._loaded_ms = keys, self._clock.monotonic_ms()
         return None
 
-    def _download(self) -> list[SigningKey]:
+    def _download(self) -> KeySet:
         return parse_key_set(download(self._url, self._tls))
 
     def _backoffs_s(self) -> Iterator[float]:

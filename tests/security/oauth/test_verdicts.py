@@ -41,6 +41,7 @@ class Provider:
             "p384": ec.generate_private_key(ec.SECP384R1()),
             "ed": ed25519.Ed25519PrivateKey.generate(),
             **{name: ec.generate_private_key(ec.SECP256R1()) for name in ("ec", "enc", "foreign")},
+            "odd": ec.derive_private_key(379, ec.SECP256R1()),  # Its x begins with a zero byte.
             "secret": b"s" * 32,
             "none": None,
         }
@@ -48,6 +49,9 @@ class Provider:
         entries = [self.public(*each) for each in published.items()]
         entries += [self.public("enc", "ES256") | {"use": "enc"}, {"kty": "future"}, {"kty": "RSA", "n": 1}]
         entries.append({"kty": "oct", "kid": "secret", "k": encode(self.keys["secret"])})
+        odd, x = self.public("odd", "ES256"), self.keys["odd"].public_key().public_numbers().x
+        entries += [odd | {"kid": name, "x": encode(x.to_bytes(size))} for name, size in (("short", 31), ("long", 33))]
+        entries.append(odd | {"kid": "nulls", "use": None, "key_ops": None})
         file.write_text(json.dumps({"keys": entries}))
 
     def public(self, key: str, algorithm: str) -> dict[str, Any]:
@@ -122,7 +126,6 @@ def claim_cases(provider: Provider) -> Iterator[Case]:
         "iss": [None, "other", "iss", ["issuer"]],
         "aud": [None, "other", "kaf", [], ["kafka", 1]],
         "sub": [None, "", " ", 1],
-        "scope": ["", ["a", "a"]],
     }
     for table, expected in ((good, ACCEPTED), (bad, REFUSED)):
         for name, values in table.items():
@@ -132,7 +135,11 @@ def claim_cases(provider: Provider) -> Iterator[Case]:
     yield Case("any issuer", token(name="a", sub=None, aud=None, iss="other", scope=""), ACCEPTED, "LOOSE")
     yield Case("unexpected audience", token(name="a"), REFUSED, "LOOSE")
     yield Case("no claim for the name", token(aud=None), REFUSED, "LOOSE")
-    yield Case("empty claim for the scope", token(name="a", aud=None, scp=""), REFUSED, "LOOSE")
+    yield Case("empty claim for the scope", token(name="a", aud=None, scp=""), ACCEPTED, "LOOSE", REFUSED)
+    for scope in ("", [""], ["a", "a"]):
+        yield Case(f"scope={scope!r}", token(scope=scope), ACCEPTED, of_kafka=REFUSED)
+    for key in ("short", "long", "nulls"):
+        yield Case(f"key: {key}", token(key="odd", header={"kid": key}), ACCEPTED)
 
 
 def unsigned_cases(provider: Provider) -> Iterator[Case]:
@@ -166,11 +173,15 @@ def check(provider: Provider, ports: dict[str, int], *, is_kafka: bool) -> None:
         assert client.is_closed_by_the_broker()
 
 
-def test_kstore(start_broker: StartBroker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_kstore(
+    start_broker: StartBroker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
     monkeypatch.setattr("kstore.server.authentication.provider_keys.DEMAND_INTERVAL_S", 0)
     provider, ports = Provider(tmp_path / "keys.json"), {name: free_port() for name in ("PLAINTEXT", *LISTENERS)}
     start_broker(overrides=provider.config(ports))
     check(provider, ports, is_kafka=False)
+    for key in ("weak", "enc", "secret"):
+        assert caplog.text.count(f"STRICT: OAuth key left out, kid={key!r}") == 1
 
 
 @pytest.mark.kafka
