@@ -92,3 +92,11 @@ def _decoded_lines(chunks: Iterable[bytes], encoding: str) -> Iterator[bytes]:
         raise EncodingError(f"line {number} is not {encoding.upper()}; save the file as UTF-8") from None
     if unfinished:
         yield unfinished.encode()
+
+
+def guess_delimiter(first_line: str, candidates: str) -> tuple[str, str | None]:
+    """The most frequent candidate outside of quotes, and a doubt if the line has others too."""
+    bare = "".join(first_line.split('"')[::2])
+    delimiter = max(candidates, key=bare.count)
+    others = " and ".join(repr(each) for each in candidates if each != delimiter and each in bare)
+    return delimiter, f"the cells are split at {delimiter!r}, but the first row also has {others}" if others else None

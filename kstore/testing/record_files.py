@@ -4,11 +4,12 @@ import csv
 import io
 import json
 import re
+import warnings
 from collections.abc import Iterator
 from pathlib import Path
 
 from kstore.testing.records import TopicRecord
-from kstore.text_file import decode_text
+from kstore.text_file import decode_text, guess_delimiter
 
 DELIMITERS = ",;\t|"
 # Not str.splitlines, which also splits at characters that a JSON string may contain.
@@ -39,7 +40,9 @@ def _json_lines(text: str, key: str | None) -> Iterator[TopicRecord]:
 
 def _csv_rows(text: str, key: str | None) -> Iterator[TopicRecord]:
     first_line = LINE_END.split(text.lstrip(), maxsplit=1)[0]
-    delimiter = max(DELIMITERS, key=re.sub(r'"[^"]*"', "", first_line).count)
+    delimiter, doubt = guess_delimiter(first_line, DELIMITERS)
+    if doubt:
+        warnings.warn(f"{doubt}; put the names in quotes, or begin the file with a line such as sep=;", stacklevel=2)
     if first_line == f"sep={delimiter}":  # Excel's hint
         text = text.replace(first_line, "", 1)
     reader = csv.reader(io.StringIO(_without_padding(text, delimiter), newline=""), delimiter=delimiter, strict=True)

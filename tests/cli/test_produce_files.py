@@ -146,3 +146,20 @@ def test_bad_json_line_ends_the_reading_early(bad: str) -> None:
     with pytest.raises(ValueError, match="line 2"):
         list(read_items(lines, needs_objects=False))
     assert len(list(lines)) > 80
+
+
+@pytest.mark.parametrize(
+    ("content", "option", "value"),
+    [
+        ("item;price, EUR\ntea;12,50\n", "--delimiter ;", b'{"item":"tea","price, EUR":"12,50"}'),
+        ("a,b,c\tn\nx,y,z\t5\n", "--delimiter tab", b'{"a,b,c":"x,y,z","n":"5"}'),
+        ("1,Ann\n", "--columns id,name", b'{"id":"1","name":"Ann"}'),
+        ("Ann;2024-05-01\n", "--columns name,day", b'{"name":"Ann","day":"2024-05-01"}'),
+    ],
+)
+def test_doubtful_guess_names_the_option_that_settles_it(
+    content: str, option: str, value: bytes, capsys: pytest.CaptureFixture[str]
+) -> None:
+    read(content, "-i csv")
+    assert option.split()[0] in capsys.readouterr().err
+    assert ([each.value for each in read(content, f"-i csv {option}")], capsys.readouterr().err) == ([value], "")

@@ -68,6 +68,10 @@ def add_commands(commands: Commands) -> None:
         help="a record for each line, row or JSON element; also unpacks gzip, and restores exports of kstore",
     )
     parser.add_argument("--key-field", metavar="NAME", help="with csv and json: the column or field that is the key")
+    parser.add_argument(
+        "--delimiter", type=delimiter, metavar="CHARACTER", help="with csv: between the cells, such as ';' or tab"
+    )
+    parser.add_argument("--columns", type=columns, metavar="A,B", help="with csv: the names, if there is no header")
     parser.add_argument("--whole", action="store_true", help="each file is one record")
     parser.add_argument("-k", "--key", metavar="KEY", help="the key of each record")
     parser.add_argument("-K", "--key-separator", metavar="TEXT", help="text between key and value")
@@ -83,6 +87,20 @@ def add_commands(commands: Commands) -> None:
     add_connection(parser, outlasts_failover=True)
 
 
+def delimiter(text: str) -> str:
+    text = "\t" if text in ("tab", r"\t") else text
+    if len(text) != 1 or text in '"\r\n':
+        raise argparse.ArgumentTypeError("give one character that is no quote or line end, or the word tab")
+    return text
+
+
+def columns(text: str) -> list[str]:
+    names = [each.strip() for each in text.split(",")]
+    if not all(names) or len(set(names)) < len(names):
+        raise argparse.ArgumentTypeError("give different names with commas between them, such as id,name")
+    return names
+
+
 def check(options: argparse.Namespace) -> None:
     """Raises UsageError for invalid combinations of options."""
     has_fields = options.input_format in ("csv", "json")
@@ -92,6 +110,8 @@ def check(options: argparse.Namespace) -> None:
         raise UsageError("--keep-partitions needs --json or an export, and cannot be used with --partition")
     if options.key_field is not None and (not has_fields or options.json or options.key is not None):
         raise UsageError("--key-field needs --input-format csv or json, and cannot be used with --json or --key")
+    if (options.delimiter or options.columns) and options.input_format != "csv":
+        raise UsageError("--delimiter and --columns need --input-format csv")
     if has_fields and options.key_separator:
         raise UsageError(f"--key-separator is for lines; with {options.input_format}, use --key-field")
     if options.key is not None and (options.json or options.key_separator):

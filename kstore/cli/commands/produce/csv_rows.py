@@ -1,48 +1,63 @@
-"""Reads CSV with a header, as spreadsheets and `kstore log export` write it."""
+"""Reads CSV, as spreadsheets and `kstore log export` write it."""
 
 import csv
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import chain, dropwhile
 
 from kstore.cli.commands.produce.records import DECODER, is_export
 from kstore.model import JsonObject
+from kstore.text_file import guess_delimiter
 
 DELIMITERS = ",;\t|"
 QUOTED = re.compile(r'"[^"]*"')
+# A number, an amount, a date or time, a mail address, a URL, a UUID or a truth value.
+DATA = re.compile(r"[-+$€£.]*\d[-+\d.,:/ TZE%€]*|\S+@\S+\.\w+|https?://.*|[\dA-F-]{36}|true|false", re.IGNORECASE)
 MAX_CELL_LENGTH = 2**31 - 1
 
 
-def read_rows(lines: Iterable[str]) -> Iterator[tuple[int, dict[str, str | None]]]:
-    """Each row with the number of its first line. An empty cell without quotes is None. Raises ValueError."""
-    rows = _read_cells(lines)
-    header_line, header = next(rows, (1, []))
+def read_rows(
+    lines: Iterable[str], delimiter: str | None, columns: list[str] | None, warn: Callable[[str], None]
+) -> Iterator[tuple[int, dict[str, str | None]]]:
+    """Each row with the number of its first line. An empty cell without quotes is None. Raises ValueError.
+
+    With `columns` the file has no header.
+    """
+    rows = _read_cells(lines, delimiter, warn)
+    header_line, header = (0, columns) if columns else next(rows, (1, []))
     names = [(each or "").strip() for each in header]
+    origin = "--columns" if columns else f"the header in line {header_line}"
+    if not columns and (data := next((name for name in names if DATA.fullmatch(name[:100])), None)):
+        warn(f"line {header_line} is taken as the header, but {data!r:.40} looks like data; without one, use --columns")
     while names and not names[-1]:
         names.pop()  # spreadsheets save empty columns at the end
     if len(set(names)) < len(names):
         raise ValueError(f"line {header_line}: the header has a name twice: {names!r:.200}")
     for number, cells in rows:
         if len(cells) < len(names) or any(cells[len(names) :]):
-            hint = "; remove any title above the header" if len(names) == 1 else ""
-            raise ValueError(
-                f"line {number} has {len(cells)} cells, but the header in line {header_line} has {len(names)}{hint}"
-            )
+            hint = "; remove any title above the header" if len(names) == 1 and not columns else ""
+            raise ValueError(f"line {number} has {len(cells)} cells, but {origin} has {len(names)}{hint}")
         if len(names) > 1 and cells[1:] == header[1:] and (cells[0] or "").lstrip("\ufeff") == header[0]:
-            raise ValueError(f"line {number} repeats the header; give each file its own -f")
+            cure = "leave out --columns" if columns else "give each file its own -f"
+            raise ValueError(f"line {number} repeats the header; {cure}")
         yield number, dict(zip(names, cells, strict=False))
 
 
-def _read_cells(lines: Iterable[str]) -> Iterator[tuple[int, list[str | None]]]:
+def _read_cells(
+    lines: Iterable[str], delimiter: str | None, warn: Callable[[str], None]
+) -> Iterator[tuple[int, list[str | None]]]:
     numbered = dropwhile(lambda each: not each[1].strip(), enumerate(lines, 1))
     number, first = next(numbered, (1, ""))
     if first.lstrip("[ ").startswith('{"'):
         raise ValueError(f"line {number} is JSON and no header; use --input-format json")
-    delimiter = max(DELIMITERS, key=QUOTED.sub("", first).count)
+    if delimiter is None:
+        delimiter, doubt = guess_delimiter(first, DELIMITERS)
+        if doubt:
+            warn(f"{doubt}; choose with --delimiter")
     if first.strip(' "\r\n') == f"sep={delimiter}":  # Excel's hint
         first = "\n"
     bare_header = QUOTED.sub('"', first).rstrip(f"{delimiter} \r\n")
-    is_padded = 0 < bare_header.count(delimiter) == bare_header.count(f"{delimiter} ")
+    is_padded = delimiter != " " and 0 < bare_header.count(delimiter) == bare_header.count(f"{delimiter} ")
     # The lines of the present row, because the module csv of Python 3.11 does not tell which cells had quotes.
     taken: list[str] = []
 

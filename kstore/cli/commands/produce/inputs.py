@@ -93,7 +93,7 @@ def _split(line: bytes, separator: bytes, where: str) -> RecordToSend:
 
 def _of_csv(lines: Iterator[str], source: str, options: argparse.Namespace) -> Iterator[Input]:
     was_export = False
-    for number, row in read_rows(lines):
+    for number, row in read_rows(lines, options.delimiter, options.columns, lambda text: warn(f"{source}: {text}")):
         with naming_errors(where := f"{source}, line {number}"):
             if was_export and not (options.json or is_export(row)):
                 raise ValueError("the partition and the offset of an export must be whole numbers")
