@@ -52,6 +52,7 @@ class Decoder:
 
         self._internal = decoder_of(topic, is_control=False)
         self._registry = registry
+        self._subjects = {part: f"{topic}-{part}" for part in PARTS}
         self._forms = {"key": key_form, "value": value_form}
 
     def decode(self, record: "Record", part: str) -> Content | None:
@@ -65,19 +66,19 @@ class Decoder:
                     return Content(data, self._internal_json(record, part), "kafka")
                 header = dict(record.headers).get(f"__{part}_schema_id") if record.headers else None
                 if (framed := split_prefix(data, header)) is not None:
-                    return self._with_schema(data, framed)
+                    return self._with_schema(data, framed, self._subjects[part])
             return undecoded(data) if form == AUTO else Content(data, _text_in(form, data), form)
         except DecodeError as error:
             return undecoded(data, framed.schema_id if framed else None, str(error))
 
-    def _with_schema(self, data: bytes, framed: Framed) -> Content:
+    def _with_schema(self, data: bytes, framed: Framed, subject: str) -> Content:
         schema_id, payload = framed
         if self._registry is None:
             with suppress(DecodeError):
                 if payload.lstrip().startswith((b"{", b"[", b'"')):
                     return Content(data, _text_in(JSON, payload), JSON, schema_id)
             raise DecodeError(f"schema {schema_id} is unknown without --schema-registry")
-        form, read = self._registry.reader_of(schema_id)
+        form, read = self._registry.reader_of(schema_id, subject)
         try:
             text = read(payload)
         except Exception as error:  # the errors of the formats' libraries have no common class

@@ -10,6 +10,7 @@ from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import warn
 from kstore.cli.values.decoder import AUTO, FORMS, PARTS, Content, Decoder
 from kstore.cli.values.json_lines import Decode
+from kstore.extras import how_to_install
 
 if TYPE_CHECKING:
     from kstore._native.batches.record import Record
@@ -44,7 +45,7 @@ def open_registry(url: str | None) -> "Registry | None":
     try:
         from kstore.cli.values.registry import Registry
     except ImportError as error:
-        cure = "pip install 'confluent-kafka[avro,protobuf]' grpcio-tools"
+        cure = how_to_install("schemas", "'confluent-kafka[avro,protobuf]' grpcio-tools")
         raise CommandError(f"--schema-registry needs the extra schemas ({error}): {cure}") from None
     try:
         return Registry(url, login)

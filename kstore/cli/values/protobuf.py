@@ -3,17 +3,20 @@
 A payload begins with the path to its message type in the schema, as zigzag varints. A count of 0 means the first type.
 
     count, index of the message, index of the nested message, ..., message
+
+Serializers differ in whether an index counts the hidden entry types of maps. If that matters, the bytes decide.
 """
 
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import cache
 from io import BytesIO
 
 from fastavro.io.binary_decoder import BinaryDecoder
 from google.protobuf import descriptor_pool
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
-from google.protobuf.json_format import MessageToDict
-from google.protobuf.message import Message
+from google.protobuf.json_format import SerializeToJsonError, _Printer
+from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
 from kstore.cli.terminal.output import encode_json
@@ -23,8 +26,45 @@ from kstore.cli.values.protoc import built_in
 ROOT = "_schema.proto"
 
 
-def protobuf_reader(schemas: Mapping[str, bytes]) -> ReadPayload:
-    """`schemas` has the FileDescriptorProto of ROOT, and of each reference by the name that imports use."""
+class _LenientPrinter(_Printer):  # type: ignore[misc]
+    """Shows the plain fields of a value without a JSON form, such as an Any of an unknown type or a far Timestamp."""
+
+    def _MessageToJsonObject(self, message: Message) -> object:
+        try:
+            return super()._MessageToJsonObject(message)
+        except (DecodeError, OverflowError, SerializeToJsonError, TypeError, ValueError):
+            if not message.DESCRIPTOR.full_name.startswith("google.protobuf."):
+                raise
+            return self._RegularMessageToJsonObject(message, {})
+
+
+def _name_at(root: FileDescriptorProto, path: tuple[int, ...], *, counts_maps: bool) -> str | None:
+    name, types = root.package, root.message_type
+    for index in path:
+        types = [each for each in types if counts_maps or not each.options.map_entry]
+        if not 0 <= index < len(types) or types[index].options.map_entry:
+            return None
+        name, types = f"{name}.{types[index].name}", types[index].nested_type
+    return str(name).removeprefix(".")
+
+
+def _fitting(classes: list[type[Message]], data: bytes) -> list[type[Message]]:
+    """The types that have a field for all of the bytes."""
+    found = []
+    for each in classes:
+        with suppress(DecodeError):
+            size = len((message := each.FromString(data)).SerializePartialToString())
+            message.DiscardUnknownFields()
+            if len(message.SerializePartialToString()) == size:
+                found.append(each)
+    return found
+
+
+def protobuf_reader(schemas: Mapping[str, bytes], *, has_hidden_types: bool = False) -> ReadPayload:
+    """`schemas` has the FileDescriptorProto of ROOT, and of each reference by the name that imports use.
+
+    `has_hidden_types` is true if the registry has not told the place of a map's entry type.
+    """
     pool = descriptor_pool.DescriptorPool()
 
     @cache
@@ -37,26 +77,25 @@ def protobuf_reader(schemas: Mapping[str, bytes]) -> ReadPayload:
         return file
 
     root = add_file(ROOT)
+    printer = _LenientPrinter(
+        always_print_fields_with_no_presence=True, preserving_proto_field_name=True, descriptor_pool=pool
+    )
 
     @cache
-    def class_at(path: tuple[int, ...]) -> type[Message]:
-        name, types = root.package, root.message_type
-        for index in path:
-            if not 0 <= index < len(types):
-                raise ValueError(f"it has no message type at {list(path)!s:.60}")
-            name, types = f"{name}.{types[index].name}", types[index].nested_type
-        found: type[Message] = GetMessageClass(pool.FindMessageTypeByName(name.removeprefix(".")))
-        return found
+    def classes_at(path: tuple[int, ...]) -> list[type[Message]]:
+        names = dict.fromkeys(filter(None, (_name_at(root, path, counts_maps=each) for each in (True, False))))
+        if not names:
+            raise ValueError(f"it has no message type at {list(path)!s:.60}")
+        return [GetMessageClass(pool.FindMessageTypeByName(name)) for name in names]
 
     def read(payload: bytes) -> str:
         varints = BinaryDecoder(stream := BytesIO(payload))
         path = tuple(varints.read_long() for _ in range(varints.read_long())) or (0,)
-        fields = MessageToDict(
-            class_at(path).FromString(stream.read()),
-            always_print_fields_with_no_presence=True,
-            preserving_proto_field_name=True,
-            descriptor_pool=pool,
-        )
-        return encode_json(fields)
+        classes, data = classes_at(path), stream.read()
+        if len(classes) > 1:
+            classes = _fitting(classes, data) or classes
+        if len(classes) > 1 and has_hidden_types:
+            raise ValueError(f"its type may be {' or '.join(each.DESCRIPTOR.full_name for each in classes)}")
+        return encode_json(printer._MessageToJsonObject(classes[0].FromString(data)))
 
     return read

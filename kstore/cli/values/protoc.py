@@ -10,10 +10,14 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from google.protobuf import descriptor_pool
-from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
+from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto, FileDescriptorSet
 
 IMPORT = re.compile(r"""\bimport\s+(?:public\s+|weak\s+)?["']([^"']+)""")
 TIMEOUT_S = 60
+BUILT_IN = re.compile(r"google/(protobuf|type|api|rpc)/\w+\.proto")
+# Java's serializer spells out the entry type of a map, with an option that protoc refuses in a source. A reserved
+# number marks such a type during the compilation.
+MAP_ENTRY, MAP_MARK = re.compile(r"\boption\s+map_entry\s*=\s*true\s*;"), 536_870_901
 
 
 def compile_sources(sources: Mapping[str, str], root: str) -> dict[str, bytes]:
@@ -25,7 +29,7 @@ def compile_sources(sources: Mapping[str, str], root: str) -> dict[str, bytes]:
                 raise ValueError(f"the reference {name!r} is no relative path")
             path = Path(directory, "sources", name)
             path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(text, "utf-8")
+            path.write_text(MAP_ENTRY.sub(f"reserved {MAP_MARK};", text), "utf-8")
         Path(directory, "in").write_bytes(
             FileDescriptorSet(file=_built_in_files(imported).values()).SerializeToString()
         )
@@ -35,7 +39,20 @@ def compile_sources(sources: Mapping[str, str], root: str) -> dict[str, bytes]:
         if ran.returncode:
             raise ValueError(ran.stderr.decode("utf-8", "replace").strip())
         files = FileDescriptorSet.FromString(Path(directory, "out").read_bytes()).file
+    for each in files:
+        _restore_maps(each.message_type)
     return {each.name: each.SerializeToString() for each in files}
+
+
+def _restore_maps(types: Iterable[DescriptorProto]) -> None:
+    for each in types:
+        _restore_maps(each.nested_type)
+        if [reserved.start for reserved in each.reserved_range] == [MAP_MARK]:
+            each.options.map_entry = True
+            each.ClearField("oneof_decl")  # of `optional` fields
+            for field in each.field:
+                field.ClearField("oneof_index")
+                field.ClearField("proto3_optional")
 
 
 def _built_in_files(names: Iterable[str]) -> dict[str, FileDescriptorProto]:
@@ -49,5 +66,8 @@ def _built_in_files(names: Iterable[str]) -> dict[str, FileDescriptorProto]:
 
 def built_in(name: str) -> bytes:
     """A file of Google or Confluent, which a schema may import without a reference. Raises KeyError."""
-    import_module("confluent_kafka.schema_registry.protobuf")  # it adds them to the default pool
+    import_module("confluent_kafka.schema_registry.protobuf")  # it adds most of them to the default pool
+    if BUILT_IN.fullmatch(name):
+        with suppress(ImportError):
+            import_module(name.replace(".proto", "_pb2").replace("/", "."))
     return bytes(descriptor_pool.Default().FindFileByName(name).serialized_pb)

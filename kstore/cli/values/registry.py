@@ -1,8 +1,10 @@
 """The schemas of a registry, as functions that read payloads.
 
 A failure is remembered for some seconds, so that a registry that is down does not cost each record a timeout.
+An id is unique only within a context of the registry, which the subject of the topic selects.
 """
 
+import re
 import threading
 import time
 from base64 import b64decode
@@ -23,8 +25,12 @@ TIMEOUT_S = 5
 RETRY_S = 10
 KEPT_SCHEMAS = 1000
 NOT_FOUND = 404
+# A record may have the schema of another subject, as a dead letter or a copy has.
+OF_OTHER_SUBJECT = (400, 403, NOT_FOUND, 422)
 # The formats in which a registry sends Protobuf.
 SOURCE, COMPILED = None, "serialized"
+CONTEXT = re.compile(r":\.[^:]*:")
+MAP_FIELD = re.compile(r"\bmap\s*<")
 
 Response = TypeVar("Response")
 
@@ -46,54 +52,70 @@ class Registry:
         self._url = url
         self._lock = threading.Lock()
         # The key None has the failure of the whole registry.
-        self._failures: TTLCache[SchemaId | None, str] = TTLCache(KEPT_SCHEMAS, RETRY_S, now_s)
+        self._failures: TTLCache[tuple[SchemaId, str] | None, str] = TTLCache(KEPT_SCHEMAS, RETRY_S, now_s)
         self.reader_of = lru_cache(KEPT_SCHEMAS)(self._load)
 
-    def _load(self, schema_id: SchemaId) -> SchemaReader:
+    def _load(self, schema_id: SchemaId, subject: str) -> SchemaReader:
         with self._lock:
-            if failure := self._failures.get(schema_id) or self._failures.get(None):
+            if failure := self._failures.get((schema_id, subject)) or self._failures.get(None):
                 raise DecodeError(failure)
             try:
-                return self._new_reader(schema_id)
+                return self._new_reader(schema_id, subject)
             except DecodeError as error:
                 failure = str(error)
             except Exception as error:  # the errors of the formats' libraries have no common class
                 failure = f"schema {schema_id} cannot be used: {error!r:.200}"
-            self._failures[schema_id] = failure
+            self._failures[schema_id, subject] = failure
             raise DecodeError(failure)
 
-    def _new_reader(self, schema_id: SchemaId) -> SchemaReader:
-        schema = self._schema(schema_id, SOURCE)
+    def _new_reader(self, schema_id: SchemaId, subject: str) -> SchemaReader:
+        schema, owner = self._schema(schema_id, subject, SOURCE)
         if schema.schema_type == "JSON":
             return SchemaReader("json", bytes.decode)
-        if schema.schema_type == "PROTOBUF":
-            return SchemaReader("protobuf", self._protobuf_reader(schema_id))
-        return SchemaReader("avro", avro_reader(schema.schema_str, self._references(schema, SOURCE).values()))
-
-    def _protobuf_reader(self, schema_id: SchemaId) -> ReadPayload:
-        """The source is the second choice. Karapace needs it, because it cannot compile references and maps."""
-
-        def files(form: str | None) -> dict[str, str]:
-            schema = self._schema(schema_id, form)
-            return self._references(schema, form) | {ROOT: schema.schema_str}
-
+        if schema.schema_type != "PROTOBUF":
+            references = self._references(schema, owner, SOURCE)
+            return SchemaReader("avro", avro_reader(schema.schema_str, references.values()))
         with suppress(DecodeError, ValueError, TypeError, KeyError):
-            return protobuf_reader({name: b64decode(each, validate=True) for name, each in files(COMPILED).items()})
-        return protobuf_reader(compile_sources(files(SOURCE), ROOT))
+            files = self._files(*self._schema(schema_id, subject, COMPILED), COMPILED)
+            compiled = {name: b64decode(each, validate=True) for name, each in files.items()}
+            return SchemaReader("protobuf", protobuf_reader(compiled))
+        # The source is the second choice. Karapace needs it, because it cannot compile references and maps.
+        compiled = compile_sources(self._files(schema, owner, SOURCE), ROOT)
+        has_maps = bool(MAP_FIELD.search(schema.schema_str))
+        return SchemaReader("protobuf", protobuf_reader(compiled, has_hidden_types=has_maps))
 
-    def _references(self, schema: Schema, form: str | None) -> dict[str, str]:
-        """Also the indirect ones. Each comes after its own references."""
+    def _files(self, schema: Schema, owner: str, form: str | None) -> dict[str, str]:
+        return self._references(schema, owner, form) | {ROOT: schema.schema_str}
+
+    def _references(self, schema: Schema, owner: str, form: str | None) -> dict[str, str]:
+        """Also the indirect ones. Each comes after its own references. They are in the context of their `owner`."""
         found: dict[str, str] = {}
+        context = CONTEXT.match(owner)
         for each in schema.references or ():
-            request = partial(self._clients[form].get_version, each.subject, each.version, deleted=True, fmt=form)
-            referenced = self._ask(f"version {each.version} of {each.subject}", request).schema
-            found |= self._references(referenced, form) | {each.name: referenced.schema_str}
+            subject = context[0] + each.subject if context and not CONTEXT.match(each.subject) else each.subject
+            request = partial(self._clients[form].get_version, subject, each.version, deleted=True, fmt=form)
+            referenced = self._ask(f"version {each.version} of {subject}", request).schema
+            found |= self._references(referenced, subject, form) | {each.name: referenced.schema_str}
         return found
 
-    def _schema(self, schema_id: SchemaId, form: str | None) -> Schema:
-        client = self._clients[form]
-        get = client.get_schema if isinstance(schema_id, int) else client.get_schema_by_guid
-        return self._ask(f"schema {schema_id}", partial(get, schema_id, fmt=form))
+    def _schema(self, schema_id: SchemaId, subject: str, form: str | None) -> tuple[Schema, str]:
+        """The schema, and its subject if the registry names that. The client's own methods leave it out."""
+        get = self._clients[form]._rest_client.get
+        query = {"referenceFormat": "qualified"} | ({"format": form} if form else {})
+
+        def request() -> tuple[Schema, str]:
+            if isinstance(schema_id, str):
+                found = get(f"schemas/guids/{schema_id}", query)
+            else:
+                try:
+                    found = get(f"schemas/ids/{schema_id}", query | {"subject": subject})
+                except SchemaRegistryError as error:
+                    if error.http_status_code not in OF_OTHER_SUBJECT:
+                        raise
+                    found = get(f"schemas/ids/{schema_id}", query)
+            return Schema.from_dict(found), found.get("subject") or ""
+
+        return self._ask(f"schema {schema_id}", request)
 
     def _ask(self, what: str, request: Callable[[], Response]) -> Response:
         registry = f"the schema registry {self._url}"

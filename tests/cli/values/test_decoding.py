@@ -4,15 +4,24 @@ import csv
 import json
 import sys
 from collections.abc import Iterator
+from io import BytesIO
 from pathlib import Path
+from urllib.parse import unquote
 
 import pytest
-from confluent_kafka.schema_registry import Schema, SchemaRegistryClient, header_schema_id_serializer
+from confluent_kafka.schema_registry import (
+    Schema,
+    SchemaRegistryClient,
+    SchemaRegistryError,
+    header_schema_id_serializer,
+)
 from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
+from fastavro import schemaless_writer
 from pyarrow.parquet import read_table
 
 from kstore import Log, Record
+from kstore.cli.values.avro import avro_reader
 from kstore.cli.values.decoder import Content, Decoder
 from kstore.cli.values.options import open_registry
 from kstore.cli.values.registry import RETRY_S, Registry
@@ -190,3 +199,85 @@ def test_avro_float_has_its_shortest_digits_and_a_double_all(registry: FakeRegis
     value = {"a": 19.99, "b": [None, 0.1, 3.4028235e38], "c": 19.989999771118164}
     data = avro_of(registry.url, json.dumps(schema), value)
     assert json.loads(decoded(data, open_registry(registry.url)).text) == value
+
+
+def logical(base: str, name: str, /, **more: object) -> dict[str, object]:
+    return {"type": base, "logicalType": name, **more}
+
+
+@pytest.mark.parametrize(
+    ("kind", "stored", "shown"),
+    [
+        (logical("bytes", "decimal", precision=64, scale=127), (5 * 10**127).to_bytes(54), "5." + "0" * 127),
+        (logical("bytes", "decimal", precision=4, scale=2), (1234567).to_bytes(3), "12345.67"),
+        (logical("bytes", "decimal", scale=-2), b"\xff", "-100"),
+        (logical("bytes", "decimal", scale=10**9), b"\xff", "/w=="),
+        (logical("fixed", "decimal", name="F", size=1, precision=38), b"\7", "7"),
+        (logical("fixed", "duration", name="F", size=12), b"\1\0\0\0" * 3, "P1M1DT0.001S"),
+        (logical("long", "timestamp-millis"), -62135769600000, -62135769600000),
+        (logical("long", "local-timestamp-micros"), 2**63 - 1, 2**63 - 1),
+        (logical("int", "date"), 2**31 - 1, 2**31 - 1),
+        (logical("int", "date"), -1, "1969-12-31"),
+        (logical("int", "time-millis"), -1, -1),
+        (logical("int", "time-millis"), 1000, "00:00:01"),
+        (logical("long", "time-micros"), 86_400_000_000, 86_400_000_000),
+        (logical("string", "uuid"), "", ""),
+    ],
+    ids=lambda each: f"{each!s:.20}",
+)
+def test_odd_avro_value_is_exact_or_keeps_its_base_type(kind: dict[str, object], stored: object, shown: object) -> None:
+    schemaless_writer(data := BytesIO(), {"type": "array", "items": ["null", kind | {"logicalType": "none"}]}, [stored])
+    read = avro_reader(json.dumps({"type": "array", "items": ["null", kind]}), ())
+    assert json.loads(read(data.getvalue())) == [shown]
+
+
+def test_avro_bytes_alone_have_no_length_and_a_string_may_have_any_bytes() -> None:
+    assert avro_reader(json.dumps(logical("bytes", "decimal", precision=10)), ())(b"\2\7") == '"519"'
+    assert avro_reader('{"type": "bytes", "connect.version": 1}', ())(b"\2\7") == '"Agc="'
+    assert json.loads(avro_reader('"string"', ())(b"\4M\xfc")) == "M\\xfc"
+
+
+def test_odd_protobuf_field_hides_no_other_and_no_type_is_taken_for_another(registry: FakeRegistry) -> None:
+    source = """syntax = "proto3"; import "google/protobuf/any.proto"; import "google/protobuf/timestamp.proto";
+        import "google/type/decimal.proto"; import "google/type/localized_text.proto";
+        message Order {
+          repeated .Order.TagsEntry tags = 1; google.protobuf.Any any = 2; google.protobuf.Timestamp at = 3;
+          message TagsEntry { option map_entry = true; optional string key = 1; string value = 2; }
+        }
+        message Cart { map<string, int32> tags = 1; message A { string a = 1; } message B { int32 b = 1; } }"""
+    prefix = SchemaRegistryClient({"url": registry.url}).register_schema("s", Schema(source, "PROTOBUF")).to_bytes(5)
+    expected = {
+        "00 0a06 0a0161 120162": '{"tags":{"a":"b"}}',
+        "00 1206 0a0178 120101": '"any":{"type_url":"x","value":"AQ=="}',
+        "00 1a08 08 80808080808001": f'"at":{{"seconds":"{2**42}","nanos":0}}',
+        "040200 0a0178": '{"a":"x"}',
+        "040202 0a0178": '{"a":"x"}',
+        "040202 0807": '{"b":7}',
+        "040204 0807": '{"b":7}',
+        "040202": "its type may be Cart.A or Cart.B",
+    }
+    opened = open_registry(registry.url)
+    for data, text in expected.items():
+        content = decoded(prefix + bytes.fromhex(data), opened)
+        assert text in (content.error or content.text)
+
+
+def test_schema_and_its_references_come_from_the_context_of_the_topic(registry: FakeRegistry) -> None:
+    def row(field: str) -> dict[str, object]:
+        return {"schema": json.dumps({"type": "record", "name": "Row", "fields": [{"name": field, "type": "long"}]})}
+
+    def get(path: str, query: dict[str, str]) -> object:
+        if (key := (unquote(path), query.get("subject"))) not in pages:
+            raise SchemaRegistryError(404, 40403, "unknown")
+        return pages[key]
+
+    references = [{"name": "Row", "subject": "row", "version": 1}]
+    pages = {
+        ("schemas/ids/1", None): row("customer"),
+        ("schemas/ids/1", "t-value"): {"schema": '"Row"', "subject": ":.eu:t-value", "references": references},
+        ("subjects/:.eu:row/versions/1", None): row("order"),
+    }
+    opened = open_registry(registry.url)
+    opened._clients[None]._rest_client.get = get
+    record, decoder = Record(0, 0, *[b"\0\0\0\0\1\x0e"] * 2), Decoder("t", opened)
+    assert [decoder.decode(record, part).text for part in ("key", "value")] == ['{"customer":7}', '{"order":7}']
