@@ -119,7 +119,7 @@ cluster-test: peers ## clusters on a real ZooKeeper
 # all directories and logs, and says where.
 chaos: peers ## three brokers under random faults: MINUTES=n
 	$(BIN)/python -m tests.chaos --minutes $(or $(MINUTES),60) $(if $(SEED),--seed $(SEED)) \
-		$(if $(BESIDE_KAFKA),--kafka) $(if $(KRAFT),--kraft)
+		$(if $(BESIDE_KAFKA),--kafka) $(if $(KRAFT),--kraft) $(if $(ROLLING),--rolling-restarts)
 
 .PHONY: chaos-version-2 transaction-test franz-go-test security-test
 
@@ -295,7 +295,8 @@ image: build ## builds the container image with podman
 	$(BIN)/python -m deploy.image.podman
 
 # In a network of its own, because the containers use fixed ports. ONLY=volume selects tests.
-image-test: image judges ## the image with twenty compose files, volumes and stops
+image-test: image judges ## the image with compose files, Testcontainers, volumes and stops
+	$(BIN)/python -m tests.image.modules
 	unshare --net sh -ec 'ip link set lo up; $(BIN)/pytest -q tests/image/containers.py -k "$(ONLY)"'
 
 ### The lab

@@ -7,7 +7,7 @@ from pathlib import Path
 from deploy.lab.images import find_mirror
 
 ROOT = Path(__file__).resolve().parents[2]
-BASE, IMAGE = "localhost/kstore-base", "localhost/kstore"
+BASE, IMAGE = "localhost/kstore-base:trixie", "localhost/kstore"
 # These options also work inside another container, without systemd.
 PODMAN = ("podman", "--runtime", "runc", "--cgroup-manager", "cgroupfs")
 LIMITS = ("--ulimit", "nofile=4096:4096", "--ulimit", "nproc=4096:4096")
@@ -15,14 +15,14 @@ AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"
 
 
 def import_base() -> None:
-    """Imports Debian 12 with Python, unless podman has it."""
+    """Imports Debian 13 with Python 3.13, as in the default base, unless podman has it."""
     if subprocess.run([*PODMAN, "image", "exists", BASE]).returncode == 0:
         return
     options = ["--variant=minbase", "--include=python3,python3-venv,ca-certificates", "--dpkgopt=force-unsafe-io"]
     options += [f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in ("doc", "man", "locale")]
     with tempfile.TemporaryDirectory() as directory:
         archive = f"{directory}/base.tar"
-        subprocess.run(["mmdebstrap", *options, "bookworm", archive, find_mirror()], check=True)
+        subprocess.run(["mmdebstrap", *options, "trixie", archive, find_mirror()], check=True)
         subprocess.run([*PODMAN, "import", archive, BASE], check=True)
 
 

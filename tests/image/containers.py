@@ -3,8 +3,11 @@
 So all ports are those of the compose files, and each host name in them is the loopback address.
 """
 
+import json
 import os
 import socket
+import subprocess
+import time
 import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -15,19 +18,28 @@ from urllib.request import Request, urlopen
 
 import pytest
 import yaml
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer
 
+from deploy.image.podman import IMAGE, LIMITS, PODMAN
 from tests.fix_kafka import StartKafka
 from tests.image.cases import ACCEPTED, REFUSED, Case
 from tests.image.container import Container, Run, podman
+from tests.image.modules import COMMANDS
 from tests.judge.home import KAFKA_4, REPOSITORY
 from tests.judge.java import wait_until
 from tests.judge.kafka import ZooKeeper
 from tests.judge.records import values_in, write
+from tests.judge.schemas import orders_in_all_formats, running_registry
 from tests.judge.secured_listeners import Pki, jaas
 
 VOLUME = "/var/lib/kafka/data"
 LOCALHOST = "127.0.0.1:9092"
+HAS_DIRECT_READS = """
+import ssl, sys
+from kstore.security.libssl import addresses_of
+session = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_side=True)
+print(sys.version_info[:2], addresses_of(session) is not None)
+"""
 KAFKAS_CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
 
 
@@ -242,3 +254,93 @@ def test_console_of_the_example_shows_its_broker(start: Run, run: Run) -> None:
     )
     with urlopen(request, timeout=60) as response:
         assert b'"orders"' in response.read()
+
+
+def test_cluster_of_the_example_outlives_a_broker(run: Run, tmp_path: Path, request: pytest.FixtureRequest) -> None:
+    """ZooKeeper runs outside. Each broker binds its own loopback address, because all have the same inner port."""
+    services = yaml.safe_load((REPOSITORY / "examples/compose-cluster.yaml").read_text())["services"]
+    zookeeper = ZooKeeper(tmp_path / "zookeeper")
+    zookeeper.port = 2181
+    request.addfinalizer(zookeeper.kill)
+    zookeeper.start()
+    names = [f"--add-host={name}:127.0.0.{number}" for number, name in enumerate(services, 1)]
+    settings = [each["environment"] for each in services.values() if "build" in each]
+    brokers = [
+        run(*names, environment=each | {"KAFKA_LISTENERS": each["KAFKA_ADVERTISED_LISTENERS"]}) for each in settings
+    ]
+    for broker in brokers:
+        broker.wait_until_healthy()
+    write("127.0.0.1:9091", "orders", [b"tea"])
+    assert all("orders-0" in broker.shell(f"ls {VOLUME}") for broker in brokers)
+    assert brokers[0].stop() == 0
+    write(LOCALHOST, "orders", [b"coffee"])
+    assert values_in("127.0.0.1:9093", "orders") == [b"tea", b"coffee"]
+
+
+def test_image_decodes_values_and_names_a_missing_extra(start: Run) -> None:
+    broker = start()
+    with running_registry() as registry:
+        write(LOCALHOST, "orders", orders_in_all_formats(registry.url, "Ann"))
+        lines = broker.shell(f"kstore consume orders -e --json --schema-registry {registry.url}").splitlines()
+    assert [json.loads(each)["value_format"] for each in lines] == ["avro", "protobuf", "json"]
+    assert "EXTRAS" in broker.shell(f"! kstore log export {VOLUME}/orders-0 -o /tmp/orders.parquet 2>&1")
+
+
+@pytest.mark.parametrize("protocol", ["TLSv1.2", "TLSv1.3"])
+def test_records_of_all_sizes_pass_through_tls(start: Run, pki: Pki, protocol: str) -> None:
+    """Native code reads from the TLS objects of Python, and the image has another Python than the other tests."""
+    settings = {"ADVERTISED_LISTENERS": f"SSL://{LOCALHOST}", "INTER_BROKER_LISTENER_NAME": "SSL"}
+    settings |= {"SSL_KEYSTORE_TYPE": "PEM", "SSL_KEYSTORE_LOCATION": "/key.pem", "SSL_ENABLED_PROTOCOLS": protocol}
+    broker = start(
+        f"--volume={pki.broker}:/key.pem:ro", *(f"--env=KAFKA_{key}={each}" for key, each in settings.items())
+    )
+    assert broker.shell("python -", HAS_DIRECT_READS) == "(3, 13) True\n"
+    client = {"bootstrap.servers": LOCALHOST, "security.protocol": "SSL", "ssl.ca.location": str(pki.trust)}
+    values = [os.urandom(size) for size in (*range(1, 2000), *range(16_100, 16_500), *[900_000] * 20)]
+    producer = Producer(client | {"enable.idempotence": True, "batch.num.messages": 1})
+    for value in values:
+        producer.produce("orders", value)
+    assert producer.flush(90) == 0
+    with Consumer(client | {"group.id": "readers", "auto.offset.reset": "earliest"}) as consumer:
+        consumer.subscribe(["orders"])
+        assert [each.value() for each in consumer.consume(len(values), 90)] == values
+    assert broker.stop() == 0
+    assert "WARNING" not in broker.log()
+    assert "ERROR" not in broker.log()
+
+
+@pytest.fixture(scope="module")
+def docker_host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """podman with Docker's API."""
+    directory = tmp_path_factory.mktemp("api")
+    path, config = directory / "socket", directory / "containers.conf"
+    config.write_text(f'[containers]\nlog_driver = "k8s-file"\ndefault_ulimits = {list(LIMITS[1::2])}\n')
+    command = [*PODMAN, "system", "service", "--time=0", f"unix://{path}"]
+    with subprocess.Popen(command, env=os.environ | {"CONTAINERS_CONF": str(config)}) as service:
+        try:
+            wait_until(path.exists, timeout=60, what="podman serves its API")
+            yield f"unix://{path}"
+        finally:
+            service.terminate()
+
+
+@pytest.mark.parametrize("module", COMMANDS)
+def test_kafka_module_of_testcontainers_starts_the_image(
+    docker_host: str, module: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    image = f"{IMAGE}:7.0.0" if module == "python-kraft" else f"{IMAGE}:latest"  # It wants a version of Confluent.
+    podman("tag", IMAGE, image)
+    # The reaper and the checks are other images, and there is no registry.
+    settings = {"RYUK_DISABLED": "true", "CHECKS_DISABLE": "true", "HOST_OVERRIDE": "127.0.0.1"}
+    variables = {f"TESTCONTAINERS_{name}": each for name, each in settings.items()}
+    variables |= {"DOCKER_HOST": docker_host, "TESTCONTAINERS_CONNECTION_MODE": "docker_host"}
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen([*COMMANDS[module], image], env=os.environ | variables, text=True, **pipes) as program:
+        assert program.stdout.readline() == "starting\n"
+        began_s = time.monotonic()
+        _, address = program.stdout.readline().split()
+        write(address, "orders", [b"tea"])
+        assert values_in(address, "orders") == [b"tea"]
+        with capsys.disabled():
+            print(f"\n{module}: the first record is read after {time.monotonic() - began_s:.1f} s")
+    assert program.returncode == 0

@@ -18,6 +18,7 @@ from kstore.cli.clients.options import (
 )
 from kstore.cli.clients.refusals import NO_SUCH_TOPIC, no_broker_text, security_hint
 from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.extras import how_to_install
 
 if TYPE_CHECKING:
     from confluent_kafka import Consumer, KafkaError, Producer, ShareConsumer
@@ -63,7 +64,8 @@ def confluent_kafka() -> ModuleType:
         import confluent_kafka
         import confluent_kafka.admin
     except ImportError as error:
-        raise CommandError(f"this command needs confluent-kafka ({error}): pip install confluent-kafka") from None
+        cure = how_to_install("cli", "confluent-kafka")
+        raise CommandError(f"this command needs confluent-kafka ({error}): {cure}") from None
     library: ModuleType = confluent_kafka
     return library
 

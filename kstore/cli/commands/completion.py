@@ -5,6 +5,7 @@ import sys
 
 from kstore.cli.terminal.arguments import Commands, add_command
 from kstore.cli.terminal.errors import CommandError
+from kstore.extras import how_to_install
 
 EXAMPLES = """
 eval "$(kstore completion bash)"                               in ~/.bashrc
@@ -24,6 +25,7 @@ def run(options: argparse.Namespace) -> int:
     try:
         import argcomplete
     except ImportError:
-        raise CommandError("completion needs argcomplete: pip install argcomplete") from None
+        cure = how_to_install("cli", "argcomplete")
+        raise CommandError(f"completion needs argcomplete: {cure}") from None
     sys.stdout.write(argcomplete.shellcode(["kstore"], shell=options.shell))
     return 0

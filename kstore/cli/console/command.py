@@ -6,6 +6,7 @@ from kstore.cli.clients.options import add_connection
 from kstore.cli.terminal.arguments import Commands, add_command
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.values.options import add_decoding
+from kstore.extras import how_to_install
 
 DEFAULT_PORT = 8092
 TOKEN_VARIABLE = "KSTORE_CONSOLE_TOKEN"
@@ -59,6 +60,7 @@ def run(options: argparse.Namespace) -> int:
     try:
         from kstore.cli.console.server import serve
     except ModuleNotFoundError as error:
-        raise CommandError(f"the console needs the extra console ({error}): pip install starlette uvicorn") from None
+        cure = how_to_install("console", "starlette uvicorn")
+        raise CommandError(f"the console needs the extra console ({error}): {cure}") from None
     serve(options, DEFAULT_PORT, TOKEN_VARIABLE)
     return 0

@@ -24,12 +24,18 @@ def running_config() -> ServerConfig:
     """The configuration of the broker's process, because a script may have given it other variables and options."""
     for pid in sorted(int(name) for name in os.listdir("/proc") if name.isdigit()):
         with suppress(FileNotFoundError, ProcessLookupError):  # the process has ended
-            command = _words(f"/proc/{pid}/cmdline")
-            if len(command) > 1 and os.path.basename(command[1]) == "kstore-server":
+            if (arguments := server_arguments(_words(f"/proc/{pid}/cmdline"))) is not None:
                 environment = dict(word.partition("=")[::2] for word in _words(f"/proc/{pid}/environ"))
                 os.chdir(f"/proc/{pid}/cwd")
-                return load_config(new_parser().parse_args(command[2:]), environment)
+                return load_config(new_parser().parse_args(arguments), environment)
     raise CommandError("no kstore-server runs in this container")
+
+
+def server_arguments(command: list[str]) -> list[str] | None:
+    """None for another program. An emulator such as QEMU or Rosetta puts its own words before those of Python."""
+    names = [os.path.basename(word) for word in command]
+    position = names.index("kstore-server") if "kstore-server" in names else 0
+    return command[position + 1 :] if any(name.startswith("python") for name in names[:position]) else None
 
 
 def _words(path: str) -> list[str]:

@@ -4,11 +4,13 @@ from collections.abc import Iterator
 
 from kstore._native.library.columns import Columns
 from kstore._native.library.piece import Piece
+from kstore.extras import how_to_install
 
 try:
     import pyarrow as pa
 except ImportError as error:
-    raise ImportError("data frames and Parquet need the package pyarrow: pip install 'kstore[arrow]'") from error
+    cure = how_to_install("arrow", "'kstore[arrow]'")
+    raise ImportError(f"data frames and Parquet need the package pyarrow: {cure}") from error
 
 # Size of one Arrow batch, which bounds the memory of a stream.
 BATCH_BYTES = 4 * 1024 * 1024

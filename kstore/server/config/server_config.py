@@ -21,6 +21,7 @@ from kstore.replica.read_replica import SELECTORS
 from kstore.server.config.authorizer_config import AuthorizerConfig, authorizer_config
 from kstore.server.config.broker_keys import REASONS
 from kstore.server.config.cluster.controllers import PROTOCOL_MAP, Controllers, read_controllers
+from kstore.server.config.cluster.own_quorum import check_bootstrap_server
 from kstore.server.config.config_check import faults_in, notes_on
 from kstore.server.config.config_keys import (
     SWALLOWED_LINE,
@@ -322,6 +323,8 @@ class ServerConfig:
             self._fault("broker.id", f"{broker_id} is not node.id, {node_id}; leave one of the two out")
         self.node_id = node_id if node_id >= 0 else broker_id
         self.controllers = read_controllers(self.value, self.node_id, self._fault, has_map=self.is_set(PROTOCOL_MAP))
+        if self.controllers is None and not self.value("zookeeper.connect"):
+            check_bootstrap_server(self.value, self._fault, self.warnings.append)
 
     def _set_listeners(self) -> None:
         """Sets `listeners` and `advertised_listeners`, without a controller's, which kstore does not bind."""

@@ -10,6 +10,7 @@ from urllib.parse import parse_qsl, unquote_plus
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from kstore._native.system_clock import SystemClock
+from kstore.extras import how_to_install
 from kstore.security.jaas import OAUTH_MODULE
 from kstore.server.config.oauth.classes import SIGNED_HANDLER
 from kstore.server.config.oauth.token_rules import HANDLER, JWKS_URL
@@ -20,7 +21,8 @@ try:
     import jwt
     from jwt.algorithms import ECAlgorithm
 except ImportError:
-    raise ImportError("TokenIssuer needs PyJWT, which is in kstore's extra oauth: pip install PyJWT") from None
+    cure = how_to_install("oauth", "PyJWT")
+    raise ImportError(f"TokenIssuer needs PyJWT, which is in kstore's extra oauth: {cure}") from None
 
 ALGORITHM = "ES256"
 AUDIENCE = "kafka"

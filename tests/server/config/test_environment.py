@@ -8,6 +8,7 @@ import pytest
 from kstore.cli.server import main
 from kstore.errors import ConfigError
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties, write_meta_properties
+from kstore.server.config.cluster import own_quorum
 from kstore.server.config.environment.loading import config_from_environment
 from kstore.server.config.environment.variables import key_of
 from kstore.server.config.environment.volume import DEFAULT_CLUSTER_ID, START_SCRIPT, VOLUME
@@ -244,6 +245,7 @@ def test_broker_serves_with_its_variables(start_kstore: StartKstore, tmp_path: P
 def test_start_script_passes_a_variable_with_a_hyphen() -> None:
     script = (Path(__file__).parents[3] / "deploy/image/files/run").read_text()
     script = script.replace("/opt/kstore/bin/kstore-server --from-environment", "printenv")
+    script = script.replace("/etc/kafka/docker/announce", "")
     assert subprocess.check_output(["bash", "-c", script, "run", "SHA-256=a b", "SHA-256"]) == b"a b\n"
 
 
@@ -265,3 +267,44 @@ def test_unread_file_is_refused_in_the_image(image: Image, directory: str) -> No
 @pytest.mark.parametrize("unit", ["DAYS", "SECONDS", "M", "MB", "HOUR"])
 def test_near_miss_with_another_unit_asks_for_conversion(image: Image, unit: str) -> None:
     assert ("must be converted" in image.refusal(**{f"KAFKA_LOG_RETENTION_{unit}": "9"})) == (unit != "HOUR")
+
+
+def test_setting_without_the_prefix_gets_a_warning(image: Image) -> None:
+    config = image.load(
+        ZOOKEEPER_CONNECT="zookeeper:2181", NODE_ROLE="broker", NODE_ID="1", KAFKA_NODE_ID="1", HOME="/"
+    )
+    assert [each.split()[0] for each in config.warnings] == ["NODE_ROLE", "ZOOKEEPER_CONNECT"]
+    assert "write KAFKA_ZOOKEEPER_CONNECT" in config.warnings[1]
+
+
+@pytest.mark.parametrize(
+    ("bound", "advertised", "server", "verdict"),
+    [
+        ("", "kafka-2", "kafka-2:9093", None),
+        ("", "kafka-2", "localhost:9093", None),
+        ("127.0.0.1", "kafka-2", "localhost:9093", None),
+        ("", "kafka-2", "localhost:9094", "is another"),
+        ("", "kafka-2", "kafka-1:9093", "is another"),
+        ("", "kafka-2.pods", "kafka-0.pods.example:9093", "is another"),
+        ("127.0.0.2", "localhost", "127.0.0.1:9093", "is another"),
+        ("", "192.0.2.2", "192.0.2.1:9093", "is another"),
+        ("", "kafka-0", "kafka:9093", "may be another"),
+        ("", "kafka-0", "kafka-0.pods:9093", "may be another"),
+        ("", "kafka-0", "no address", "may be another"),
+    ],
+)
+def test_combined_node_does_not_split_from_its_bootstrap_server_silently(
+    image: Image, monkeypatch: pytest.MonkeyPatch, bound: str, advertised: str, server: str, verdict: str | None
+) -> None:
+    known = {"localhost": {"127.0.0.1"}, "127.0.0.1": {"127.0.0.1"}, "127.0.0.2": {"127.0.0.2"}}
+    monkeypatch.setattr(own_quorum, "_addresses", lambda host: known.get(host, set()))
+    variables = {
+        "KAFKA_PROCESS_ROLES": "broker,controller",
+        "KAFKA_NODE_ID": "2",
+        "KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER",
+        "KAFKA_LISTENERS": f"PLAINTEXT://:9092,CONTROLLER://{bound}:9093",
+        "KAFKA_ADVERTISED_LISTENERS": f"PLAINTEXT://{advertised}:9092",
+        "KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS": server,
+    }
+    said = [image.refusal(**variables)] if verdict == "is another" else image.load(**variables).warnings
+    assert [f"{server} {verdict} node" in each for each in said] == [True] * bool(verdict)

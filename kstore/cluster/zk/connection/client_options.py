@@ -9,6 +9,7 @@ from kazoo.handlers.threading import SequentialThreadingHandler
 from kstore.cluster.zk.connection.tls_context import tls_context
 from kstore.cluster.zk.security import Security, Tls
 from kstore.errors import ConfigError
+from kstore.extras import how_to_install
 
 
 class TlsHandler(SequentialThreadingHandler):  # type: ignore[misc]
@@ -34,6 +35,7 @@ def client_options(security: Security) -> dict[str, Any]:
         options |= {"use_ssl": True, "handler": TlsHandler(tls)}
     if login is not None:
         if importlib.util.find_spec("puresasl") is None:
-            raise ConfigError("a login with ZooKeeper needs pure-sasl: pip install pure-sasl")
+            cure = how_to_install("sasl", "pure-sasl")
+            raise ConfigError(f"a login with ZooKeeper needs pure-sasl: {cure}")
         options["sasl_options"] = {"mechanism": "DIGEST-MD5", "username": login.username, "password": login.password}
     return options

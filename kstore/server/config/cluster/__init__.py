@@ -1,1 +1,4 @@
-"""The keys with which a broker reaches its controllers. In dependency order: controllers, zookeeper_security."""
+"""The keys with which a broker reaches its controllers.
+
+In dependency order: controllers, own_quorum, zookeeper_security.
+"""

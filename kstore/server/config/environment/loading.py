@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from kstore.errors import ConfigError
 from kstore.server.config.environment.secrets import check_trust_stores, read_secrets
-from kstore.server.config.environment.variables import BITNAMI_PREFIX, read_variables
+from kstore.server.config.environment.variables import BITNAMI_PREFIX, read_variables, unprefixed_warnings
 from kstore.server.config.environment.volume import (
     cluster_id_of,
     default_directory,
@@ -31,6 +31,7 @@ def config_from_environment(
     variables, arguments = read_variables(environment), parse_overrides(tuple(overrides))
     properties = [*(read_properties(path) if path else ()), *variables.properties]
     secrets = read_secrets(environment, _values([*properties, *arguments]), root)
+    unprefixed = list(unprefixed_warnings(environment, [*properties, *arguments]))
     properties = with_providers([*properties, *secrets, *arguments], environment)
 
     given = _values(properties)
@@ -55,6 +56,7 @@ def config_from_environment(
     config.warnings += directory_warnings(directories, root)
     if not has_directory:
         config.warnings += default_warnings(config.log_dirs[0], root)
+    config.warnings += unprefixed
     if ignored:
         config.warnings.append(f"these variables have no effect: {', '.join(sorted(ignored))}")
     return config

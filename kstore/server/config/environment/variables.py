@@ -5,7 +5,7 @@ if the broker could be open or lose records without it. No message shows a value
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from kstore.errors import ConfigError
@@ -30,6 +30,8 @@ BITNAMI_SECURITY = re.compile(
 OF_A_SERVICE = re.compile(r".*_(SERVICE_HOST|SERVICE_PORT\w*|PORT|PORT_\d+_\w+)")
 # These only look like misspelt keys.
 FOREIGN_KEYS = (*FOREIGN_SECURITY_KEYS, "zookeeper.sasl.client", "zookeeper.sasl.enabled")
+# Debezium's image reads these without the prefix.
+OF_DEBEZIUM = ("ADVERTISED_HOST_NAME", "ADVERTISED_PORT", "CREATE_TOPICS", "HOST_NAME", "NODE_ROLE")
 
 GUARDED_WORDS = ("retention", "cleanup.policy", "log.dir", "security", "authorizer", "zookeeper.ssl", ".acl")
 UNITS = {"ms": "milliseconds", "seconds": "seconds", "minutes": "minutes", "hours": "hours", "bytes": "bytes"}
@@ -80,6 +82,17 @@ def read_variables(environment: Mapping[str, str]) -> Variables:
     if faults:
         raise ConfigError("\n".join(faults))
     return Variables(list(found.values()), ignored)
+
+
+def unprefixed_warnings(environment: Mapping[str, str], properties: Sequence[Property]) -> Iterator[str]:
+    """Names the variables that other images take as settings, unless their key is set or a value refers to them."""
+    for name in sorted(environment):
+        if name.startswith(PREFIX) or any(name in each.value or each.key == key_of(name) for each in properties):
+            continue
+        if name in OF_DEBEZIUM:
+            yield f"{name} has no effect: only the scripts of Debezium's image read it"
+        elif name != "LOG_DIR" and find_broker_key(key_of(name)):  # That one is for the files of log4j.
+            yield f"{name} has no effect: write {PREFIX}{name}"
 
 
 def _is_left_from_kafka_3(entry: Property) -> bool:

@@ -9,10 +9,10 @@ import os
 from collections.abc import Iterator, Sequence
 
 from kstore.errors import ConfigError
+from kstore.extras import START_SCRIPT
 from kstore.log.dirs.meta_properties import META_PROPERTIES, read_meta_properties
 from kstore.server.config.properties_file import Property
 
-START_SCRIPT = "/etc/kafka/docker/run"
 VOLUME = "/var/lib/kafka/data"
 # The default directories of other images -> the mount points that are meant for them.
 OTHER_DEFAULTS = {

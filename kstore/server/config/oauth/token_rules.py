@@ -11,6 +11,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from kstore.errors import ConfigError
+from kstore.extras import how_to_install
 from kstore.security.oauth.settings import KeySource, SignedRules, TokenRules, UnsignedRules
 from kstore.server.config.config_keys import OAUTH_PREFIX, broker_key
 from kstore.server.config.oauth.classes import SERVER_HANDLERS, SIGNED_HANDLER, UNSIGNED_HANDLER, VALIDATORS
@@ -31,7 +32,8 @@ def read_token_rules(listener: str, settings: Settings, jaas_options: Settings, 
             f" unsigned tokens, which every client can forge; for that, in a test, name {UNSIGNED_HANDLER}"
         )
     if find_spec("jwt") is None:
-        raise ConfigError("OAUTHBEARER needs PyJWT, which is in kstore's extra oauth: pip install PyJWT")
+        cure = how_to_install("oauth", "PyJWT")
+        raise ConfigError(f"OAUTHBEARER needs PyJWT, which is in kstore's extra oauth: {cure}")
     if settings[HANDLER] == UNSIGNED_HANDLER:
         warn(f"tokens are unsigned, so every client can log in as any user; {OAUTH_PREFIX}* has no effect")
         return _unsigned_rules(jaas_options)
