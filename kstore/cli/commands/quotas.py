@@ -3,15 +3,14 @@
 import argparse
 from collections.abc import Callable
 
+from kstore import units
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.options import add_connection
 from kstore.cli.clients.refusals import raise_if_refused
 from kstore.cli.commands.completers import COMPLETION_TIMEOUT
-from kstore.cli.terminal import units
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import Column, one_line, print_table
-from kstore.cli.terminal.units import SIZE_UNITS
 from kstore.cluster.quotas.entity import (
     CLIENT_ID,
     DEFAULT,
@@ -28,6 +27,7 @@ from kstore.cluster.quotas.keys import BYTE_RATES, CLIENT_KEYS, IP_KEYS, QuotaCh
 from kstore.errors import InvalidRequestError
 from kstore.protocol.messages.alter_client_quotas import AlterClientQuotasRequest
 from kstore.protocol.messages.describe_client_quotas import DescribeClientQuotasRequest
+from kstore.units import SIZE_UNITS
 
 VERSION = 0
 COLUMNS = (Column("ENTITY", "entity"), Column("KEY", "key"), Column("VALUE", "value", right=True))

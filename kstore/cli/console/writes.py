@@ -13,8 +13,8 @@ from kstore.cli.figures.records import find_place
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text, size_text
 from kstore.cli.terminal.places import require
-from kstore.cli.terminal.units import without_units
 from kstore.model import JsonObject
+from kstore.units import without_units
 
 BROKER_DEFAULT = -1
 

@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from typing import NamedTuple
 
 from kstore.cli.terminal.errors import CommandError
-from kstore.cli.terminal.units import duration_ms_of
+from kstore.units import duration_ms_of
 
 # A topic and the number of a partition.
 Key = tuple[str, int]

@@ -17,7 +17,7 @@ from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.habits import with_topic_key_hint
 from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, size_text, warn
 from kstore.cli.terminal.places import parse_topic
-from kstore.cli.terminal.units import without_units
+from kstore.units import without_units
 
 if TYPE_CHECKING:
     from concurrent.futures import Future

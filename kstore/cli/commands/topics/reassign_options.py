@@ -6,7 +6,7 @@ from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.options import add_connection
 from kstore.cli.terminal.arguments import Commands, add_command, add_json, integer
 from kstore.cli.terminal.errors import UsageError
-from kstore.cli.terminal.units import parse_rate
+from kstore.units import parse_rate
 
 EXAMPLES = """
 kstore topics reassign orders events --brokers 1,2,3,4              shows the plan for four brokers
