@@ -14,8 +14,8 @@ import pytest
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.storage.file_records import FileRecords
-from kstore.cli.logs import batches
-from kstore.cli.logs.batches import Damage, walk
+from kstore.log.checks import batches
+from kstore.log.checks.batches import Damage, walk
 from tests.cli.run import Kstore
 from tests.golden.golden import ALL, GOLDEN, KRAFT, GoldenPartition, golden
 from tests.judge.home import KAFKA_4

@@ -593,7 +593,7 @@ def test_directories_of_two_brokers_are_damage(kstore: Kstore, data: Path) -> No
 def test_text_output_shortens_many_findings(kstore: Kstore, data: Path) -> None:
     rewrite(
         segments(data)[0],
-        lambda c: c.__setitem__(slice(None), b"".join(bytes(batch(base_offset=5)) for _ in range(50))),
+        lambda c: c.__setitem__(slice(None), b"".join(bytes(batch(base_offset=0)) for _ in range(50))),
     )
     text = kstore("log", "verify", data).out
     assert text.count("[offsets]") == 11

@@ -12,6 +12,7 @@ from kstore.errors import CorruptRecordError, OffsetOutOfRangeError, Unsupported
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import LOG_END, PartitionLog
+from kstore.log.storage.file_checksum import ATTRIBUTE
 from tests.log.build import NOW, TP, append, batch, content, marker
 
 CONFIG = LogConfig(segment_bytes=2500, index_interval_bytes=100)
@@ -188,6 +189,8 @@ def read(path: str, size: int) -> bytes:
 
 
 def write(path: str, data: bytes) -> None:
+    with suppress(OSError):  # as a file of Kafka
+        os.removexattr(path, ATTRIBUTE)
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
     try:
         os.write(descriptor, data)

@@ -100,7 +100,7 @@ class LogCore:
 
     @abstractmethod
     def wrong_offset_error(self, batch: RecordBatch, next_offset: int, *, is_first: bool) -> KafkaError:
-        """The error for a follower's batch that does not continue the log (`wrong_offsets.py`)."""
+        """The error for a follower's batch that does not continue the log (`damage.py`)."""
 
     @abstractmethod
     def index_abort(self, segment: Segment, completed: CompletedTxn) -> None:
@@ -113,6 +113,14 @@ class LogCore:
     @abstractmethod
     def attach_read_warmup(self, error: NotCachedError, *arguments: Any) -> None:
         """Tells `error` how a thread can bring this read into the page cache (`log_reader.py`)."""
+
+    @abstractmethod
+    def on_failed_read(self, offset: int, error: KafkaError) -> KafkaError:
+        """Asks for a check of the segment, and returns the error for the reader (`damage.py`)."""
+
+    @abstractmethod
+    def check_gap(self, segment: Any, offset: int, found: Any, wait: bool) -> None:
+        """Raises if damage may be the reason why a read finds no batch with `offset` (`damage.py`)."""
 
     @abstractmethod
     def _add_segments(self, job: FlushJob, *, closing: bool, is_awaited: bool) -> None:

@@ -53,6 +53,7 @@ from kstore.errors import (
     NotLeaderOrFollowerError,
     OffsetOutOfRangeError,
     RecordListTooLargeError,
+    UnsupportedForMessageFormatError,
 )
 
 # Upper bound of a read: for followers, for `read_uncommitted` and for `read_committed` (FetchIsolation).
@@ -106,6 +107,13 @@ cdef FetchData new_data(int64_t offset, SegmentCore segment, int64_t position, i
     data.size = size
     data.records = records
     return data
+
+
+cdef object find_batch(LogCore log, SegmentCore segment, int64_t offset, bint wait):
+    try:
+        return segment.translate_offset(max(offset, segment.base_offset), wait=wait)
+    except (CorruptRecordError, UnsupportedForMessageFormatError) as error:
+        raise log.on_failed_read(segment.base_offset, error) from None
 
 
 cdef int32_t last_sequence(RecordBatch batch) noexcept:
@@ -529,7 +537,7 @@ cdef class LogCore:
             bound.set(offset, self.tail.segment, self.tail.position_of(number))
             return bound
         for segment in self.segments.starting_from(offset):
-            batch = segment.translate_offset(offset, wait=wait)
+            batch = find_batch(self, segment, offset, wait)
             if batch is not None:
                 bound.set(offset, segment, batch.position)
                 return bound
@@ -569,7 +577,9 @@ cdef class LogCore:
         elif fetch_offset < segment.base_offset:
             segment = self.segments.floor(fetch_offset)
         while segment is not None and segment.base_offset <= bound.segment.base_offset:
-            batch = segment.translate_offset(fetch_offset, wait=wait)
+            batch = find_batch(self, segment, fetch_offset, wait)
+            if batch is None or batch.base_offset > fetch_offset:
+                self.check_gap(segment, fetch_offset, batch, wait)
             if batch is None:
                 # Continue in the next segment, because compaction or truncation may leave no batch at the end of this.
                 segment = self.segments.higher(segment.base_offset)
@@ -577,6 +587,8 @@ cdef class LogCore:
             start = batch.position
             wanted = max(max_bytes, <int64_t>batch.size) if min_one_message else max_bytes
             size = min((bound.position if segment is bound.segment else segment.size) - start, wanted)
+            if segment.holes:
+                size = min(size, <int64_t>segment.sound_end(start) - start)
             if size <= 0:
                 break
             data = new_data(fetch_offset, segment, start, size, segment.slice(start, size))

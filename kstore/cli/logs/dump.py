@@ -14,7 +14,6 @@ from typing import NamedTuple, TextIO
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.file_records import FileRecords
-from kstore.cli.logs.batches import Damage, OldMessage, walk
 from kstore.cli.logs.files import KRAFT_SNAPSHOT, OFFSET_INDEX, SEGMENT, TIME_INDEX, LogFile
 from kstore.cli.logs.rows import (
     BATCH_TITLE,
@@ -25,10 +24,12 @@ from kstore.cli.logs.rows import (
     record_line,
     record_row,
 )
-from kstore.cli.logs.small_files import OFFSET_ENTRY, ROWS, index_entries
+from kstore.cli.logs.small_files import ROWS
 from kstore.cli.terminal.output import encode_json, heading, size_text, timestamp_text
 from kstore.cli.values.internal_topics import decode, decoder_of
 from kstore.errors import KafkaError, KstoreError
+from kstore.log.checks.batches import Damage, OldMessage, walk
+from kstore.log.checks.entries import OFFSET_ENTRY, index_entries
 from kstore.model import LONG_MAX, METADATA_TOPIC, JsonObject
 
 BATCH_FILES = (SEGMENT, KRAFT_SNAPSHOT)

@@ -4,20 +4,17 @@ A damaged file yields the rows before the damage, then raises CorruptRecordError
 """
 
 import json
-import struct
 from collections.abc import Callable, Iterator
 
 from kstore.cli.logs.files import LogFile
 from kstore.errors import CorruptRecordError
+from kstore.log.checks.entries import OFFSET_ENTRY, TIME_ENTRY, index_entries
 from kstore.log.dirs.meta_properties import parse_properties
 from kstore.log.producers.producer_snapshots import decode_snapshot
 from kstore.log.segment.transaction_index import ENTRY as TXN_ENTRY
 from kstore.log.storage.checkpoint_file import INT_MAX, parse_entries, parse_numbers
 from kstore.model import LONG_MAX, JsonObject
 
-OFFSET_ENTRY = struct.Struct(">ii")
-TIME_ENTRY = struct.Struct(">qi")
-CHUNK_ENTRIES = 4096
 # Enough for a snapshot of five million producers. No valid file is larger.
 SMALL_FILE_BYTES = 256 * 1024 * 1024
 
@@ -29,32 +26,6 @@ def read_small_file(path: str) -> bytes:
     if len(content) > SMALL_FILE_BYTES:
         raise CorruptRecordError(f"more than {SMALL_FILE_BYTES} bytes, too large for this kind of file")
     return content
-
-
-def index_entries(path: str, entry: struct.Struct, size: int = LONG_MAX) -> Iterator[tuple[int, ...]]:
-    """The entries in the first `size` bytes of an index, without the preallocated zeros at the end.
-
-    Raises CorruptRecordError for an incomplete entry at the end.
-    """
-    zero = (0,) * 2
-    zeros = 0
-    with open(path, "rb") as file:
-        while chunk := file.read(min(size, CHUNK_ENTRIES * entry.size)):
-            size -= len(chunk)
-            whole = len(chunk) - len(chunk) % entry.size
-            if whole == len(chunk) == chunk.count(0):
-                zeros += whole // entry.size
-                continue
-            for fields in entry.iter_unpack(chunk[:whole]):
-                if fields == zero:
-                    zeros += 1
-                    continue
-                while zeros:
-                    zeros -= 1
-                    yield zero
-                yield fields
-            if whole < len(chunk):
-                raise CorruptRecordError(f"{len(chunk) - whole} bytes at the end are an incomplete entry")
 
 
 def offset_index_rows(file: LogFile) -> Iterator[JsonObject]:

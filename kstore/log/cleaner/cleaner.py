@@ -2,7 +2,7 @@
 
 It belongs to the thread that owns the logs. `take` returns the work of one cleaning. Any thread calls `run`, which does
 one slice, and then the owner calls `complete`, until the work is `done`. At most `threads` cleanings are in progress. A
-damaged log is not cleaned until the next start, or until its first segment is deleted (LogCleaner.scala,
+damaged log is not cleaned until its repair, the next start, or the deletion of its first segment (LogCleaner.scala,
 LogCleanerManager.scala).
 """
 
@@ -11,7 +11,7 @@ from collections.abc import Callable, Container, Mapping
 from errno import ENOENT
 from typing import TYPE_CHECKING, TypeVar
 
-from kstore.errors import DiskWaitError, KafkaError, KafkaStorageError, KstoreError, NotCachedError
+from kstore.errors import CorruptRecordError, DiskWaitError, KafkaError, KafkaStorageError, KstoreError, NotCachedError
 from kstore.log.cleaner import deleted_head
 from kstore.log.cleaner.cleanable import Cleanable, Task, cleanable_part
 from kstore.log.cleaner.config import CleanerConfig
@@ -118,6 +118,8 @@ class LogCleaner:
         self.uncleanable: dict[PartitionLog, str] = {}
         # The first base offset of each uncleanable log. The log is tried again when that segment is deleted.
         self._failed_at: dict[PartitionLog, int] = {}
+        # Logs with known damage. The broker's repair keeps this set.
+        self.in_repair: set[PartitionLog] = set()
         self.holds = Holds()
         self._schedules: dict[PartitionLog, LogSchedule] = {}
         self._turns = Turns()
@@ -255,7 +257,13 @@ class LogCleaner:
         return work
 
     def _is_available(self, log: PartitionLog) -> bool:
-        return self.is_here(log) and log.log_dir.failure is None and log.topic_partition not in self._moving
+        is_busy = log.topic_partition in self._moving or log in self.in_repair
+        return self.is_here(log) and log.log_dir.failure is None and not is_busy
+
+    def on_repaired(self, log: PartitionLog) -> None:
+        for known in (self.uncleanable, self._failed_at, self._schedules):
+            known.pop(log, None)
+        self.end_rest()
 
     def is_here(self, log: PartitionLog) -> bool:
         return self.logs.get(log.topic_partition) is log
@@ -319,7 +327,8 @@ class LogCleaner:
         self.uncleanable[log] = str(error)
         self._failed_at[log] = log.segments.first.base_offset
         if isinstance(error, KstoreError):
-            logger.error("%s: not cleaned until the next start: %s", log.topic_partition, error)
+            log.suspect(error.offset if isinstance(error, CorruptRecordError) else None)
+            logger.error("%s: not cleaned until the next start or a repair: %s", log.topic_partition, error)
         else:
             logger.error("%s: not cleaned until the next start", log.topic_partition, exc_info=error)
 

@@ -394,11 +394,15 @@ class LogTable:
         """Writes one checkpoint file of a directory. Raises OSError."""
         self._checkpoints.write(log_dir, name)
 
+    def begin_checkpoint(self, log_dir: LogDir, name: str) -> list[CheckpointWork]:
+        """The work that brings one checkpoint file up to date, if it needs any."""
+        work = self._checkpoints.begin_write(log_dir, name) if log_dir in self.live_dirs else None
+        return [] if work is None else [work]
+
     def begin_log_starts(self, log_dir: LogDir) -> LogStartsWork:
         """Work that stores the log starts of a directory, after the high watermarks that a start compares them with."""
-        names = (HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT) if log_dir in self.live_dirs else ()
-        pieces = [self._checkpoints.begin_write(log_dir, name) for name in names]
-        return LogStartsWork(log_dir, [piece for piece in pieces if piece is not None])
+        names = (HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT)
+        return LogStartsWork(log_dir, [work for name in names for work in self.begin_checkpoint(log_dir, name)])
 
     def logs_in(self, log_dir: LogDir) -> list[PartitionLog]:
         return logs_in(log_dir, self.logs)

@@ -22,6 +22,7 @@ from kstore.log.storage.checkpoint_file import (
     parse_numbers,
 )
 from kstore.log.storage.disk_space import NO_SPACE
+from kstore.log.storage.files import Header
 from kstore.model import LONG_MAX
 
 UNDEFINED_EPOCH = -1
@@ -287,3 +288,21 @@ class LeaderEpochCache(LeaderEpochCacheCore):
 
     def earliest_entry(self) -> EpochEntry | None:
         return self.entries[0] if self.entries else None
+
+
+class FoundEpochs:
+    """Adds the epochs of stored batches to a cache. One that only a single batch has, before a lower one, is damage."""
+
+    def __init__(self, cache: LeaderEpochCache) -> None:
+        self._cache = cache
+        # The entries before the last batch, if it has begun an epoch.
+        self._before: list[EpochEntry] | None = None
+
+    def add(self, batch: Header) -> None:
+        cache, before, epoch = self._cache, self._before, batch.partition_leader_epoch
+        self._before = None
+        if before is not None and epoch < cache.latest_epoch:
+            cache.replace_entries(before)
+        if epoch > cache.latest_epoch:
+            self._before = cache.entries
+            cache.assign(epoch, batch.base_offset)

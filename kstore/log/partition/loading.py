@@ -14,7 +14,7 @@ from typing import NamedTuple
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.config import LogConfig
 from kstore.log.partition.gaps import find_gap
-from kstore.log.partition.leader_epoch import LeaderEpochCache
+from kstore.log.partition.leader_epoch import FoundEpochs, LeaderEpochCache
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.recovery import Recovery, SegmentOverflowError
 from kstore.log.producers.producer_replay import needs_snapshot, rebuild_producer_state, take_snapshot
@@ -186,6 +186,13 @@ def _recover_segments(options: LoadOptions, recovery: Recovery, damaged: list[Se
         # not a batch. And the indexes of a segment that was shortened by hand would describe the next records.
         recovery.recover(log_start_offset, segments.active.base_offset)
         log_end_offset, _ = segments.active.read_end()
+    elif options.is_durable and 0 < options.recovery_point < log_end_offset:
+        # A clean stop has stored the log end, so the offsets of the last batch may be damaged.
+        recovery.recover(log_start_offset, options.recovery_point - 1)
+        if recovery.doubtful_gaps:
+            logger.error("%s: the offset of the last batch may be damaged", options.topic_partition)
+            options.log_dir.record_lost_batches()
+        log_end_offset, _ = segments.active.read_end()
     return log_end_offset
 
 
@@ -280,11 +287,11 @@ def _load_leader_epochs(options: LoadOptions, segments: Segments) -> LeaderEpoch
     except CorruptCheckpointError as error:
         logger.warning("%s: rebuilding leader epochs from the log: %s", directory.path, error)
         epochs = LeaderEpochCache(directory)
+        found = FoundEpochs(epochs)
         try:
             for segment in segments:
                 for header in segment.records.batch_headers(0, segment.size):
-                    if header.partition_leader_epoch > epochs.latest_epoch:
-                        epochs.assign(header.partition_leader_epoch, header.base_offset)
+                    found.add(header)
         except (CorruptRecordError, UnsupportedForMessageFormatError) as damage:
             logger.warning("%s: leader epochs behind a damaged batch are unknown: %s", directory.path, damage)
         epochs.flush_if_space()

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any
 
 from kstore._native.log.log import FetchData
-from kstore.errors import NotCachedError
+from kstore.errors import CorruptRecordError, NotCachedError
 from kstore.log.partition.log_state import LogState
 from kstore.log.segment.page_cache_warmup import DetachedLogDir, WarmupSegments
 from kstore.log.segment.segment_reader import TimestampAndOffset
@@ -78,7 +78,10 @@ def offset_for_timestamp(log: LogState, timestamp: int, *, wait: bool = True) ->
             return _offset_of_max_timestamp(log, wait)
         for segment in log.segments.starting_from(log.log_start_offset):
             if segment.largest_timestamp(wait=wait) >= timestamp:
-                found = segment.find_offset_by_timestamp(timestamp, log.log_start_offset, wait=wait)
+                try:
+                    found = segment.find_offset_by_timestamp(timestamp, log.log_start_offset, wait=wait)
+                except CorruptRecordError as error:
+                    raise log.on_failed_read(segment.base_offset, error) from None
                 if found is not None:
                     return found
                 # All matching records may lie below the log start. Continue in the next segment.

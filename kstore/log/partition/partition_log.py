@@ -14,7 +14,8 @@ from kstore._native.log.flush import begin_flush, complete_flush
 from kstore._native.log.log import HIGH_WATERMARK, LOG_END, TXN_COMMITTED, FetchData
 from kstore.errors import CorruptRecordError, InconsistentTopicIdError, KafkaStorageError, NotCachedError
 from kstore.log.config import LogConfig
-from kstore.log.partition import flush, log_reader, rolling, wrong_offsets
+from kstore.log.partition import damage, flush, log_reader, rolling
+from kstore.log.partition.damage import UnexpectedAppendOffsetError
 from kstore.log.partition.flush import wait_for_disk
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.gaps import GAP_FILE, NO_GAP
@@ -22,7 +23,6 @@ from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.loading import load
 from kstore.log.partition.log_state import LogState
 from kstore.log.partition.retention import SegmentFacts, deletable_segments, future_segments
-from kstore.log.partition.wrong_offsets import UnexpectedAppendOffsetError
 from kstore.log.producers.producer_replay import rebuild_producer_state, take_snapshot
 from kstore.log.segment.segment import Segment, create_segment
 from kstore.log.segment.segment_reader import TimestampAndOffset
@@ -75,7 +75,14 @@ class PartitionLog(LogState):
     attach_warmup = log_reader.attach_warmup
     warmup_view = log_reader.warmup_view
 
-    wrong_offset_error = wrong_offsets.wrong_offset_error
+    check_gap = damage.check_gap
+    end_of = damage.end_of
+    hole_at = damage.hole_at
+    may_have_gaps = damage.may_have_gaps
+    on_failed_read = damage.on_failed_read
+    suspect = damage.suspect
+
+    wrong_offset_error = damage.wrong_offset_error
     postpone_roll = rolling.postpone_roll
     roll = rolling.roll
     roll_for = rolling.roll_for
@@ -164,7 +171,12 @@ class PartitionLog(LogState):
                 f" not to {uuid_to_text(topic_id)}"
             )
         self.topic_id = topic_id
-        content = format_partition_metadata(uuid_to_text(topic_id))
+        self.write_topic_id()
+
+    def write_topic_id(self) -> None:
+        """Raises KafkaStorageError."""
+        assert self.topic_id is not None
+        content = format_partition_metadata(uuid_to_text(self.topic_id))
         self.durability.require_identity()
         self.log_dir.unsynced_partitions[self.topic_partition] = None
         self._unsynced = True
@@ -265,7 +277,12 @@ class PartitionLog(LogState):
         old = [segment for base_offset in base_offsets if (segment := self.segments.get(base_offset)) is not None]
         self._remove_segments(old, now_ms, keep_snapshot_at=new[0].base_offset)
         for segment in new:
-            self.segments.add(segment)
+            self.on_segment_changed(segment)
+
+    def on_segment_changed(self, segment: Segment) -> None:
+        """Takes a sealed segment that is new, or has other holes or files."""
+        self.segments.add(segment)
+        self._has_aborted |= segment.txn_index.exists
         self.reset_positions()
 
     def complete_replacement(self, new: Segment) -> None:
@@ -340,6 +357,9 @@ class PartitionLog(LogState):
             raise
         except OSError as error:
             raise self.log_dir.io_error(f"looking for old segments of {self.topic_partition}", error) from error
+        for segment in segments:
+            if segment.is_time_confirmed is False and segment.checked_ms is None:
+                self.suspect(segment.base_offset)
         self._note_future_segments(future_segments(facts[verdict.segments :], now_ms), now_ms)
         if not verdict.segments:
             return 0
@@ -460,7 +480,7 @@ class PartitionLog(LogState):
     def truncate_to(self, offset: int, *, now_ms: int, wait: bool = True) -> bool:
         """Removes all records from `offset` on. False if there were none (rule truncation-point).
 
-        If `offset` is inside a batch, the whole batch is removed. Raises KafkaStorageError, and CorruptRecordError with
+        If `offset` is inside a batch or a hole, all of it goes. Raises KafkaStorageError, and CorruptRecordError with
         nothing removed. Without `wait` it raises DiskWaitError if it needs an fsync; whole segments above `offset` may
         be removed by then.
         """
@@ -475,11 +495,12 @@ class PartitionLog(LogState):
         if self.segments.first.base_offset > offset:
             self.truncate_fully_and_start_at(offset, now_ms=now_ms, wait=wait)
             return True
+        if (hole := self.hole_at(offset)) is not None:
+            offset = hole.first_offset
         survivor = self.segments.floor(offset)
         try:
             if survivor is not None:
-                # Finds damage at the truncation point before anything is removed.
-                survivor.translate_offset(offset)
+                damage.check_cut(self, survivor, offset)
         except OSError as error:
             raise self.log_dir.io_error(f"truncating {self.topic_partition}", error) from error
         self._prepare_truncation(offset, min(offset, self.log_start_offset), wait)

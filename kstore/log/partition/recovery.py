@@ -11,11 +11,12 @@ never read into memory as a whole, because a damaged header may claim the rest o
 
 import logging
 from collections.abc import Iterator
+from contextlib import suppress
 
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
-from kstore.log.partition.leader_epoch import LeaderEpochCache
+from kstore.log.partition.leader_epoch import FoundEpochs, LeaderEpochCache
 from kstore.log.partition.load_options import LoadOptions
-from kstore.log.producers.producer_replay import apply_header, end_compacted_transactions, replay, take_snapshot
+from kstore.log.producers.producer_replay import apply_header, load_state, take_snapshot
 from kstore.log.producers.producer_state import ProducerState
 from kstore.log.segment.damaged_end import keep_damaged_end, keep_segment
 from kstore.log.segment.segment import Segment
@@ -61,11 +62,14 @@ class Recovery:
         self.segments = segments
         self.state = state
         self.epochs = epochs
+        self._found_epochs = FoundEpochs(epochs)
+        # The file has the epochs below this offset (rule epoch-before-recovery-point).
+        self._epochs_known_offset = options.recovery_point if epochs.entries else 0
         # True once files may have changed.
         self.has_run = False
         # True once offsets are missing within a segment, as compaction leaves them.
         self._has_gaps = False
-        # The offsets between unflushed segments that either compaction or a crash of the machine has removed.
+        # The offsets between unflushed segments that compaction or a crash has removed, or before a damaged offset.
         self.doubtful_gaps: tuple[range, ...] = ()
         self._log_start_offset = options.log_start_offset
 
@@ -74,21 +78,13 @@ class Recovery:
         self.has_run = True
         # Use a temporary producer state to rebuild the transaction index. The log's own comes from its latest snapshot.
         state = ProducerState(self.topic_partition, self.directory)
-        self._load_state(state, segment.base_offset, log_start_offset)
+        load_state(state, self.segments, segment.base_offset, log_start_offset, now_ms=self.now_ms)
         segment.become_writable()
         # Only the end of the log is truncated. Damage before it stays, and reads report it.
         self._read_segment(segment, segment.base_offset, state, truncate=segment is self.segments.active)
         segment.write_last_time_entry()
         segment.flush_indexes()
         segment.become_sealed()
-
-    def _load_state(self, state: ProducerState, offset: int, log_start_offset: int) -> None:
-        """Loads the producer state before `offset` into `state`."""
-        state.load_before(offset, log_start_offset, self.now_ms)
-        end_compacted_transactions(state, self.segments, log_start_offset)
-        replay(state, self.segments, offset, now_ms=self.now_ms)
-        # An open transaction may have started before the log start.
-        state.map_end_offset = offset
 
     def recover(self, log_start_offset: int, recovery_point: int) -> None:
         """Checks all batches from the recovery point on, and truncates the log at the first damaged one.
@@ -100,7 +96,7 @@ class Recovery:
         unflushed = self.segments.starting_from(recovery_point)
         first_offset = max(recovery_point, unflushed[0].base_offset)
         self.state.snapshots.distrust_after(first_offset)
-        self._load_state(self.state, first_offset, log_start_offset)
+        load_state(self.state, self.segments, first_offset, log_start_offset, now_ms=self.now_ms)
         before = self.segments.lower(first_offset)
         if before is not None and unflushed[0].base_offset == first_offset:
             # Complete the indexes of the previous segment. If it was sealed after the last flush, its batches are
@@ -181,28 +177,30 @@ class Recovery:
         position = segment.prepare_recovery(from_offset)
         if has_failed(self.log_dir.path):
             restore_lost_pages(f"{self.directory.path}/{segment.file_names()[0]}", position)
-        epochs = self.epochs
         next_offset = segment.base_offset
         checked = segment.records.check(position)
         error: CorruptRecordError | None = None
+        last_gap, had_gaps = None, False
         for batch in _whole_batches(segment, checked):
             last_offset = batch.last_offset
-            if last_offset > segment.last_possible_offset:
+            if last_offset > segment.last_possible_offset and self._fits_neighbours(segment, batch, next_offset):
                 raise SegmentOverflowError(segment)
-            if not next_offset <= batch.base_offset <= last_offset:
+            if not next_offset <= batch.base_offset <= last_offset <= segment.last_possible_offset:
                 error = CorruptRecordError(
                     f"batch at position {position} has the offsets {batch.base_offset} to {last_offset},"
                     f" expected {next_offset} or more"
                 )
                 break
             is_gap = batch.base_offset > max(next_offset, self._log_start_offset)
+            last_gap = None
             if is_gap and (position == 0 or next_offset > segment.base_offset):
+                last_gap, had_gaps = range(next_offset, batch.base_offset), self._has_gaps
                 self._has_gaps = True
             segment.index_batch_header(position, batch.size_in_bytes, last_offset, batch.max_timestamp)
             position += batch.size_in_bytes
             next_offset = last_offset + 1
-            if batch.partition_leader_epoch > epochs.latest_epoch:
-                epochs.assign(batch.partition_leader_epoch, batch.base_offset)
+            if last_offset >= self._epochs_known_offset:
+                self._found_epochs.add(batch)
             if batch.producer_id >= 0 and batch.last_offset >= state.map_end_offset:
                 completed = apply_header(state, segment, batch, now_ms=self.now_ms)
                 if completed is not None:
@@ -211,6 +209,9 @@ class Recovery:
                     state.complete(completed)
         state.map_end_offset = max(state.map_end_offset, next_offset)
         removed = segment.size - position
+        is_log_end = truncate and (removed or segment is self.segments.active)
+        if last_gap and is_log_end and (error or not had_gaps):
+            self.doubtful_gaps += (last_gap,)  # No later batch shows whether the offset of the last one is right.
         if removed:
             count, last_offset = _count_batches_after(segment, position)
             logger.log(
@@ -230,7 +231,20 @@ class Recovery:
                 if was_durable or count or not segment.holds_torn_write(position):
                     self.log_dir.record_lost_batches()
                 segment.truncate_at(position)
+            else:
+                segment.is_time_confirmed = False
+                self.log_dir.suspect(self.topic_partition, segment.base_offset)
         return removed, next_offset
+
+    def _fits_neighbours(self, segment: Segment, batch: Header, next_offset: int) -> bool:
+        """False if damage explains a base offset that is too large for its segment."""
+        following = self.segments.higher(segment.base_offset)
+        with suppress(CorruptRecordError, UnsupportedForMessageFormatError):
+            for header in segment.records.batch_headers(batch.position + batch.size_in_bytes, segment.size):
+                return header.base_offset > batch.last_offset
+        if following is not None:
+            return following.base_offset > batch.last_offset
+        return (batch.base_offset ^ next_offset).bit_count() > 1
 
     def _was_durable(self, segment: Segment, position: int, next_offset: int, *, has_wrong_offsets: bool) -> bool:
         """True if the bytes from `position` on had been flushed, so that a crash cannot explain the damage.

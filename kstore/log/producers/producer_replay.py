@@ -6,12 +6,14 @@ when it appended them (UnifiedLog.rebuildProducerState, ProducerAppendInfo.java;
 
 from collections.abc import Iterator
 from contextlib import suppress
+from itertools import chain
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.producers.producer_entry import MAX_SEQUENCE, CompletedTxn
 from kstore.log.producers.producer_state import ProducerState
+from kstore.log.segment.hole import sound_parts
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.segments import Segments
 from kstore.log.storage.files import Header
@@ -97,7 +99,8 @@ def _headers(segments: Segments, start_offset: int, end_offset: int) -> Iterator
         first_offset = max(segment.base_offset, start_offset)
         # Recovery may not have rebuilt the indexes of later segments yet.
         position = segment.offset_index.lookup(first_offset)[1] if first_offset > segment.base_offset else 0
-        for header in segment.records.batch_headers(position, segment.size):
+        parts = sound_parts(segment.holes, position, segment.size)
+        for header in chain.from_iterable(segment.records.batch_headers(part.start, part.stop) for part in parts):
             if header.base_offset >= end_offset:
                 break
             if header.last_offset >= first_offset:
@@ -144,6 +147,15 @@ def replay(state: ProducerState, segments: Segments, end_offset: int, *, now_ms:
             if completed is not None:
                 state.complete(completed)
     state.map_end_offset = max(state.map_end_offset, end_offset)
+
+
+def load_state(state: ProducerState, segments: Segments, offset: int, log_start_offset: int, *, now_ms: int) -> None:
+    """Loads the producer state before `offset` into `state`."""
+    state.load_before(offset, log_start_offset, now_ms)
+    end_compacted_transactions(state, segments, log_start_offset)
+    replay(state, segments, offset, now_ms=now_ms)
+    # An open transaction may have started before the log start.
+    state.map_end_offset = offset
 
 
 def rebuild_producer_state(

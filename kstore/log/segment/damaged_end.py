@@ -26,7 +26,7 @@ def keep_damaged_end(directory: Directory, segment: Segment, position: int) -> N
 
     Raises KafkaStorageError if the disk is full, OSError.
     """
-    name = _free_name(directory, f"{file_name(segment.base_offset, '')}.{position}")
+    name = free_name(directory, f"{file_name(segment.base_offset, '')}.{position}")
     size = segment.size - position
     try:
         _copy_end(directory, segment, position, name)
@@ -63,7 +63,7 @@ def _copy_end(directory: Directory, segment: Segment, position: int, name: str) 
 
 def keep_segment(directory: Directory, segment: Segment) -> None:
     """Renames the records of a segment that recovery removes. Raises OSError."""
-    name = _free_name(directory, file_name(segment.base_offset, ""))
+    name = free_name(directory, file_name(segment.base_offset, ""))
     directory.rename(file_name(segment.base_offset, LOG_SUFFIX), name)
     logger.error(
         "%s: removing segment %d after damaged records, although it had been flushed; renamed it to %s",
@@ -73,7 +73,7 @@ def keep_segment(directory: Directory, segment: Segment) -> None:
     )
 
 
-def _free_name(directory: Directory, stem: str) -> str:
+def free_name(directory: Directory, stem: str) -> str:
     """A name for the damaged records of which no file exists."""
     names = set(directory.names())
     numbered = (f"{stem}-{number}" for number in count(2))

@@ -51,6 +51,8 @@ class WarmupSegment(Segment):
             suffix=segment.suffix,
         )
         self.txn_index = segment.txn_index
+        self.holes = segment.holes
+        self.is_time_confirmed = segment.is_time_confirmed
         self.max_timestamp = segment.max_timestamp
         self.max_timestamp_offset = segment.max_timestamp_offset
 

@@ -44,6 +44,7 @@ class Segment(SegmentFiles):
     holds_torn_write = segment_reader.holds_torn_write
     largest_timestamp = segment_reader.largest_timestamp
     read_end = segment_reader.read_end
+    sound_end = segment_reader.sound_end
     translate_offset = segment_reader.translate_offset
 
     @classmethod
@@ -128,17 +129,24 @@ class Segment(SegmentFiles):
         self.records.trim()  # Removes preallocated space.
         self.become_sealed()
 
+    def cut_position(self, offset: int) -> int:
+        """The size after a truncation to `offset`, which lies inside no hole. Raises CorruptRecordError, OSError."""
+        for hole in self.holes:
+            if hole.first_offset == offset:
+                return hole.position
+        batch = self.translate_offset(offset)
+        return self.size if batch is None else batch.position
+
     def truncate_to(self, offset: int, now_ms: int) -> int:
         """Removes all batches whose last offset is `offset` or higher. Returns the number of removed bytes."""
-        batch = self.translate_offset(offset)
+        position = self.cut_position(offset)
+        self.holes = tuple(hole for hole in self.holes if hole.position < position)
         self._rebuilt = False
         self.offset_index.truncate_to(offset)
         self.time_index.truncate_to(offset)
         self.txn_index.truncate_to(offset)
-        removed = 0
-        if batch is not None:
-            removed = self.size - batch.position
-            self._cut(batch.position)
+        if removed := self.size - position:
+            self._cut(position)
         if self.size == 0:
             self.created_ms = now_ms
             self._rolling_timestamp = NO_TIMESTAMP

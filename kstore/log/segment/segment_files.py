@@ -15,6 +15,7 @@ from contextlib import suppress
 
 from kstore._native.log.segment import SegmentCore
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
+from kstore.log.segment.hole import Hole
 from kstore.log.segment.transaction_index import TransactionIndex
 from kstore.log.storage.directory import (
     LOG_SUFFIX,
@@ -42,7 +43,13 @@ class SegmentFiles(SegmentCore):
         "_rolling_timestamp",
         "_segment_ms",
         "_writable",
+        "checked_ms",
         "created_ms",
+        "has_doubts",
+        "holes",
+        "is_end_checked",
+        "is_removed",
+        "is_time_confirmed",
         "max_index_bytes",
         "roll_jitter_ms",
         "suffix",
@@ -82,6 +89,17 @@ class SegmentFiles(SegmentCore):
         # The largest timestamp of all batches, and the last offset of the first batch with it.
         self.max_timestamp = NOT_LOADED
         self.max_timestamp_offset = base_offset
+        # False if the batches contradict that timestamp. None while only the time index has been read.
+        self.is_time_confirmed: bool | None = True
+        # The known damage, in order, and the monotonic time of the last check.
+        self.holes: tuple[Hole, ...] = ()
+        self.checked_ms: int | None = None
+        # True while other replicas have to judge what a check has found.
+        self.has_doubts = False
+        # True once a check has judged the offsets that are missing before the next segment.
+        self.is_end_checked = False
+        # True once it is no part of its log. Any thread may ask.
+        self.is_removed = False
         # Max timestamp of the first batch, from which `segment.ms` counts; -1 if the segment is empty.
         self._rolling_timestamp = NOT_LOADED
         # Limits for `fits`. `set_roll_limits` sets them in the active segment.
@@ -161,6 +179,7 @@ class SegmentFiles(SegmentCore):
                 self.index_batch_header(header.position, header.size_in_bytes, header.last_offset, header.max_timestamp)
         except (CorruptRecordError, UnsupportedForMessageFormatError) as error:
             logger.error("%s: segment %d is damaged: %s", self._directory.path, self.base_offset, error)
+            self.is_time_confirmed = False
         if not writable:
             self.write_last_time_entry()
         self.flush_indexes()
@@ -220,7 +239,7 @@ class SegmentFiles(SegmentCore):
         if self._directory.size_of(self._name(TIME_INDEX_SUFFIX)) or self.time_index.entries:
             self.time_index.reset()
         self.bytes_since_index_entry = 0
-        self.max_timestamp = NO_TIMESTAMP
+        self.max_timestamp, self.is_time_confirmed = NO_TIMESTAMP, None
         self.max_timestamp_offset = self.base_offset
 
     def _on_index_error(self, last_offset: int, error: Exception) -> None:
@@ -244,7 +263,9 @@ class SegmentFiles(SegmentCore):
         # timestamp, or that the index was lost.
         if scan or (latest[0] < 0 and self.size):
             _, position = self._offsets(wait).lookup(latest[1], wait)
-            latest = self._latest(latest, position, self.size, wait=wait)
+            with suppress(CorruptRecordError, UnsupportedForMessageFormatError, ValueError):  # it stays unconfirmed
+                latest = self._latest(latest, position, self.size, wait=wait)
+        self.is_time_confirmed = None
         self.max_timestamp, self.max_timestamp_offset = latest
         return self.max_timestamp
 
@@ -320,6 +341,12 @@ class SegmentFiles(SegmentCore):
         for old_name, name in reversed(list(zip(old_names, self.file_names(), strict=True))):
             self._directory.rename(old_name, name)
         self.drop_handles()
+
+    def reopen(self) -> None:
+        """Forgets what it knows of its files, because a repair has changed them. The segment is sealed and flushed."""
+        self.drop_handles()
+        self._rebuilt = self._writable = False
+        self.max_timestamp = self._rolling_timestamp = NOT_LOADED
 
     def _close_indexes(self) -> None:
         if self._offset_index is not None:

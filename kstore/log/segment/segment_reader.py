@@ -4,9 +4,11 @@ An index entry is only used if it leads to the batch for which it was written. O
 """
 
 import logging
+from contextlib import suppress
 from typing import NamedTuple
 
 from kstore._native.batches.batch import LOG_OVERHEAD
+from kstore._native.checksum import crc32c
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.segment.segment_files import NOT_LOADED, SegmentFiles
 from kstore.log.storage.directory import LOG_SUFFIX
@@ -17,6 +19,8 @@ logger = logging.getLogger(__name__)
 
 # Bytes read at a time from damaged data, whose size field may be wrong.
 PIECE = 256 * 1024
+# The place of the CRC in a batch. It covers all bytes behind it.
+CRC_POSITION, CRC_END = 17, 21
 
 
 class BatchPosition(NamedTuple):
@@ -44,8 +48,35 @@ def translate_offset(
     Raises CorruptRecordError if the bytes are not a batch or the last batch is torn, because None would send the
     reader to the next segment.
     """
-    found = _find_batch(segment, offset, start_position, wait)
+    found = (_find_between_holes if segment.holes else _find_batch)(segment, offset, start_position, wait)
     return None if found is None else BatchPosition(*found)
+
+
+def _find_between_holes(
+    segment: SegmentFiles, offset: int, start_position: int, wait: bool
+) -> tuple[int, int, int, int] | None:
+    for hole in segment.holes:
+        if hole.end_offset <= offset:
+            start_position = max(start_position, hole.end)
+        elif hole.first_offset <= offset:
+            raise hole.read_error(segment._directory.path)
+    if start_position >= segment.size:
+        return None
+    entry_offset, position = segment._offsets(wait).lookup(offset, wait)
+    if start_position < position < sound_end(segment, start_position) and leads_to(
+        segment, entry_offset, position, wait
+    ):
+        start_position = position
+    found = segment.records.search_for_offset(offset, start_position, wait=wait)
+    for hole in segment.holes:
+        if start_position < hole.end and (found is None or BatchPosition(*found).position >= hole.position):
+            raise hole.read_error(segment._directory.path)
+    return found
+
+
+def sound_end(segment: SegmentFiles, position: int) -> int:
+    """The end of the bytes that a read from `position` may return."""
+    return next((hole.position for hole in segment.holes if hole.end > position), segment.size)
 
 
 def _find_batch(
@@ -121,25 +152,46 @@ def _read_end_from(segment: SegmentFiles, position: int) -> tuple[int, int]:
                 )
             next_offset = header.last_offset + 1
             position = header.position + header.size_in_bytes
-    except CorruptRecordError as error:
+    except (CorruptRecordError, UnsupportedForMessageFormatError) as error:
         logger.warning("%s: segment %d: %s", segment._directory.path, segment.base_offset, error)
     return next_offset, position
 
 
 def first_batch_timestamp(segment: SegmentFiles) -> int:
-    """The max timestamp of the first batch, or -1 if the segment is empty."""
+    """The max timestamp of the first batch, or -1 if the segment is empty or begins with damage."""
     if segment._rolling_timestamp == NOT_LOADED:
-        header = next(iter(segment.records.batch_headers(0, segment.size)), None)
+        header = None
+        with suppress(CorruptRecordError, UnsupportedForMessageFormatError):
+            header = next(iter(segment.records.batch_headers(0, segment.size)), None)
         segment._rolling_timestamp = NO_TIMESTAMP if header is None else header.max_timestamp
     return segment._rolling_timestamp
 
 
 def largest_timestamp(segment: SegmentFiles, *, wait: bool = True) -> int:
-    """The timestamp for time-based retention. Without any record timestamp it is the file's modification time."""
+    """The timestamp for time-based retention.
+
+    It is the file's modification time if no record has a timestamp, and at least that while there is damage.
+    """
     timestamp = segment.load_max_timestamp(wait=wait)
-    if timestamp >= 0:
+    if segment.is_time_confirmed is None:
+        segment.is_time_confirmed = _is_time_confirmed(segment, wait)
+    if timestamp >= 0 and segment.is_time_confirmed and not segment.holes:
         return timestamp
-    return segment._directory.modified_ms(segment._name(LOG_SUFFIX), wait=wait)
+    return max(timestamp, segment._directory.modified_ms(segment._name(LOG_SUFFIX), wait=wait))
+
+
+def _is_time_confirmed(segment: SegmentFiles, wait: bool) -> bool:
+    """Compares the largest timestamp with its batch, and with the last batches in case the index has lost its end."""
+    if not segment.size:
+        return True
+    latest = segment.max_timestamp, segment.max_timestamp_offset
+    try:
+        _, position = segment._offsets(wait).lookup(LONG_MAX, wait)
+        _check_end(segment, position, wait)
+        is_largest = segment._latest(latest, position, segment.size, wait=wait) == latest
+        return is_largest and is_time_of(segment, segment.max_timestamp_offset, segment.max_timestamp, wait)
+    except (CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError, ValueError):
+        return False
 
 
 def find_offset_by_timestamp(
@@ -160,6 +212,9 @@ def find_offset_by_timestamp(
     if batch is None:
         return None
     found = segment.records.search_for_timestamp(timestamp, batch.position, start_offset, wait=wait)
+    for hole in segment.holes:
+        if hole.end > batch.position and (found is None or found[1] >= hole.first_offset):
+            raise hole.read_error(segment._directory.path)
     if found is None:
         return None
     found_timestamp, offset, epoch = found
@@ -172,13 +227,13 @@ def _has_timestamp(segment: SegmentFiles, offset: int, timestamp: int, wait: boo
     return batch is not None and _is_max_timestamp(segment, batch.position, offset, timestamp, wait)
 
 
-def is_time_of(segment: SegmentFiles, offset: int, timestamp: int) -> bool:
+def is_time_of(segment: SegmentFiles, offset: int, timestamp: int, wait: bool = True) -> bool:
     """Like `_has_timestamp`, but trusts the offset index. True if `timestamp` is -1, for an empty time index."""
     if timestamp < 0:
         return True
-    _, start_position = segment.offset_index.lookup(offset)
-    found = segment.records.search_for_offset(offset, start_position)
-    return found is not None and _is_max_timestamp(segment, BatchPosition(*found).position, offset, timestamp)
+    _, start_position = segment._offsets(wait).lookup(offset, wait)
+    found = segment.records.search_for_offset(offset, start_position, wait=wait)
+    return found is not None and _is_max_timestamp(segment, BatchPosition(*found).position, offset, timestamp, wait)
 
 
 def _is_max_timestamp(segment: SegmentFiles, position: int, offset: int, timestamp: int, wait: bool = True) -> bool:
@@ -204,7 +259,7 @@ def holds_old_message(segment: SegmentFiles, position: int) -> bool:
     """True if there is a message of format 0 or 1 at `position`.
 
     A torn batch can look like one: if its length field ends a page, a power loss may leave zeros behind it. Zeros
-    are a valid old message only with the right CRC-32 (LegacyRecord.java).
+    are a valid old message only with the right CRC-32 (LegacyRecord.java). So can a batch whose magic is damaged.
     """
     import zlib
 
@@ -212,12 +267,19 @@ def holds_old_message(segment: SegmentFiles, position: int) -> bool:
     position += LOG_OVERHEAD
     end = min(position + max(size, 0), segment.size)
     if any(_bytes(segment, position + 4, min(14, end - position - 4))):
-        return True
+        return not _has_crc(segment, position - LOG_OVERHEAD, end)
     stored = int.from_bytes(_bytes(segment, position, 4), "big")
     crc = 0
     for start in range(position + 4, end, PIECE):
         crc = zlib.crc32(_bytes(segment, start, min(PIECE, end - start)), crc)
     return crc == stored
+
+
+def _has_crc(segment: SegmentFiles, position: int, end: int) -> bool:
+    crc = 0
+    for start in range(position + CRC_END, end, PIECE):
+        crc = crc32c(_bytes(segment, start, min(PIECE, end - start)), crc)
+    return crc.to_bytes(4) == _bytes(segment, position + CRC_POSITION, CRC_END - CRC_POSITION)
 
 
 def copy_to(segment: SegmentFiles, other: RecordsFile, position: int, size: int) -> None:

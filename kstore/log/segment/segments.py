@@ -58,6 +58,7 @@ class Segments:
     def remove(self, segment: Segment) -> None:
         index = self._segments.index(segment, bisect_left(self._bases, segment.base_offset))
         self._sealed_with_aborts = None
+        segment.is_removed = True
         del self._bases[index]
         del self._segments[index]
 

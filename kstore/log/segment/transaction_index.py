@@ -25,6 +25,16 @@ class AbortedTxn(NamedTuple):
     last_stable_offset: int
 
 
+def parse_aborted(content: bytes, name: str) -> list[AbortedTxn]:
+    """The whole entries. Raises CorruptIndexError."""
+    entries = []
+    for version, *fields in ENTRY.iter_unpack(content[: len(content) - len(content) % ENTRY.size]):
+        if version != VERSION:
+            raise CorruptIndexError(f"transaction index {name} has an entry of version {version}")
+        entries.append(AbortedTxn(*fields))
+    return entries
+
+
 class TxnIndexStore(Protocol):
     """The directory of the index file."""
 
@@ -68,13 +78,8 @@ class TransactionIndex:
         if self._entries is None:
             content = self._store.read_file(self.name) or b""
             self._torn_bytes = len(content) % ENTRY.size
-            entries = []
-            for version, *fields in ENTRY.iter_unpack(content[: len(content) - self._torn_bytes]):
-                if version != VERSION:
-                    raise CorruptIndexError(f"transaction index {self.name} has an entry of version {version}")
-                entries.append(AbortedTxn(*fields))
-            self._entries = entries
-            self._written = len(entries)
+            self._entries = parse_aborted(content, self.name)
+            self._written = len(self._entries)
         return self._entries
 
     def append(self, txn: AbortedTxn) -> None:
@@ -143,6 +148,10 @@ class TransactionIndex:
         if self._torn_bytes:
             # Treat a torn entry as damage, because without it readers would take aborted records for committed.
             raise CorruptIndexError(f"the last entry of {self.name} is torn: {self._torn_bytes} bytes")
+
+    @property
+    def is_written(self) -> bool:
+        return self._entries is None or self._written == len(self._entries)
 
     @property
     def exists(self) -> bool:

@@ -13,7 +13,8 @@ import errno
 import os
 from collections.abc import Iterable, Mapping, Sequence
 
-from kstore.errors import CorruptRecordError
+from kstore.errors import CorruptIndexError, CorruptRecordError
+from kstore.log.storage.file_checksum import Checksum, read_checksum, write_checksum
 from kstore.model import LONG_MAX, TopicPartition
 
 VERSION = 0
@@ -27,6 +28,8 @@ LOG_START_OFFSET_CHECKPOINT = "log-start-offset-checkpoint"
 HIGH_WATERMARK_CHECKPOINT = "replication-offset-checkpoint"
 CLEANER_OFFSET_CHECKPOINT = "cleaner-offset-checkpoint"
 LEADER_EPOCH_CHECKPOINT = "leader-epoch-checkpoint"
+CHECKPOINT_SUFFIX = "-checkpoint"
+TXN_INDEX_SUFFIX = ".txnindex"
 
 
 class CorruptCheckpointError(CorruptRecordError):
@@ -111,6 +114,7 @@ def write_and_close(descriptor: int, content: bytes, *, sync: bool) -> None:
         view = memoryview(content)
         while view:
             view = view[os.write(descriptor, view) :]
+        write_checksum(descriptor, Checksum().extended(content))
         if sync:
             os.fsync(descriptor)
     finally:
@@ -118,20 +122,31 @@ def write_and_close(descriptor: int, content: bytes, *, sync: bool) -> None:
 
 
 def read_file(path: str) -> bytes | None:
-    """The content of a file, or None if it does not exist."""
+    """The content of a file, or None if it does not exist.
+
+    Raises CorruptCheckpointError or CorruptIndexError for a wrong checksum, OSError.
+    """
     try:
         # Use `os.open`, because `open` needs twice as many system calls and a start reads three files per partition.
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     except FileNotFoundError:
         return None
     try:
+        # The checksum comes first, because a writer extends it after the content.
+        checksum = read_checksum(descriptor) if path.endswith((CHECKPOINT_SUFFIX, TXN_INDEX_SUFFIX)) else None
         content = piece = os.read(descriptor, SMALL_FILE_SIZE)
         while piece:
             piece = os.read(descriptor, SMALL_FILE_SIZE if len(content) < SMALL_FILE_SIZE else READ_SIZE)
             content += piece
-        return content
     finally:
         os.close(descriptor)
+    if checksum is not None and not checksum.fits(content):
+        if path.endswith(TXN_INDEX_SUFFIX):
+            raise CorruptIndexError(f"transaction index {path} has a wrong checksum")
+        # With another size and a whole last line it was edited by hand.
+        if len(content) == checksum.size or not content.endswith(b"\n"):
+            raise CorruptCheckpointError(f"checkpoint file {path} has a wrong checksum")
+    return content
 
 
 def write_offsets(path: str, offsets: Mapping[TopicPartition, int]) -> None:

@@ -24,6 +24,7 @@ from threading import Lock
 from kstore._native.storage.file import modified_ns
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.index import OffsetIndex, TimeIndex
+from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX as TXN_INDEX_SUFFIX
 from kstore.log.storage.checkpoint_file import (
     fsync_directory,
     install_temporary,
@@ -31,13 +32,13 @@ from kstore.log.storage.checkpoint_file import (
     read_file,
     write_and_close,
 )
+from kstore.log.storage.file_checksum import Checksum, extend_checksum, write_checksum
 from kstore.log.storage.files import ScratchFile
 from kstore.model import TopicPartition, uuid_from_text
 
 LOG_SUFFIX = ".log"
 OFFSET_INDEX_SUFFIX = ".index"
 TIME_INDEX_SUFFIX = ".timeindex"
-TXN_INDEX_SUFFIX = ".txnindex"
 SNAPSHOT_SUFFIX = ".snapshot"
 DELETED_SUFFIX = ".deleted"
 CLEANED_SUFFIX = ".cleaned"
@@ -148,6 +149,8 @@ class DiskDirectory:
             try:
                 while written < len(content):
                     written += os.pwrite(descriptor, content[written:], position + written)
+                if TXN_INDEX_SUFFIX in name:
+                    extend_checksum(descriptor, content, position)
             except OSError:
                 os.ftruncate(descriptor, position)
                 raise
@@ -155,6 +158,7 @@ class DiskDirectory:
             os.close(descriptor)
 
     def truncate_file(self, name: str, size: int) -> None:
+        write_checksum(f"{self.path}/{name}", Checksum())
         os.truncate(f"{self.path}/{name}", size)
 
     def sync_file(self, name: str) -> None:

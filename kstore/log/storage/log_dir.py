@@ -37,6 +37,8 @@ INCARNATION_FILE = ".kstore_incarnation"
 KEEP_FILE = ".kstore_keep"
 # See `server.hangs.probe`.
 PULSE_FILE = ".kstore_pulse"
+# See `server.healing.progress`.
+SCRUB_FILE = ".kstore_scrub"
 
 # The checkpoint files in the order in which they are written, because a start uses log start offsets only up to the
 # high watermark.
@@ -101,11 +103,13 @@ class LogDir(LogDirCore):
         "files_to_unlink",
         "has_flush_interval",
         "has_lost_batches",
+        "is_in_cluster",
         "may_have_lost_pages",
         "needs_descriptors",
         "partition_dirs_created",
         "partition_dirs_synced",
         "path",
+        "suspects",
         "unflushed_partitions",
         "unsynced_partitions",
     )
@@ -117,6 +121,10 @@ class LogDir(LogDirCore):
         self.has_lost_batches = False
         # True if a broker in a cluster cannot prove that its machine has kept the unflushed data.
         self.may_have_lost_pages = False
+        # True if other brokers may have copies that repair damage.
+        self.is_in_cluster = False
+        # The segments that a broker has to check, by partition and base offset.
+        self.suspects: dict[tuple[TopicPartition, int], None] = {}
         self.unsynced_partitions: dict[TopicPartition, None] = {}
         self.partition_dirs_created = 0
         self.partition_dirs_synced = 0
@@ -134,6 +142,9 @@ class LogDir(LogDirCore):
         """Counts an append if the disk is congested. True if the writer has to wait before its next one."""
         writeback = self.writeback
         return writeback is not None and writeback.is_congested and writeback.writers.charge(writer, size)
+
+    def suspect(self, topic_partition: TopicPartition, base_offset: int) -> None:
+        self.suspects[topic_partition, base_offset] = None
 
     def record_lost_batches(self) -> None:
         """Ends the incarnation, because whole batches are missing or about to be removed (rule complete-data).

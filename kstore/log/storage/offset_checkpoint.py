@@ -45,6 +45,10 @@ class OffsetCheckpoint:
         self._is_known = True
         return self.offsets
 
+    def distrust(self) -> None:
+        """Makes the next checkpoint replace the file, because it is damaged."""
+        self._is_known = False
+
     def _contents(self) -> list[Mapping[TopicPartition, int]]:
         """All contents that the file may have now or later, the latest one last."""
         # The version is read first, because a thread sets it after `offsets`.

@@ -210,7 +210,7 @@ def test_partition_with_old_messages_is_offline_and_the_others_serve(tmp_path: P
     manager.close(NOW)
     path = tmp_path / "topic-0" / "00000000000000000000.log"
     content = bytearray(path.read_bytes())
-    content[16] = 1
+    content[16:21] = [1, 0, 0, 0, 1]
     path.write_bytes(content)
     again = managers(tmp_path)
     assert list(again.logs) == [TopicPartition("topic", 1)]
@@ -461,7 +461,7 @@ def test_retention_renames_files_and_deletes_them_later(tmp_path: Path, managers
     assert not list((tmp_path / "topic-0").glob("*.deleted"))
 
 
-def test_damage_in_one_log_does_not_stop_retention_of_the_others(tmp_path: Path, managers: MakeManager) -> None:
+def test_damage_in_one_log_does_not_stop_retention(tmp_path: Path, managers: MakeManager) -> None:
     manager = managers(tmp_path)
     for number in range(2):
         fill(create(manager, number, segment_bytes=2 * SIZE), 5, timestamp=-1)
@@ -477,7 +477,7 @@ def test_damage_in_one_log_does_not_stop_retention_of_the_others(tmp_path: Path,
     late = time.time_ns() // 1_000_000 + MINUTE
     again.run_due(NOW)
     again.run_due(late)
-    assert [log.segments.first.base_offset for log in again.logs.values()] == [0, 5]
+    assert [log.segments.first.base_offset for log in again.logs.values()] == [5, 5]
 
 
 def test_producers_expire(tmp_path: Path, managers: MakeManager) -> None:

@@ -16,8 +16,8 @@ from kstore.errors import (
     TransactionCoordinatorFencedError,
 )
 from kstore.log.partition.append import COORDINATOR
+from kstore.log.partition.damage import UnexpectedAppendOffsetError
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.partition.wrong_offsets import UnexpectedAppendOffsetError
 from kstore.log.segment.transaction_index import TransactionIndex
 from tests.log.build import NOW, append, batch, batches_of, marker, offsets_of
 from tests.log.conftest import MakeLog

@@ -613,7 +613,7 @@ def test_old_messages_are_named_with_file_and_position(tmp_path: Path, magic: in
     write(directory, 8).close()
     path = directory / "00000000000000000000.log"
     content = bytearray(path.read_bytes())
-    content[16] = magic
+    content[16:21] = [magic, 0, 0, 0, 1]
     path.write_bytes(content)
     with pytest.raises(UnsupportedForMessageFormatError, match=r"position 0 of .*00000000000000000000\.log"):
         open_log(directory, small(), clean_shutdown=clean, recovery_point=8)
@@ -624,7 +624,7 @@ def test_old_message_found_by_recovery_is_named(tmp_path: Path) -> None:
     crash(write(directory, 3, LogConfig()))
     path = directory / "00000000000000000000.log"
     content = bytearray(path.read_bytes())
-    content[2 * SIZE + 16] = 1
+    content[2 * SIZE + 16 : 2 * SIZE + 21] = [1, 0, 0, 0, 1]
     path.write_bytes(content)
     with pytest.raises(UnsupportedForMessageFormatError, match=f"position {2 * SIZE}"):
         recover(directory)

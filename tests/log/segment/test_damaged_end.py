@@ -143,15 +143,14 @@ def test_batches_after_a_damaged_base_offset_are_kept(tmp_path: Path) -> None:
     assert list(kept(directory).values()) == [content[3 * SIZE :]]
 
 
-def test_segments_behind_a_hole_in_what_had_been_flushed_are_kept(tmp_path: Path) -> None:
-    """The damaged offset is too large for the segment, so the segment is split."""
+def test_damaged_offset_that_is_too_large_does_not_split_the_segment(tmp_path: Path) -> None:
     directory = tmp_path / "topic-0"
     content = bytearray(closed(directory))
     content[2 * SIZE + 4] ^= 0x80
     (directory / LOG).write_bytes(content)
     log_dir = LogDir(str(tmp_path))
     assert open_log(directory, clean_shutdown=False, recovery_point=4, log_dir=log_dir).log_end_offset == 2
-    assert kept(directory) == {f"{2 + 2**31:020}.log.damaged": content[2 * SIZE :]}
+    assert kept(directory) == {f"{0:020}.{2 * SIZE}.log.damaged": content[2 * SIZE :]}
     assert log_dir.has_lost_batches
 
 

@@ -8,13 +8,13 @@ import os
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.file_records import FileRecords
-from kstore.cli.logs.batches import walk
 from kstore.cli.logs.checks.findings import Findings
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.metadata_log.metadata_replay import MAX_BATCH_BYTES
 from kstore.cluster.metadata_log.snapshot import find_snapshots
 from kstore.cluster.records import ImageBuilder
 from kstore.errors import KafkaError
+from kstore.log.checks.batches import walk
 from kstore.model import METADATA_TOPIC
 from kstore.protocol.messages.control_records import decode_control_record
 from kstore.protocol.messages.metadata_records import decode_record

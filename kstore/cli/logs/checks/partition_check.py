@@ -27,8 +27,12 @@ from kstore.cli.logs.files import (
 from kstore.cli.logs.small_files import read_small_file, txn_index_rows
 from kstore.cli.terminal.progress import Progress
 from kstore.errors import CorruptRecordError
+from kstore.log.checks.aborts import index_faults
+from kstore.log.checks.epochs import epoch_at
+from kstore.log.partition.leader_epoch import EpochEntry
 from kstore.log.producers.producer_entry import ProducerEntry
 from kstore.log.producers.producer_snapshots import decode_snapshot
+from kstore.log.segment.transaction_index import AbortedTxn
 from kstore.log.storage.checkpoint_file import INT_MAX, parse_entries, parse_numbers
 from kstore.log.storage.directory import (
     CLEANED_SUFFIX,
@@ -101,7 +105,7 @@ class PartitionCheck:
     def _classify(self, file: LogFile) -> None:
         name = os.path.basename(file.path)
         if file.state == DAMAGED_SUFFIX:
-            text = "the damaged end of the log, which was set aside; the log does not use it, and you may delete it"
+            text = "damaged bytes that were set aside; the log does not use them, and you may delete the file"
             self.findings.note(file.label, "damaged-end", text)
             return
         if self.is_live and (file.state or name.endswith((".tmp", ".part"))):
@@ -146,8 +150,7 @@ class PartitionCheck:
             if kind not in paths:
                 name = file.label.removesuffix(LOG_SUFFIX) + f".{kind}"
                 self.findings.note(name, "missing", "is not there; the next start rebuilds it")
-        self._check_aborted(file)
-        log.producers.end_of_segment()
+        self._check_aborted(file, check)
 
     def _report_hole(self, file: LogFile) -> None:
         """Reports missing offsets between two segments."""
@@ -156,48 +159,27 @@ class PartitionCheck:
         log.report_hole(file.label, text, is_lost=True)
         log.producers.has_gaps = True
 
-    def _check_aborted(self, file: LogFile) -> None:
+    def _check_aborted(self, file: LogFile, check: SegmentCheck) -> None:
         """Compares the transaction index with the markers in the segment."""
         index = self._files.get(TXN_INDEX, {}).get(file.base_offset)
-        producers = self.log.producers
         label = index.label if index else file.label.removesuffix(LOG_SUFFIX) + ".txnindex"
         try:
             entries = self._read_when_complete(lambda: list(txn_index_rows(index))) if index else []
         except CorruptRecordError as error:
             self.findings.damaged(label, "txnindex", str(error))
             return
-        known = {(entry["producer_id"], entry["last_offset"]): entry for entry in entries}
-        previous = -1
-        for entry in entries:
-            what = f"the aborted transaction of producer {entry['producer_id']} up to offset {entry['last_offset']}"
-            if entry["version"] != 0:
-                self.findings.damaged(label, "txnindex", f"an entry of version {entry['version']}, which is unknown")
-            elif not 0 <= entry["first_offset"] < entry["last_offset"] or entry["last_offset"] <= previous:
-                self.findings.damaged(label, "txnindex", f"{what} does not follow the previous one")
-            elif entry["last_offset"] >= self.log.end_offset and self.is_live:
-                pass  # aborted after the segment was read
-            elif (entry["producer_id"], entry["last_offset"]) not in producers.abort_markers:
-                self.findings.damaged(label, "txnindex", f"{what} has no marker in the log")
-            previous = max(previous, entry["last_offset"])
-        for aborted in producers.aborted:
-            found = known.get((aborted.producer_id, aborted.last_offset))
-            what = (
-                f"the transaction of producer {aborted.producer_id} from offset {aborted.first_offset} was aborted at"
-            )
-            if found is None:
-                text = f"{what} {aborted.last_offset}, and is not in the index: its records are read as committed"
-                self.findings.damaged(label, "txnindex", text)
-            elif not self._is_beginning(found["first_offset"], aborted.first_offset):
-                text = f"{what} {aborted.last_offset}, the index says that it began at {found['first_offset']}"
-                self.findings.damaged(label, "txnindex", text)
+        for version in {entry["version"] for entry in entries} - {0}:
+            self.findings.damaged(label, "txnindex", f"an entry of version {version}, which is unknown")
+        log = self.log
+        log.producers.has_gaps |= check.batches.emptied_offset > 0
+        for text in index_faults(
+            (AbortedTxn._make(entry[name] for name in AbortedTxn._fields) for entry in entries),
+            check.batches.aborts,
+            complete_offset=LONG_MAX if log.has_holes or log.producers.has_gaps else max(log.first_offset, 0),
+            end_offset=log.end_offset if self.is_live else LONG_MAX,
+        ):
+            self.findings.damaged(label, "txnindex", text)
         self.findings.end_of_file(label)
-
-    def _is_beginning(self, said: int, found: int) -> bool:
-        """True if `said` may be the first offset of a transaction whose first batch in the log is at `found`. Earlier
-        batches may have been deleted or compacted."""
-        if self.log.has_holes or self.log.producers.has_gaps:
-            return said <= found
-        return said == found or said < self.log.first_offset
 
     # --- producer snapshots ---
 
@@ -261,10 +243,10 @@ class PartitionCheck:
         except CorruptRecordError as error:
             self.findings.damaged(file.label, "epochs", f"{error}; delete it while no broker runs")
             return
-        self._compare_epochs(file.label, [(epoch, start) for epoch, start in entries])
+        self._compare_epochs(file.label, [EpochEntry(*entry) for entry in entries])
         self.findings.end_of_file(file.label)
 
-    def _compare_epochs(self, label: str, entries: list[tuple[int, int]]) -> None:
+    def _compare_epochs(self, label: str, entries: list[EpochEntry]) -> None:
         findings = self.findings
         for before, after in pairwise(entries):
             if after[0] <= before[0] or after[1] <= before[1]:
@@ -293,7 +275,7 @@ class PartitionCheck:
             first = max(run.first_offset, entries[0][1] if entries else 0)
             if first > run.last_offset:
                 continue
-            known = {max((e for e in entries if e[1] <= at), default=(-1, 0))[0] for at in (first, run.last_offset)}
+            known = {epoch_at(entries, at) for at in (first, run.last_offset)}
             if known != {run.epoch}:
                 said = " and ".join(f"epoch {epoch}" if epoch >= 0 else "no epoch" for epoch in sorted(known))
                 findings.damaged(

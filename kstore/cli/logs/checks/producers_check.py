@@ -1,14 +1,12 @@
-"""Checks the producers of a partition: sequences, open transactions, and producer snapshots.
+"""Checks the producers of a partition: sequences and producer snapshots.
 
 The batches of an idempotent producer have consecutive sequences, so a repeated sequence means that a batch is in the
-log twice (KIP-98). An aborted transaction must be in the transaction index of the segment with its marker. Otherwise
-its records are read as committed (TransactionIndex.java).
+log twice (KIP-98).
 """
 
 from typing import NamedTuple
 
 from kstore._native.batches.batch import RecordBatch
-from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
 from kstore.cli.logs.checks.findings import Findings
 from kstore.log.producers.producer_entry import MAX_SEQUENCE, ProducerEntry
 
@@ -22,37 +20,24 @@ class LastBatch(NamedTuple):
     last_offset: int
 
 
-class Aborted(NamedTuple):
-    """An aborted transaction in the log. `first_offset` is the one of its first remaining batch."""
-
-    producer_id: int
-    first_offset: int
-    last_offset: int
-
-
 class ProducersCheck:
-    """The producers of one partition. `aborted` has the aborted transactions of the current segment."""
+    """The producers of one partition."""
 
     def __init__(self, findings: Findings) -> None:
         self._findings = findings
         self._last: dict[int, LastBatch] = {}
-        self._open: dict[int, int] = {}
-        self.aborted: list[Aborted] = []
-        self.abort_markers: set[tuple[int, int]] = set()
         # True if batches are missing at the beginning or because of damage, so that a transaction may be incomplete.
         self.has_gaps = False
 
     def batch(self, file: str, position: int, batch: RecordBatch) -> None:
-        """Checks the sequence of a valid batch with a producer id, and tracks its transaction.
+        """Checks the sequence of a valid batch with a producer id.
 
         Raises KafkaError for a damaged marker.
         """
         if batch.is_control:
-            self._marker(batch)
+            batch.control_record()
             return
-        producer_id, offset = batch.producer_id, batch.base_offset
-        if batch.is_transactional:
-            self._open.setdefault(producer_id, offset)
+        producer_id = batch.producer_id
         if batch.base_sequence < 0:
             return
         last = self._last.pop(producer_id, None)
@@ -79,20 +64,6 @@ class ProducersCheck:
             )
         else:
             self._findings.damaged(file, "duplicate", f"{what}: the batch is in the log twice", position)
-
-    def _marker(self, batch: RecordBatch) -> None:
-        marker = batch.control_record()
-        if marker is None or marker[0] not in (ABORT_MARKER, COMMIT_MARKER):
-            return
-        first_offset = self._open.pop(batch.producer_id, None)
-        if marker[0] == ABORT_MARKER:
-            self.abort_markers.add((batch.producer_id, batch.base_offset))
-            if first_offset is not None:
-                self.aborted.append(Aborted(batch.producer_id, first_offset, batch.base_offset))
-
-    def end_of_segment(self) -> None:
-        self.aborted.clear()
-        self.abort_markers.clear()
 
     def check_snapshot(self, file: str, offset: int, entries: list[ProducerEntry], *, is_compacted: bool) -> None:
         """Compares a snapshot at the current offset with the batches before it."""

@@ -1,26 +1,30 @@
 """Checks one segment: all batches and records with their offsets, epochs and producers.
 
-Offsets increase and belong to the segment, and leader epochs do not decrease. The CRC covers neither. Compaction may
-leave gaps between offsets. The indexes are checked in the same pass.
+`BatchCheck` has the rules for offsets and indexes. Only this command also decodes the records.
 """
 
 import os
 import time
 from collections.abc import Iterator
+from functools import partial
 from typing import NamedTuple
 
 from kstore._native.batches.batch import RecordBatch
+from kstore._native.checks.batch_check import BatchCheck
+from kstore._native.checks.index_check import IndexCheck, OffsetIndexCheck, TimeIndexCheck
 from kstore._native.storage.file_records import FileRecords
-from kstore.cli.logs.batches import ZEROS, Damage, Found, OldMessage, count_bytes, walk
 from kstore.cli.logs.checks.findings import Findings
-from kstore.cli.logs.checks.index_check import IndexCheck, OffsetIndexCheck, TimeIndexCheck
 from kstore.cli.logs.checks.producers_check import ProducersCheck
 from kstore.cli.logs.files import LogFile
 from kstore.cli.terminal.output import count_text, timestamp_text
 from kstore.cli.terminal.progress import Progress
 from kstore.errors import KafkaError
+from kstore.log.checks.batches import ZEROS, Damage, Found, OldMessage, count_bytes, walk
+from kstore.log.checks.entries import OFFSET_ENTRY, TIME_ENTRY, index_entries
+from kstore.model import LONG_MAX
 
-MAX_DELTA = 2**31 - 1
+INDEXES = (("index", OffsetIndexCheck, OFFSET_ENTRY), ("timeindex", TimeIndexCheck, TIME_ENTRY))
+REBUILD = "delete the file while no broker runs, the next start rebuilds it"
 # Time that a running broker gets to complete the last batch of a log.
 SETTLE_SECONDS = 1.0
 SETTLE_STEP = 0.02
@@ -53,6 +57,7 @@ class LogCheck:
         self.situation = situation
         self.producers = ProducersCheck(findings)
         self.epochs: list[EpochRun] = []
+        self.open_txns: dict[int, int] = {}
         self.first_offset = -1
         self.end_offset = -1
         self.has_holes = False
@@ -79,8 +84,7 @@ class SegmentCheck:
         self.end_offset = file.base_offset  # after the last valid batch
         self.end_position = 0
         self._old_messages = 0
-        self._holes = 0
-        self._follows_damage = False
+        self._deleted_gaps = 0
 
     @property
     def is_last(self) -> bool:
@@ -88,31 +92,45 @@ class SegmentCheck:
 
     def run(self, index_names: dict[str, str]) -> None:
         """Checks the segment. `index_names` maps the kinds of its indexes to their paths. Raises OSError."""
-        indexes: list[IndexCheck] = []
-        for kind, check in (("index", OffsetIndexCheck), ("timeindex", TimeIndexCheck)):
-            if kind in index_names:
-                path = index_names[kind]
-                label = self.label.removesuffix(".log") + f".{kind}"
-                indexes.append(check(path, label, self.file.base_offset, self.findings))
+        indexes = self._open_indexes(index_names)
+        self.batches = BatchCheck(
+            self.file.base_offset,
+            LONG_MAX if self.is_last else self.next_base_offset,
+            lambda text, position: self.findings.damaged(self.label, "offsets", text, position),
+            indexes=indexes.values(),
+            open_txns=self.log.open_txns,
+        )
         progress, before = self.log.progress, self.log.progress.done
         for position, found in self._walk():
             self.end_position = position
             if isinstance(found, RecordBatch):
                 self._batch(position, found)
-                for index in indexes:
-                    index.batch(position, found)
                 self.end_position = position + found.size_in_bytes
             elif isinstance(found, Damage):
                 self._damage(position, found)
-                for index in indexes:
-                    index.skip(position, position + max(found.size, 1))
+                self.batches.skip(position, position + found.size)
             else:
                 self._old_message(position, found)
             progress.advance(before + self.end_position - progress.done, self.label)
         if not self._old_messages:
-            for index in indexes:
+            for label, index in indexes.items():
                 index.end(self.end_offset, self.end_position)
+                self.findings.checked["index entries"] += index.count
+                self.findings.end_of_file(label)
         self._end()
+
+    def _open_indexes(self, paths: dict[str, str]) -> dict[str, IndexCheck]:
+        indexes: dict[str, IndexCheck] = {}
+        for kind, check, entry in INDEXES:
+            if kind in paths:
+                label = self.label.removesuffix(".log") + f".{kind}"
+                # Entries that a broker adds from now on would point behind the part of the segment that is read.
+                entries = index_entries(paths[kind], entry, os.stat(paths[kind]).st_size)
+                indexes[label] = check(entries, self.file.base_offset, partial(self._report_entry, label, kind))
+        return indexes
+
+    def _report_entry(self, label: str, kind: str, text: str) -> None:
+        self.findings.damaged(label, kind, f"{text}; {REBUILD}")
 
     def _walk(self) -> Iterator[tuple[int, Found]]:
         """All batches. If a running broker is still writing the last one, waits until it is complete."""
@@ -153,39 +171,27 @@ class SegmentCheck:
                 f" {count_bytes(batch.size_in_bytes)} are damaged",
                 position,
             )
-            self._follows_damage = self.log.producers.has_gaps = True
+            self.log.producers.has_gaps = True
+            self.batches.skip(position, position + batch.size_in_bytes)
             return
         checked["records"] += batch.count
         if self._offsets(position, batch):
             self._epoch(position, batch)
             self._records(position, batch)
             self.end_offset = self.log.end_offset = batch.next_offset
-        self._follows_damage = False
 
     def _offsets(self, position: int, batch: RecordBatch) -> bool:
         """True if the offsets of the batch are valid at this position."""
-        first, last, expected = batch.base_offset, batch.last_offset, self.end_offset
-        what = f"the batch with offsets {first} to {last}"
-        if last < first:
-            problem = f"{what} ends before it begins"
-        elif first < self.file.base_offset:
-            problem = f"{what} is below the segment's first offset {self.file.base_offset}"
-        elif first < expected:
-            problem = f"{what} comes behind offset {expected - 1}: offsets do not increase"
-        elif last - self.file.base_offset > MAX_DELTA:
-            problem = f"{what} is too far from the segment's first offset {self.file.base_offset} for its indexes"
-        elif 0 <= self.next_base_offset <= last:
-            problem = f"{what} reaches into the next segment, which begins at {self.next_base_offset}"
-        else:
-            if self.log.first_offset < 0:
-                self.log.first_offset = first
-            if expected < first <= self.log.situation.log_start_offset:
-                self.log.producers.has_gaps = True  # the cleaner has removed deleted records
-            elif first > expected and not self._follows_damage and self.end_position > 0:
-                self._holes += 1
-            return True
-        self.findings.damaged(self.label, "offsets", problem, position)
-        return False
+        check, gaps = self.batches, self.batches.gaps
+        check.feed(batch.memoryview(), position, check_crc=False)
+        if not check.runs or check.runs[-1].end <= position:
+            return False
+        if self.log.first_offset < 0:
+            self.log.first_offset = batch.base_offset
+        if self.end_offset < batch.base_offset <= self.log.situation.log_start_offset:
+            self.log.producers.has_gaps = True  # the cleaner has removed deleted records
+            self._deleted_gaps += check.gaps - gaps
+        return True
 
     def _epoch(self, position: int, batch: RecordBatch) -> None:
         epoch, runs = batch.partition_leader_epoch, self.log.epochs
@@ -222,7 +228,7 @@ class SegmentCheck:
             self.findings.damaged(self.label, "records", f"the batch at offset {batch.base_offset}: {error}", position)
 
     def _damage(self, position: int, damage: Damage) -> None:
-        self._follows_damage = self.log.producers.has_gaps = True
+        self.log.producers.has_gaps = True
         situation = self.log.situation
         if damage.is_tail and self.is_last and not situation.is_clean:
             if damage.reason == ZEROS:
@@ -262,9 +268,7 @@ class SegmentCheck:
                 "old-format",
                 f"{self._old_messages} messages of format 0 or 1: neither kstore nor Kafka 4 can read them",
             )
-        if self._holes:
+        if (gaps := self.batches.gaps - self._deleted_gaps) > 0:
             self.log.has_holes = True
-            self.log.report_hole(
-                self.label, f"offsets are missing at {count_text(self._holes, 'place')} inside the segment"
-            )
+            self.log.report_hole(self.label, f"offsets are missing at {count_text(gaps, 'place')} inside the segment")
         self.findings.end_of_file(self.label)

@@ -46,7 +46,11 @@ class Cleaning:
         self.task = task
         self.now_ms = now_ms
         self.slices = Slices(slice_size)
-        self._reader = SourceReader(log.directory, config.chunk_size, self.slices)
+        # Copy the transaction indexes of all segments, because a marker comes after the records of its transaction,
+        # perhaps in the active segment.
+        self._txn_indexes = {s.base_offset: s.txn_index.copy() for s in log.segments if s.txn_index.may_have_entries}
+        epochs = log.leader_epoch_cache.entries
+        self._reader = SourceReader(log.directory, config.chunk_size, self.slices, epochs, self._txn_indexes)
         self._sources = [
             Source(segment.base_offset, segment.size, following.base_offset)
             for segment, following in pairwise(log.segments)
@@ -62,9 +66,6 @@ class Cleaning:
             round_last_offset=self._sources[-1].end_offset - 1,
             last_batches=[(e.producer_id, e.last_offset, e.epoch) for e in log.producer_state.producers.values()],
         )
-        # Copy the transaction indexes of all segments, because a marker comes after the records of its transaction,
-        # perhaps in the active segment.
-        self._txn_indexes = [each.txn_index.copy() for each in log.segments if each.txn_index.may_have_entries]
         # The marker that commits a record of the part may not be flushed yet. If a power cut took it, the record would
         # be aborted after it has displaced another one.
         unflushed = log.segments.between(log.recovery_point, log.high_watermark) if log.producer_state.producers else []
@@ -85,7 +86,7 @@ class Cleaning:
         self._steps.close()
 
     def _run(self) -> Generator[str, None, None]:
-        aborted = sorted({txn for index in self._txn_indexes for txn in index.entries()}, key=LAST_OFFSET)
+        aborted = sorted({txn for index in self._txn_indexes.values() for txn in index.entries()}, key=LAST_OFFSET)
         plan = yield from self._planning.run(self._rules._replace(aborted=aborted), may_spill=self.task.may_spill)
         free_markers = plan.free_abort_markers()
         aborted = [txn for txn in aborted if txn.last_offset not in free_markers]

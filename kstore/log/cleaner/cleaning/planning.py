@@ -69,7 +69,7 @@ class Planning:
             if max(start, source.base_offset) >= min(end, source.end_offset):
                 continue
             plan.begin_segment(source.base_offset)
-            for chunk in self._reader.chunks(source):
+            for chunk in self._reader.checked_chunks(source):
                 for offset in plan.add(chunk):
                     if scratch is None:
                         self.end_offset = offset

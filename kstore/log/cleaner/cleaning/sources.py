@@ -3,15 +3,19 @@
 Only a truncation or a deletion changes these files, and then the owner of the log cancels the cleaning.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from typing import NamedTuple
 
 from kstore._native.batches.batch import LOG_OVERHEAD
+from kstore._native.checks.batch_check import BatchCheck
 from kstore._native.storage.chunks import check_chunk
 from kstore.errors import CorruptRecordError
+from kstore.log.checks.aborts import index_faults
+from kstore.log.checks.epochs import wrong_epochs
 from kstore.log.cleaner.steps import Slices
-from kstore.log.segment.transaction_index import AbortedTxn
+from kstore.log.partition.leader_epoch import EpochEntry
+from kstore.log.segment.transaction_index import AbortedTxn, TransactionIndex
 from kstore.log.storage.directory import LOG_SUFFIX, file_name
 from kstore.log.storage.files import Directory
 
@@ -43,10 +47,40 @@ class Source(NamedTuple):
 class SourceReader:
     """Reads segments through descriptors of its own, and counts the bytes in `slices`."""
 
-    def __init__(self, directory: Directory, chunk_size: int, slices: Slices) -> None:
+    def __init__(
+        self,
+        directory: Directory,
+        chunk_size: int,
+        slices: Slices,
+        epochs: Sequence[EpochEntry],
+        txn_indexes: Mapping[int, TransactionIndex],
+    ) -> None:
         self.directory = directory
         self.slices = slices
         self._chunk_size = chunk_size
+        self._epochs = epochs
+        self._txn_indexes = txn_indexes
+        # The transactions that are open at the end of the last source, by the offset of that end.
+        self._open_txns: dict[int, dict[int, int]] = {}
+
+    def checked_chunks(self, source: Source) -> Iterator[memoryview]:
+        """As `chunks`. After the last one it also raises for a wrong leader epoch or transaction index."""
+        starts, position = [entry.start_offset for entry in self._epochs], 0
+        open_txns = self._open_txns.pop(source.base_offset, {})
+        check = BatchCheck(
+            source.base_offset, source.end_offset, lambda *_: None, epoch_starts=starts, open_txns=open_txns
+        )
+        for chunk in self.chunks(source):
+            position += check.feed(chunk, position, check_crc=False)
+            yield chunk
+        for run, is_certain in wrong_epochs(check.runs, self._epochs):
+            if is_certain:
+                raise self.damage(source, f"the batch at offset {run.first_offset} has leader epoch {run.epoch}")
+        index = self._txn_indexes.get(source.base_offset)
+        entries = [] if index is None else index.entries()
+        self._open_txns = {source.end_offset: open_txns}
+        if fault := next(index_faults(entries, check.aborts, complete_offset=check.complete_offset), None):
+            raise self.damage(source, fault)
 
     def chunks(self, source: Source) -> Iterator[memoryview]:
         """Chunks of whole, checked batches. Raises CorruptRecordError for a damaged batch."""
@@ -72,4 +106,6 @@ class SourceReader:
                     raise self.damage(source, f"no whole batch at position {position}")
 
     def damage(self, source: Source, reason: str) -> CorruptRecordError:
-        return CorruptRecordError(f"{self.directory.path}/{source.name} is damaged: {reason}")
+        error = CorruptRecordError(f"{self.directory.path}/{source.name} is damaged: {reason}")
+        error.offset = source.base_offset
+        return error

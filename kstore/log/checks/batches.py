@@ -8,18 +8,17 @@ matches.
 import struct
 import zlib
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, RecordBatch, iter_batches
 from kstore._native.checksum import crc32c
-from kstore._native.storage.file_records import FileRecords
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
+from kstore.log.segment.segment_reader import CRC_END, CRC_POSITION
+from kstore.model import LONG_MAX
 
 CHUNK = 1024 * 1024
 LARGE_BATCH = 64 * 1024 * 1024
 MAGIC_POSITION = 16
-CRC_POSITION = 17
-CRC_END = 21
 MESSAGE_CRC_END = 16
 SMALLEST_MESSAGE = 14 + LOG_OVERHEAD
 
@@ -28,6 +27,12 @@ CRC = struct.Struct(">I")
 
 
 ZEROS = "zeros to the end of the file"
+
+
+class Readable(Protocol):
+    @property
+    def size_in_bytes(self) -> int: ...
+    def read(self, position: int, size: int) -> bytes: ...
 
 
 class Damage(NamedTuple):
@@ -50,7 +55,7 @@ class OldMessage(NamedTuple):
 Found = RecordBatch | Damage | OldMessage
 
 
-def walk(records: FileRecords, start: int = 0) -> Iterator[tuple[int, Found]]:
+def walk(records: Readable, start: int = 0) -> Iterator[tuple[int, Found]]:
     """Yields (position, batch or damage) from `start` to the end of the file. Raises OSError."""
     position, end = start, records.size_in_bytes
     while position < end:
@@ -77,7 +82,7 @@ def walk(records: FileRecords, start: int = 0) -> Iterator[tuple[int, Found]]:
         position = following
 
 
-def small_batches(records: FileRecords, position: int) -> Iterator[tuple[int, RecordBatch]]:
+def small_batches(records: Readable, position: int) -> Iterator[tuple[int, RecordBatch]]:
     """The batches from `position` on, up to invalid bytes or a batch that is larger than a chunk."""
     end = records.size_in_bytes
     while position < end:
@@ -94,7 +99,7 @@ def small_batches(records: FileRecords, position: int) -> Iterator[tuple[int, Re
             return
 
 
-def read_at(records: FileRecords, position: int) -> RecordBatch | OldMessage | str:
+def read_at(records: Readable, position: int) -> RecordBatch | OldMessage | str:
     """Reads a large batch or an old message at `position`. Returns the reason as text if there is neither."""
     remaining = records.size_in_bytes - position
     head = records.read(position, HEAD.size)
@@ -124,7 +129,7 @@ def count_bytes(size: int) -> str:
     return "1 byte" if size == 1 else f"{size} bytes"
 
 
-def read_old_message(records: FileRecords, position: int, offset: int, size: int, magic: int) -> OldMessage:
+def read_old_message(records: Readable, position: int, offset: int, size: int, magic: int) -> OldMessage:
     """A message of format 0 or 1: | offset i64 | size i32 | crc u32 | magic i8 | ... (LegacyRecord.java)."""
     if size > LARGE_BATCH:
         return OldMessage(offset, size, magic, False)
@@ -133,7 +138,7 @@ def read_old_message(records: FileRecords, position: int, offset: int, size: int
     return OldMessage(offset, size, magic, zlib.crc32(data[MESSAGE_CRC_END:]) == crc)
 
 
-def is_large_batch(records: FileRecords, position: int, size: int) -> bool:
+def is_large_batch(records: Readable, position: int, size: int) -> bool:
     """True if the CRC of the batch matches. Reads it in chunks."""
     (expected,) = CRC.unpack(records.read(position + CRC_POSITION, CRC.size))
     crc: int = 0
@@ -147,7 +152,7 @@ def is_large_batch(records: FileRecords, position: int, size: int) -> bool:
     return bool(crc == expected)
 
 
-def is_zero(records: FileRecords, position: int) -> bool:
+def is_zero(records: Readable, position: int) -> bool:
     """True if only zeros follow: a preallocated file, or pages that were not written before a power failure."""
     end = records.size_in_bytes
     while position < end:
@@ -158,19 +163,28 @@ def is_zero(records: FileRecords, position: int) -> bool:
     return True
 
 
-def find_batch(records: FileRecords, position: int) -> int:
+def is_batch_at(records: Readable, position: int, offsets: range, head: bytes = b"") -> bool:
+    """True if a batch with one of these base offsets and a valid CRC begins at `position`, where `head` was read."""
+    head = head or records.read(position, HEAD.size)
+    if len(head) < HEAD.size:
+        return False
+    offset, length, _, _ = HEAD.unpack(head)
+    size = length + LOG_OVERHEAD
+    # The cheap checks come first, because a wrong length may be that of the whole file.
+    is_plausible = offset in offsets and HEADER_SIZE <= size <= records.size_in_bytes - position
+    return is_plausible and is_large_batch(records, position, size)
+
+
+def find_batch(records: Readable, position: int, offsets: range = range(LONG_MAX)) -> int:
     """The position of the next batch with a valid CRC from `position` on, or -1."""
     end = records.size_in_bytes
     while position + HEADER_SIZE <= end:
         chunk = records.read(position, min(CHUNK + HEAD.size, end - position))
         at = chunk.find(2, MAGIC_POSITION)
         while at >= 0:
-            start = position + at - MAGIC_POSITION
-            offset, length, _, _ = HEAD.unpack_from(chunk, at - MAGIC_POSITION)
-            size = length + LOG_OVERHEAD
-            # Check offset and size before the CRC. Random bytes pass these cheap checks once in billions of positions.
-            if offset >= 0 and HEADER_SIZE <= size <= end - start and is_large_batch(records, start, size):
-                return start
+            start = at - MAGIC_POSITION
+            if is_batch_at(records, position + start, offsets, chunk[start : at + 1]):
+                return position + start
             at = chunk.find(2, at + 1)
         position += CHUNK
     return -1

@@ -1,0 +1,126 @@
+"""The reaction of a log to damage: it asks for a check, and reads pass over no bytes that were not checked."""
+
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.storage.chunks import check_chunk
+from kstore.errors import CorruptRecordError, KafkaError, NotCachedError, UnsupportedForMessageFormatError
+from kstore.log.partition.log_state import LogState
+from kstore.log.segment.hole import AwaitsRepairError, Hole, LostRecordsError, MayBeCutError
+from kstore.log.segment.segment import Segment
+from kstore.log.segment.segment_reader import BatchPosition
+
+# The most bytes before a gap that a read checks. Usually the last index entry is a few KB away.
+MAX_CHECKED_BYTES = 4 << 20
+
+
+def suspect(log: LogState, offset: int | None = None) -> None:
+    """Asks for a check of the segment with this offset, or of all segments."""
+    for segment in log.segments if offset is None else [log.segments.floor(offset) or log.segments.first]:
+        log.log_dir.suspect(log.topic_partition, segment.base_offset)
+
+
+def on_failed_read(log: LogState, offset: int, error: KafkaError) -> KafkaError:
+    """Returns the error for the reader."""
+    if isinstance(error, LostRecordsError):
+        return error
+    segment = log.segments.floor(offset) or log.segments.first
+    if isinstance(error, UnsupportedForMessageFormatError):
+        if error.position is not None and segment.holds_old_message(error.position):
+            return error
+        error = segment.corruption_error(error, error.position)
+    suspect(log, offset)
+    return AwaitsRepairError(str(error)) if log.log_dir.is_in_cluster else error
+
+
+def hole_at(log: LogState, offset: int) -> Hole | None:
+    segment = log.segments.floor(offset)
+    holes = () if segment is None else segment.holes
+    return next((hole for hole in holes if hole.first_offset <= offset < hole.end_offset), None)
+
+
+def end_of(log: LogState, segment: Segment) -> int:
+    """The end of the offsets that belong into a segment."""
+    following = log.segments.higher(segment.base_offset)
+    return log.log_end_offset if following is None else following.base_offset
+
+
+def may_have_gaps(log: LogState, segment: Segment) -> bool:
+    """True if compaction is known to explain missing offsets. A copy of a log that was once compacted has them too."""
+    return log.config.compact or segment.base_offset < log.first_dirty_offset
+
+
+def check_gap(log: LogState, segment: Segment, offset: int, found: BatchPosition | None, wait: bool) -> None:
+    """Checks the batches on both sides before a read skips from `offset` to `found`, or to the next segment.
+
+    Raises CorruptRecordError, AwaitsRepairError, OSError, and without `wait` NotCachedError.
+    """
+    try:
+        if not segment.holes:  # Otherwise all its other batches were checked.
+            _check_before(segment, offset, segment.size if found is None else found.position, wait)
+            _check_after(log, segment, found, wait)
+    except (CorruptRecordError, UnsupportedForMessageFormatError) as error:
+        raise on_failed_read(log, segment.base_offset, segment.corruption_error(error)) from error
+    may_be_cut = found is None and segment is not log._active and not segment.is_end_checked
+    if may_be_cut and log.log_dir.is_in_cluster and not may_have_gaps(log, segment):
+        if not segment.has_doubts:
+            suspect(log, segment.base_offset)
+        raise MayBeCutError(f"{log.topic_partition}: segment {segment.base_offset} ends before offset {offset}")
+
+
+def check_cut(log: LogState, segment: Segment, offset: int) -> None:
+    """Raises KafkaError if damage may make a truncation to `offset` remove earlier records. Raises OSError."""
+    try:
+        found = None if hole_at(log, offset) else segment.translate_offset(offset)
+        if found is not None and found.base_offset > offset:
+            check_gap(log, segment, offset, found, wait=True)
+        elif found is not None and found.base_offset < offset and (batch := segment.records.read_batch(found.position)):
+            batch.ensure_valid()
+    except (CorruptRecordError, UnsupportedForMessageFormatError) as error:
+        raise on_failed_read(log, offset, error) from None
+
+
+def _check_after(log: LogState, segment: Segment, found: BatchPosition | None, wait: bool) -> None:
+    if found is not None:
+        following = next(segment.records.batch_headers(found.position + found.size, segment.size, wait=wait), None)
+        if found.last_offset >= (end_of(log, segment) if following is None else following.base_offset):
+            raise CorruptRecordError(f"the batch at offset {found.base_offset} overlaps the next one")
+
+
+def _check_before(segment: Segment, offset: int, end: int, wait: bool) -> None:
+    _, start = segment._offsets(wait).lookup(offset - 1, wait)
+    if not 0 < end - start <= MAX_CHECKED_BYTES:
+        return
+    piece = segment.slice(start, end - start)
+    if not (wait or isinstance(piece, bytes) or piece.is_cached()):
+        raise NotCachedError(f"{piece} is not in the page cache")
+    check_chunk(piece if isinstance(piece, bytes) else piece.read(), segment.base_offset, offset)
+
+
+# --- fetched batches that do not continue the log ---
+
+
+class UnexpectedAppendOffsetError(KafkaError):
+    """Fetched batches start below the log end of the follower. An empty log may start again at `first_offset` (rule
+    log-start-inside-batch)."""
+
+    def __init__(self, message: str, first_offset: int, last_offset: int) -> None:
+        super().__init__(message)
+        self.first_offset = first_offset
+        self.last_offset = last_offset
+
+
+def wrong_offset_error(log: LogState, batch: RecordBatch, next_offset: int, *, is_first: bool) -> KafkaError:
+    base_offset = batch.base_offset
+    if base_offset < next_offset and not is_first:
+        return CorruptRecordError(
+            f"{log.topic_partition}: batch at offset {base_offset} follows a batch that ends at {next_offset - 1}"
+        )
+    if base_offset < next_offset:
+        return UnexpectedAppendOffsetError(
+            f"{log.topic_partition}: batch at offset {base_offset} is below the log end offset {next_offset}"
+            f" (log start offset {log.log_start_offset})",
+            base_offset,
+            batch.last_offset,
+        )
+    return CorruptRecordError(
+        f"{log.topic_partition}: batch at offset {base_offset} has last offset delta {batch.last_offset_delta}"
+    )
