@@ -108,6 +108,27 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the disk of a log directory is full"
 
+      - alert: DamageNotRepaired
+        expr: kstore_damaged_ranges > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: damaged records cannot be read"
+
+      - alert: DamageFound
+        expr: increase(kstore_damage_found_total[1h]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: a disk has changed stored data"
+
+      - alert: ScrubOverdue
+        expr: kstore_scrub_age_seconds > 15 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the data was not checked for 15 days"
+
       - alert: DiskStalled
         expr: kstore_stalled_log_directories > 0
         for: 30s

@@ -16,8 +16,10 @@ succeeds and frees space here too.
 import logging
 from collections.abc import Callable
 from contextlib import suppress
+from itertools import islice
 from typing import NamedTuple
 
+from kstore._native.batches.batch import iter_batches
 from kstore._native.codec.follower_fetch import FetchedPartition
 from kstore._native.replica.fetcher import FetcherCore, FetchSession, PartitionFetchState
 from kstore._native.replica.leader import NEVER_MS
@@ -30,15 +32,19 @@ from kstore.errors import (
     KafkaError,
     KafkaStorageError,
     OffsetOutOfRangeError,
+    UnsupportedForMessageFormatError,
 )
+from kstore.log.partition.damage import UnexpectedAppendOffsetError
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
+from kstore.protocol.messages.fetch import FetchResponse
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.effects import NO_EFFECTS, Effect
 from kstore.replica.one_source import CopyDroppedError, prepare_copy
 from kstore.replica.partition import Partition
+from kstore.replica.suspicions import AfterGap, FirstOfEpoch, Suspicion
 from kstore.replica.throttle import ReplicationQuotas, is_listed
 from kstore.steps import Steps
 
@@ -95,7 +101,7 @@ class Fetcher(FetcherCore):
     `partitions` returns the replica of a partition, or None if it is gone.
     """
 
-    __slots__ = ("_quotas", "_rarely", "failed_partitions", "leader_id")
+    __slots__ = ("_cleared", "_quotas", "_rarely", "_truncations", "failed_partitions", "leader_id", "suspicions")
 
     def __init__(
         self,
@@ -135,6 +141,11 @@ class Fetcher(FetcherCore):
         self._added: set[TopicPartition] = set()
         # True from the time a partition needs the leader's log bounds until `bounds_request` finds none that does.
         self._wants_bounds = False
+        # The caller asks the leader about each suspicion. It has cleared the odd batches at these offsets.
+        self.suspicions: dict[TopicPartition, Suspicion] = {}
+        self._cleared: dict[TopicPartition, int] = {}
+        # The last truncation of each partition: the leader's word, and the offset.
+        self._truncations: dict[TopicPartition, tuple[EpochEndOffset, int]] = {}
         self._session_errors = 0
         self._rarely = RateLimitedLogger(logger)
 
@@ -161,6 +172,9 @@ class Fetcher(FetcherCore):
         self._blocked.pop(topic_partition, None)
         self._unstored.pop(topic_partition, None)
         self._added.discard(topic_partition)
+        self.suspicions.pop(topic_partition, None)
+        self._cleared.pop(topic_partition, None)
+        self._truncations.pop(topic_partition, None)
 
     def mark_failed(self, topic_partition: TopicPartition) -> None:
         """Stops fetching the partition until the next LeaderAndIsr request or restart."""
@@ -218,6 +232,51 @@ class Fetcher(FetcherCore):
             self.mark_changed(state)
         state.is_copying = log.copy_mark is not None
 
+    # --- damage on the leader (rule check-before-copy) ---
+
+    def on_odd_batch(
+        self, partition: Partition, state: PartitionFetchState, data: FetchedPartition, monotonic_ms: int
+    ) -> int:
+        log = partition.log
+        first, *others = islice(iter_batches(bytes(data.records), allow_partial_tail=True), 2)
+        follows_gap, rise = first.base_offset > state.offset, first.partition_leader_epoch - log.latest_epoch
+        if self._cleared.get(log.topic_partition) == state.offset:
+            return first.size_in_bytes
+        if others or rise < 0:
+            self._question(partition, state, monotonic_ms)
+        elif follows_gap and not log.config.compact:
+            self._question(partition, state, monotonic_ms, AfterGap(partition, state.offset, first))
+        elif rise > 0 and log.latest_epoch >= 0:
+            self._question(partition, state, monotonic_ms, FirstOfEpoch(partition, state.offset, first))
+        else:
+            return first.size_in_bytes
+        return 0
+
+    def on_useless_records(self, partition: Partition, state: PartitionFetchState, monotonic_ms: int) -> None:
+        key, line = partition.topic_partition, "%s: batch is torn or has a wrong leader epoch, leader=%d offset=%d"
+        self._rarely.log("useless", logging.WARNING, line, key, self.leader_id, state.offset)
+        self._question(partition, state, monotonic_ms)
+
+    def _question(
+        self, partition: Partition, state: PartitionFetchState, monotonic_ms: int, cheap: Suspicion | None = None
+    ) -> None:
+        self._retry_later(partition, state, monotonic_ms)
+        self.suspicions[partition.topic_partition] = cheap or Suspicion(partition, state.offset)
+
+    def on_answer(self, suspicion: Suspicion, response: FetchResponse) -> None:
+        key = suspicion.partition.topic_partition
+        if (state := self.fetch_states.get(key)) is None or state.offset != suspicion.offset:
+            return
+        if suspicion.is_cleared_by(response):
+            if self._cleared.get(key) != state.offset:
+                self._cleared[key], state.delayed_until_ms = state.offset, 0
+                self._session.ask_again(key)
+        elif isinstance(suspicion, FirstOfEpoch):
+            self.suspicions[key] = Suspicion(suspicion.partition, state.offset)
+        else:
+            line = "%s: replication waits, because the leader's log may be damaged, leader=%d offset=%d"
+            self._rarely.log("suspicion", logging.WARNING, line, key, self.leader_id, state.offset)
+
     # --- errors ---
 
     def on_fetch_error(self, error_code: int, monotonic_ms: int) -> None:
@@ -258,10 +317,12 @@ class Fetcher(FetcherCore):
         key = partition.topic_partition
         if isinstance(error, DiskWaitError):
             self._wait_for_disk(partition, state, data, error)
-        elif isinstance(error, CorruptRecordError):
+        elif isinstance(error, CorruptRecordError | UnsupportedForMessageFormatError):
             # The records may have been damaged on their way, so they are fetched again.
             logger.error("%s: damaged records received, leader=%d: %s", key, self.leader_id, error)
-            self._retry_later(partition, state, monotonic_ms)
+            self._question(partition, state, monotonic_ms)
+        elif isinstance(error, UnexpectedAppendOffsetError) and self._cleared.get(key) != state.offset:
+            self._question(partition, state, monotonic_ms)  # a damaged offset is one reason for it
         elif not isinstance(error, KafkaStorageError):
             logger.error("%s: replication stopped: %s", key, error, exc_info=not isinstance(error, KafkaError))
             self.mark_failed(key)
@@ -297,6 +358,11 @@ class Fetcher(FetcherCore):
             state.offset = partition.truncate_to_diverging(leader_end, now_ms=now_ms, wait=False)
         finally:
             state.is_copying = partition.log.copy_mark is not None
+        key = partition.topic_partition
+        if self._truncations.get(key) == (leader_end, state.offset):
+            # The same records were fetched again, so the leader's batches contradict its epochs.
+            self.on_useless_records(partition, state, self.last_response_ms)
+        self._truncations[key] = leader_end, state.offset
 
     # --- waiting for the disk ---
 
@@ -502,6 +568,7 @@ class Fetcher(FetcherCore):
         elif bounds.start > log.log_end_offset:
             log.truncate_fully_and_start_at(bounds.start, now_ms=now_ms, wait=False)
         else:
+            log.suspect(log.log_end_offset - 1)  # The leader may not know our last epoch because it is damaged.
             return False
         return True
 

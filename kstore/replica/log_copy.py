@@ -6,8 +6,11 @@ Leader epochs show where both logs diverge, as between brokers (KIP-101).
 
 from functools import partial
 
+from kstore._native.checks.batch_check import BatchCheck
+from kstore._native.checks.odd_batches import plain_bytes
 from kstore.errors import KafkaError
-from kstore.log.partition.partition_log import LOG_END, PartitionLog, UnexpectedAppendOffsetError
+from kstore.log.checks.epochs import wrong_epochs
+from kstore.log.partition.partition_log import LOG_END, FetchData, PartitionLog, UnexpectedAppendOffsetError
 from kstore.replica.truncation import truncation_offset
 
 # A future replica takes batches of every leader epoch.
@@ -36,11 +39,18 @@ def restart_at_first_batch(
 
 
 def append_to_copy(
-    copy: PartitionLog, records: memoryview, *, max_bytes: int, high_watermark: int, now_ms: int, wait: bool = True
+    copy: PartitionLog,
+    records: memoryview,
+    *,
+    max_bytes: int,
+    high_watermark: int,
+    now_ms: int,
+    wait: bool = True,
+    is_first: bool = True,
 ) -> int:
     """Appends records that the source has at the copy's end: up to `max_bytes`, or one larger batch. Returns the number
     of bytes, 0 if `records` has no whole batch. `high_watermark` is the source's: below it the copy needs no state of
-    ended transactions.
+    ended transactions. An odd batch is appended only if it `is_first` in a read, which has then checked its offsets.
 
     Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError, and without `wait` DiskWaitError.
     """
@@ -48,6 +58,10 @@ def append_to_copy(
     size = min(max_bytes, copy.config.segment_bytes)
     if len(records) >= LENGTH_END:
         size = max(size, LENGTH_END + int.from_bytes(records[LENGTH_AT:LENGTH_END], "big"))
+    size = min(size, len(records))
+    if not (plain := plain_bytes(records, 0, size, copy.log_end_offset, -1, 0)) and not is_first:
+        return 0
+    size = plain or size
     append = partial(copy.append_as_follower, records[:size], leader_epoch=ANY_EPOCH, now_ms=now_ms, wait=wait)
     try:
         info = append()
@@ -58,6 +72,17 @@ def append_to_copy(
         info = append(wait=True)
     copy.update_high_watermark(high_watermark)
     return info.size_in_bytes
+
+
+def check_epochs(source: PartitionLog, found: FetchData, records: bytes) -> None:
+    """Raises CorruptRecordError if a read has other epochs than its log, unless a check has let them pass."""
+    entries, segment = source.leader_epoch_cache.entries, source.segments.get(found.segment_base_offset)
+    starts = [entry.start_offset for entry in entries]
+    check = BatchCheck(found.segment_base_offset, source.log_end_offset, lambda *_: None, epoch_starts=starts)
+    check.feed(records, 0, check_crc=False)
+    for run, is_certain in wrong_epochs(check.runs, entries):
+        if segment is not None and (is_certain or segment.checked_ms is None or segment.has_doubts):
+            raise segment.corruption_error(f"the batch at offset {run.first_offset} has leader epoch {run.epoch}")
 
 
 def skip_compacted_end(source: PartitionLog, copy: PartitionLog, *, now_ms: int) -> None:

@@ -30,6 +30,8 @@ class ReplicaManager:
         self.partitions: dict[tuple[str, int], Partition] = {}
         # Partition -> why it is offline.
         self.offline: dict[tuple[str, int], str] = {}
+        # Partitions that another broker is to lead, for a repair.
+        self.resigning: set[tuple[str, int]] = set()
         # Live brokers from the controller; None for a broker that runs without a cluster.
         self.alive: set[int] | None = None
         # True if other brokers have the partition, according to the controller.

@@ -19,6 +19,7 @@ from kstore.log.partition.partition_log import (
     PartitionLog,
     TimestampAndOffset,
 )
+from kstore.log.segment.hole import AwaitsRepairError
 from kstore.model import (
     EARLIEST_TIMESTAMP,
     LATEST_TIMESTAMP,
@@ -171,6 +172,10 @@ class Partition(PartitionCore):
         """Truncates what the leader does not have, and returns the new log end (rule truncation-point)."""
         log = self.log
         offset = truncation_offset(leader_end, log.epoch_end_offset(leader_end.epoch), log.log_end_offset)
+        if (hole := log.hole_at(offset)) is not None and hole.first_offset < offset:
+            if self.may_be_elected:  # As a leader it would make the others drop the committed part of the hole.
+                raise AwaitsRepairError(f"{self.topic_partition}: the log diverges within the damaged {hole}")
+            offset = hole.first_offset
         if offset < log.high_watermark:
             logger.warning(
                 "%s: truncating below the high watermark, offset=%d high_watermark=%d log_end=%d leader_epoch=%d",

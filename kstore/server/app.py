@@ -43,12 +43,14 @@ from kstore.server.context import Context
 from kstore.server.descriptors import raise_descriptor_limit, room_for_partitions
 from kstore.server.dispatch import Dispatcher
 from kstore.server.groups.group_coordinator import GroupCoordinator
+from kstore.server.healing.settings import DEFAULT_SCRUB, ScrubSettings
 from kstore.server.lazy_threads import LazyThreads
 from kstore.server.log_dir_moves.log_dir_moves import LogDirMoves
 from kstore.server.metadata.catalog import cleaner_config, log_config
 from kstore.server.network.listener import Listeners
 from kstore.server.quotas.client_quotas import ClientQuotas
 from kstore.server.requests.cold_reads import ColdReads
+from kstore.server.requests.damage_counts import DamageCounts
 from kstore.server.requests.disk_threads import DiskThreads
 from kstore.server.requests.effects import Effects
 from kstore.server.requests.fetch_session import FetchSessionCache
@@ -68,6 +70,9 @@ if TYPE_CHECKING:
     from kstore.server.hangs.watchdog import Watchdog
 
 log = logging.getLogger(__name__)
+
+# The first clients are served before the scrub is loaded.
+SCRUB_DELAY_S = 1
 
 
 class App:
@@ -206,7 +211,7 @@ class App:
         context.held_writers = HeldWriters(loop, self.logs.dirs)
         context.log_starts = LogStarts(self.logs, context.disk_threads, self.clock)
         context.log_dir_moves = LogDirMoves(context)
-        context.traffic = Traffic()
+        context.traffic, context.damage = Traffic(), DamageCounts()
         context.hung_disks, context.loop_delays = HungDisks(context.replicas), Durations()
         context.backend.attach(self._reconfigure)
 
@@ -388,6 +393,7 @@ async def serve(
     started: float,
     metrics_at: tuple[str, int] | None,
     topics: Mapping[str, TopicSize] | None = None,
+    scrub: ScrubSettings = DEFAULT_SCRUB,
 ) -> None:
     metrics = None
     if metrics_at is not None:
@@ -419,6 +425,8 @@ async def serve(
         metrics.is_out = app.context.hung_disks.is_out
         metrics.ready(loop, lambda: collect(app.context, app.listeners))
     handle_signals(app, loop)
+    loop.add_signal_handler(signal.SIGUSR1, partial(app.tasks.start_scrubs, scrub, at_once=True))
+    loop.call_later(SCRUB_DELAY_S, app.tasks.start_scrubs, scrub)
     from kstore import __version__
 
     log.info(
@@ -448,7 +456,10 @@ async def serve(
 
 
 def run(
-    config: ServerConfig, metrics_at: tuple[str, int] | None = None, topics: Mapping[str, TopicSize] | None = None
+    config: ServerConfig,
+    metrics_at: tuple[str, int] | None = None,
+    topics: Mapping[str, TopicSize] | None = None,
+    scrub: ScrubSettings = DEFAULT_SCRUB,
 ) -> None:
     """Runs a broker until it is stopped. `metrics_at` is the host and port of its metrics. It creates `topics`."""
     started = time.monotonic()
@@ -456,4 +467,4 @@ def run(
     for note in config.notes:
         log.info("%s", note)
     raise_descriptor_limit()
-    uvloop.run(serve(config, started, metrics_at, topics))
+    uvloop.run(serve(config, started, metrics_at, topics, scrub))

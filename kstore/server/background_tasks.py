@@ -11,6 +11,7 @@ from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kstore.isolation import isolated
 from kstore.log.cleaner.cleaner import CleaningWork
@@ -22,6 +23,11 @@ from kstore.server.metadata.backend import Periodic
 from kstore.server.network.listener import SWEEP_MS, Listeners
 from kstore.server.requests.disk_threads import DiskWork, resolve
 from kstore.server.time_slices import TimeSlices
+
+if TYPE_CHECKING:
+    from kstore.server.healing.healer import Healer
+    from kstore.server.healing.scrub import Scrub
+    from kstore.server.healing.settings import ScrubSettings
 
 log = logging.getLogger(__name__)
 
@@ -54,6 +60,8 @@ class Tasks:
         self._retaining: asyncio.Task[None] | None = None
         # Runs the flushes that one tick does not begin. The next tick does not wait for it.
         self._flushing: asyncio.Task[None] | None = None
+        self._healer: Healer | None = None
+        self._scrubs: list[Scrub] = []
         self._stopped = asyncio.Event()
         self._stopping = False
 
@@ -76,10 +84,33 @@ class Tasks:
         self._context.replicas.logs.cleaner.stop()
         for task in self._asleep:
             task.cancel()
+        if self._healer is not None:
+            await self._healer.workers.stop()
         await asyncio.gather(*self._running, return_exceptions=True)
         await asyncio.gather(*self._cleanings, return_exceptions=True)
         await self._finish_rest()
         self._cleaners.shutdown()
+
+    @property
+    def healer(self) -> "Healer":
+        if self._healer is None:
+            from kstore.server.healing.healer import Healer  # not needed at the start
+
+            self._healer = Healer(self._context)
+        return self._healer
+
+    def start_scrubs(self, settings: "ScrubSettings", *, at_once: bool = False) -> None:
+        """Starts the scrub of each directory, unless it runs. With `at_once` each begins a round."""
+        from kstore.server.healing.scrub import Scrub  # not needed at the start
+
+        if not self._scrubs and not self._stopping:
+            self._scrubs = [
+                Scrub(self._context, self.healer, each, settings) for each in self._context.replicas.logs.dirs
+            ]
+            for scrub in self._scrubs:
+                self.healer.workers.start(scrub.run())
+        for scrub in self._scrubs if at_once else ():
+            scrub.start_now()
 
     async def sweep_connections(self) -> None:
         self._listeners.sweep()
@@ -110,6 +141,9 @@ class Tasks:
         for path, topic_partitions in replicas.logs.take_failed_dirs().items():
             self._context.effects.deliver(replicas.take_offline(topic_partitions, f"log directory {path} has failed"))
             self._context.backend.on_log_dir_failure()
+        for log_dir in replicas.logs.live_dirs:
+            if log_dir.suspects:
+                self.healer.check_suspects(log_dir)
         self._context.log_dir_moves.resume()
         self._context.effects.end_turn()
         if not replicas.logs.live_dirs:

@@ -14,6 +14,7 @@ from kstore.server.metadata.backend import MetadataBackend
 from kstore.server.metadata.catalog import Catalog
 from kstore.server.metadata.producer_ids import ProducerIds
 from kstore.server.requests.cold_reads import ColdReads
+from kstore.server.requests.damage_counts import DamageCounts
 from kstore.server.requests.disk_threads import DiskThreads
 from kstore.server.requests.effects import Effects
 from kstore.server.requests.fetch_session import FetchSessionCache
@@ -39,6 +40,7 @@ class CoreContext:
         "cluster_id",
         "cold_reads",
         "config",
+        "damage",
         "disk_threads",
         "effects",
         "fetch_sessions",
@@ -66,6 +68,7 @@ class CoreContext:
     cluster_id: str
     cold_reads: ColdReads
     config: ServerConfig
+    damage: DamageCounts
     effects: Effects
     disk_threads: DiskThreads
     fetch_sessions: FetchSessionCache

@@ -15,6 +15,7 @@ from kstore import __version__
 from kstore.errors import ConfigError, KstoreError
 from kstore.server.config.config_keys import without_secrets
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.healing.settings import DEFAULT_SCRUB, ScrubSettings
 
 if TYPE_CHECKING:
     from kstore.cluster.topic_changes import TopicSize
@@ -46,6 +47,18 @@ def new_parser() -> argparse.ArgumentParser:
         metavar="NAME[:PARTITIONS[:REPLICAS]]",
         help="create this topic at the start, unless it exists; repeatable",
     )
+    parser.add_argument(
+        "--scrub-rate",
+        type=scrub_rate,
+        metavar="SIZE",
+        help="check stored data for damage at this rate per second and directory (default: 4MiB); 0 turns that off",
+    )
+    parser.add_argument(
+        "--scrub-interval",
+        type=scrub_interval_ms,
+        metavar="TIME",
+        help="begin such a check this often (default: 7d); SIGUSR1 begins one now",
+    )
     parser.add_argument("--check", action="store_true", help="only check and print the configuration, and open nothing")
     parser.add_argument("--version", action="version", version=f"kstore-server {__version__}")
     return parser
@@ -70,6 +83,25 @@ def metrics_address(text: str) -> tuple[str, int]:
     if not port.isascii() or not port.isdigit() or int(port) > 65535:
         raise argparse.ArgumentTypeError(f"{text!r} is not PORT or HOST:PORT with a port from 0 to 65535")
     return host.strip("[]") or "localhost", int(port)
+
+
+def scrub_rate(text: str) -> int:
+    from kstore.units import parse_rate
+
+    return 0 if text in ("0", "off") else parse_rate(text, "; 0 turns the scrub off")
+
+
+def scrub_interval_ms(text: str) -> int:
+    from kstore.units import duration_ms_of
+
+    if (interval_ms := duration_ms_of(text) or 0) < 1000:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a time of at least a second, such as 12h or 7d")
+    return interval_ms
+
+
+def scrub_settings(options: argparse.Namespace) -> ScrubSettings:
+    rate = DEFAULT_SCRUB.rate if options.scrub_rate is None else options.scrub_rate
+    return ScrubSettings(rate, options.scrub_interval or DEFAULT_SCRUB.interval_ms)
 
 
 def topic_with_size(text: str) -> "tuple[str, TopicSize]":
@@ -143,6 +175,7 @@ def run_broker(options: argparse.Namespace) -> int:
     if options.check:
         print_check(config)
         return 0
+    signal.signal(signal.SIGUSR1, signal.SIG_IGN)  # until it starts a scrub
     gc.disable()  # The collector would search the objects of the modules again and again.
     # Imported after the options are checked, so that a mistyped option gets its error at once.
     from kstore.server.app import run
@@ -150,7 +183,7 @@ def run_broker(options: argparse.Namespace) -> int:
     gc.freeze()  # until the logs are loaded
     gc.enable()
     try:
-        run(config, options.metrics_port, dict(options.create_topic))
+        run(config, options.metrics_port, dict(options.create_topic), scrub_settings(options))
     except (KstoreError, OSError) as error:
         print(f"kstore-server: {error}", file=sys.stderr)
         return 1

@@ -27,6 +27,7 @@ class KstoreServer(ServerProcess):
         arguments: Sequence[str] | None = None,
         environment: Mapping[str, str] | None = None,
         wrapper: Sequence[str] = (),
+        options: Sequence[str] = (),
     ) -> None:
         """`arguments` replace all that follows the program; `wrapper` stands before it (taskset ...)."""
         super().__init__("kstore-server", directory.with_name(f"{directory.name}.run") / "server.log")
@@ -36,6 +37,7 @@ class KstoreServer(ServerProcess):
         self.arguments = arguments
         self.environment = environment
         self.wrapper = wrapper
+        self.options = options
 
     @property
     def bootstrap(self) -> str:
@@ -50,7 +52,7 @@ class KstoreServer(ServerProcess):
             arguments = ["--data-dir", str(self.log_directory), "--port", str(self.port)]
             for key, value in self.overrides.items():
                 arguments += ["--override", f"{key}={value}"]
-        return [*self.wrapper, sys.executable, "-m", "kstore.server.main", *arguments]
+        return [*self.wrapper, sys.executable, "-m", "kstore.server.main", *arguments, *self.options]
 
     def spawn_only(self) -> None:
         """Starts the process without waiting for its readiness, so that the caller can measure the start."""

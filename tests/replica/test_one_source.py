@@ -47,6 +47,9 @@ class Follower(Broker):
             self.fetcher.on_flush_ended(partition, None, monotonic_ms=START)
         assert self.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START) is not None
         self.answer(FetchResponse.PartitionData(log_start_offset=0, **fields))
+        while self.fetcher.suspicions:
+            result = FetchResponse.FetchableTopicResponse(partitions=[FetchResponse.PartitionData()])
+            self.fetcher.on_answer(self.fetcher.suspicions.popitem()[1], FetchResponse(responses=[result]))
 
     def copy_to(self, end_offset: int, *, high_watermark: int = END, epoch: int = 0) -> list[int]:
         for _ in range(20):

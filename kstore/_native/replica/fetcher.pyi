@@ -76,6 +76,16 @@ class FetcherCore:
         """Handles the error of one partition in a response."""
 
     @abstractmethod
+    def on_odd_batch(
+        self, partition: Partition, state: PartitionFetchState, data: FetchedPartition, monotonic_ms: int
+    ) -> int:
+        """Returns how many bytes may be appended of records that begin with an odd batch."""
+
+    @abstractmethod
+    def on_useless_records(self, partition: Partition, state: PartitionFetchState, monotonic_ms: int) -> None:
+        """Handles records whose first batch is torn, or of a later epoch than the request."""
+
+    @abstractmethod
     def on_append_error(
         self,
         partition: Partition,

@@ -8,6 +8,7 @@ has the rare steps: errors, truncation, throttles and waits for the disk.
 cimport cython
 from libc.stdint cimport INT32_MAX, int32_t, int64_t
 
+from kstore._native.checks.odd_batches cimport plain_bytes
 from kstore._native.codec.follower_fetch cimport (
     FetchedPartition,
     FollowerFetchRequest,
@@ -335,10 +336,18 @@ cdef class FetcherCore:
         if state.is_copying or start_offset == state.offset < data.high_watermark:
             state.is_copying = True
             self.before_copy(partition, data, now_ms)
+        if size:
+            # The cache of an unsynced log may have an epoch without records.
+            epoch = -1 if log._unsynced else log.leader_epoch_cache.latest_epoch
+            size = plain_bytes(data.buffer, data.position, size, state.offset, epoch, data.high_watermark)
+            if not size:
+                size = self.on_odd_batch(partition, state, data, monotonic_ms)
         effect = partition.append_as_follower(
             data.buffer, state.leader_epoch, data.high_watermark, data.log_start_offset, now_ms, wait=False,
             position=data.position, size=size,
         )
+        if size and log.log_end_offset == state.offset:
+            self.on_useless_records(partition, state, monotonic_ms)
         # Many responses have only a new high watermark, which changes nothing for the next request.
         if data.size or state.reports_start or log.has_follower_throttle or log.log_start_offset != start_offset:
             self.mark_changed(state)

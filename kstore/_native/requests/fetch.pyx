@@ -419,7 +419,7 @@ cdef class ConsumerFetch(Fetch):
         self.upper_bound = TXN_COMMITTED if self.payload.isolation_level == READ_COMMITTED else HIGH_WATERMARK
         if self.payload.rack_id:
             self.selector = self.handler.selector_for(self.request, self.payload)
-        if self.handler.quotas.is_enabled:
+        if self.handler.quotas.is_enabled and (self.selector is None or not self.selector.is_for_broker):
             counter = self.handler.quotas.find_counter(self.request.connection.principal, self.request.client_id)
             if counter is not None:
                 self.has_quota = True
@@ -441,7 +441,7 @@ cdef class ConsumerFetch(Fetch):
 
     cdef object respond(self):
         cdef ByteCounter counter
-        if self.handler.quotas.is_enabled:
+        if self.handler.quotas.is_enabled and (self.selector is None or not self.selector.is_for_broker):
             counter = self.handler.quotas.find_counter(self.request.connection.principal, self.request.client_id)
             if counter is not None:
                 return self.respond_within_quota(counter)
@@ -475,6 +475,8 @@ cdef class ConsumerFetch(Fetch):
         )
 
     cdef FetchResult result_before_read(self, FetchPartition wanted):
+        if self.selector is not None and self.selector.is_for_broker:
+            return self.selector.redirect(wanted)
         if self.handler.has_authorizer and (wanted.topic is None or wanted.topic != self.allowed_topic):
             self.allowed_topic = self.handler.authorize(self.request, wanted)
         return None if self.selector is None else self.selector.redirect(wanted)

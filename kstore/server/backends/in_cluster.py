@@ -32,6 +32,8 @@ class ClusterBackend(MetadataBackend, ABC):
         context = self._context
         context.replicas.alive = set()
         context.replicas.is_elsewhere = self._is_known
+        for log_dir in context.replicas.logs.dirs:
+            log_dir.is_in_cluster = True
         context.effects.replication = replication
         context.transactions.other_brokers = OtherBrokers(self._member, context.node_id, context.client_security)
         self._all_have_it = AllHaveIt(context, context.transactions.other_brokers.ask, self.has_controller)

@@ -9,15 +9,14 @@ import asyncio
 import logging
 import time
 from asyncio.tasks import sleep
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Protocol
 
-from kstore._native.batches.batch import RecordBatch, iter_batches
-from kstore._native.storage.file_records import FileSlice
+from kstore._native.batches.batch import RecordBatch
 from kstore.errors import CorruptRecordError
-from kstore.log.partition.partition_log import LOG_END
 from kstore.replica.partition import Partition
+from kstore.server.coordinators.sound_reads import sound_reads
 
 log = logging.getLogger(__name__)
 
@@ -48,26 +47,15 @@ class LastRecords:
         self._last: dict[bytes | None, tuple[int, int, bytes | None]] = {}
         # The record before the last one, in case that the last one is damaged.
         self._previous: dict[bytes | None, tuple[int, int, bytes | None]] = {}
-        self.damaged_batches: list[int] = []  # base offsets of batches with a wrong CRC
         self._transactional: list[LogEntry] = []
         self._open: set[int] = set()  # producers with an open transaction
 
-    def take(self, records: bytes | FileSlice, offset: int, end_offset: int) -> int:
-        """Takes the batches of a slice of the log, from `offset` on. Returns the offset where the next slice begins."""
-        data = records if isinstance(records, bytes) else records.read()
-        for batch in iter_batches(data, allow_partial_tail=True):
-            if batch.last_offset < offset:
-                continue
-            if batch.base_offset >= end_offset:
-                return end_offset
-            if not batch.is_crc_valid():
-                self.damaged_batches.append(batch.base_offset)
-            elif batch.is_control:
+    def take(self, batches: Iterable[RecordBatch]) -> None:
+        for batch in batches:
+            if batch.is_control:
                 self._take_marker(batch)
             else:
                 self._take_records(batch)
-            offset = batch.next_offset
-        return offset
 
     def _take_records(self, batch: RecordBatch) -> None:
         base_offset, producer_id = batch.base_offset, batch.producer_id
@@ -118,15 +106,8 @@ async def load(shard: Replayable, partition: Partition, *, max_bytes: int, is_gi
     loop = asyncio.get_running_loop()
     last = LastRecords()
     offset, end_offset = partition.log.log_start_offset, partition.log.log_end_offset
-    while offset < end_offset and not is_given_up():
-        found = partition.log.read(offset, max_bytes=max_bytes, upper_bound=LOG_END, min_one_message=True)
-        reached = await loop.run_in_executor(None, last.take, found.records, offset, end_offset)
-        if reached == offset:
-            # Stop when a read makes no progress, because compaction may have removed all batches up to the end.
-            break
-        offset = reached
-    for base_offset in last.damaged_batches:
-        log.error("%r: the batch at %d is passed over: its CRC is wrong", partition.log, base_offset)
+    async for batches in sound_reads(lambda: None if is_given_up() else partition.log, offset, end_offset, max_bytes):
+        await loop.run_in_executor(None, last.take, batches)
     entries = await loop.run_in_executor(None, last.in_order)
     began = time.monotonic()
     for _, base_offset, producer_id, content in entries:

@@ -11,8 +11,17 @@ from kstore._native.codec.produce_fetch import FetchPayload, FetchResult
 from kstore._native.network.connection import PENDING, Request
 from kstore._native.requests.fetch import Fetch, FetchHandlerCore
 from kstore._native.requests.fetch_session import FULL_CHECK_MS, FetchPartition
-from kstore.errors import NONE, KafkaError, NotLeaderOrFollowerError, OffsetOutOfRangeError, UnknownTopicIdError
+from kstore.errors import (
+    NONE,
+    CorruptRecordError,
+    KafkaError,
+    NotLeaderOrFollowerError,
+    OffsetOutOfRangeError,
+    UnknownTopicIdError,
+)
+from kstore.log.segment.hole import AwaitsRepairError, MayBeCutError
 from kstore.log.segment.page_cache_warmup import Warmup
+from kstore.replica.copy_reads import CHECK_RACK, READ_RACK
 from kstore.replica.partition import BEYOND_LOG_END, Partition
 from kstore.replica.read_replica import SELECTORS, Selector
 from kstore.replica.throttle import is_listed
@@ -27,6 +36,8 @@ from kstore.server.responses.respond import run_for
 
 # How late a follower's fetch may be.
 FETCH_SLACK_MS = 1_000
+# A check of a segment answers the questions of other brokers for this long, besides their pause.
+FRESH_CHECK_MS = 5_000
 
 
 def create_handler(context: Context) -> "FetchHandler":
@@ -153,8 +164,10 @@ class FetchHandler(FetchHandlerCore):
 
     # --- reading from followers (KIP-392) ---
 
-    def selector_for(self, request: Request, payload: FetchPayload) -> "ReplicaSelector | None":
+    def selector_for(self, request: Request, payload: FetchPayload) -> "ReplicaSelector | CopyReads | None":
         """The selector for a consumer that names its rack; None if it always reads from this broker."""
+        if payload.rack_id in (READ_RACK, CHECK_RACK) and may_be_from_broker(self.context, request):
+            return CopyReads(self.context, wants_check=payload.rack_id == CHECK_RACK)
         name = self.context.config.replica_selector_class
         select = None if name is None else SELECTORS[name]
         if select is None:
@@ -165,10 +178,40 @@ class FetchHandler(FetchHandlerCore):
         return ReplicaSelector(self.context, select, payload.rack_id, racks)
 
 
+class CopyReads:
+    """Prepares the reads of `replica/copy_reads.py`. As a follower's, they need no Read and have no quota."""
+
+    is_for_broker = True
+
+    def __init__(self, context: Context, *, wants_check: bool) -> None:
+        self._context = context
+        self._wants_check = wants_check
+        self._has_tried = False
+
+    def redirect(self, wanted: FetchPartition) -> None:
+        """Raises KafkaError if the records are not to be read."""
+        partition = self._context.replicas.partitions.get((wanted.topic or "", wanted.partition))
+        if partition is None:
+            return
+        log, offset = partition.log, wanted.fetch_offset
+        wait, self._has_tried = self._has_tried, True  # A thread has read the pages before the second attempt.
+        if log.hole_at(offset) is not None:
+            raise CorruptRecordError(f"offset {offset} of {log.topic_partition} is damaged")
+        try:
+            segment = log.segments.starting_from(log.read(offset, 1, wait=wait).segment_base_offset)[0]
+        except MayBeCutError as error:
+            raise CorruptRecordError(str(error)) from None  # Otherwise two replicas could wait for each other.
+        oldest_ms = self._context.clock.monotonic_ms() - FRESH_CHECK_MS - self._context.config.replica_fetch_backoff_ms
+        if self._wants_check and (segment.checked_ms is None or segment.checked_ms < oldest_ms or segment.has_doubts):
+            log.suspect(segment.base_offset)
+            raise AwaitsRepairError(f"offset {offset} of {log.topic_partition} is being checked")
+
+
 class ReplicaSelector:
     """Sends consumers to a replica in their own rack, according to `replica.selector.class`."""
 
     __slots__ = ("_context", "_rack", "_racks", "_select")
+    is_for_broker = False
 
     def __init__(self, context: Context, select: Selector, rack: str, racks: dict[int, str | None]) -> None:
         self._context = context

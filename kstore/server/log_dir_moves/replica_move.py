@@ -12,15 +12,14 @@ event loop. A thread reads data that is not in the page cache.
 import asyncio
 import time
 from asyncio.tasks import sleep
-from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from kstore.errors import DiskWaitError, NotCachedError
+from kstore.errors import CorruptRecordError, DiskWaitError, NotCachedError, UnsupportedForMessageFormatError
 from kstore.log.dirs.log_moves import is_durable
 from kstore.log.partition.partition_log import LOG_END, FetchData, PartitionLog
 from kstore.log.segment.page_cache_warmup import warm_page_cache
 from kstore.model import TopicPartition
-from kstore.replica.log_copy import append_to_copy, bytes_behind, skip_compacted_end, truncate_copy
+from kstore.replica.log_copy import append_to_copy, bytes_behind, check_epochs, skip_compacted_end, truncate_copy
 from kstore.server.log_dir_moves.move_quota import CopyPace
 
 if TYPE_CHECKING:
@@ -89,8 +88,12 @@ class ReplicaMove:
     async def _step(self, source: PartitionLog, copy: PartitionLog) -> bool:
         """Copies one piece, or replaces the replica by the copy. Returns False when the move is complete."""
         if not copy.durability.is_blocking:
-            with suppress(DiskWaitError):
+            try:
                 return await self._try_step(source, copy)
+            except DiskWaitError:
+                pass
+            except (CorruptRecordError, UnsupportedForMessageFormatError) as error:
+                raise source.on_failed_read(copy.log_end_offset, error) from None
         await self._sync(copy)
         return True
 
@@ -140,7 +143,10 @@ class ReplicaMove:
         if not found.records:
             skip_compacted_end(source, copy, now_ms=self._context.clock.now_ms())
             return
-        records = memoryview(await self._read(found))
+        data = await self._read(found)
+        if is_next():
+            check_epochs(source, found, data)
+        records = memoryview(data)
         while records and is_next():
             size = append_to_copy(
                 copy,
@@ -149,9 +155,10 @@ class ReplicaMove:
                 high_watermark=source.high_watermark,
                 now_ms=self._context.clock.now_ms(),
                 wait=False,
+                is_first=len(records) == found.size,
             )
             if not size:
-                return  # the last batch was cut off
+                return  # the next batch was cut off, or is odd
             records, offset = records[size:], copy.log_end_offset
             self._unflushed += size
             self._turn_bytes += size
@@ -265,6 +272,7 @@ class ReplicaMove:
                         self._is_cold = True
                         return False
                     records = records.read()
+                check_epochs(source, found, records)
                 size = append_to_copy(
                     copy,
                     memoryview(records),

@@ -18,6 +18,7 @@ from kstore import __version__
 from kstore._native.durations import Durations
 from kstore.protocol.api_keys import api_name
 from kstore.server.context import Context
+from kstore.server.metrics.damage_metrics import damage_metrics
 from kstore.server.metrics.group_metrics import count_groups, describe_groups
 from kstore.server.metrics.quota_metrics import copy_usage, describe_usage
 from kstore.server.metrics.replication_metrics import gauge, replication_metrics
@@ -57,6 +58,7 @@ def collect(context: Context, listeners: Listeners) -> Iterable[Metric]:
         *writeback(context),
         *loop_delays(context),
         *stall_metrics(context.hung_disks),
+        *damage_metrics(context),
         *info(context),
     ]
     if listeners.authenticator is not None:

@@ -1,4 +1,5 @@
-"""Decides which replicas on a full or hung disk leave their ISR (rules full-disk and hang-handover).
+"""Decides which replicas on a full or hung disk leave their ISR (rules full-disk and hang-handover). A leader also
+leaves for a repair that only a follower may complete (rule exact-fit).
 
 A replica leaves only if another ISR member has been heard from since the disk became full, because a dead broker stays
 in its ISRs until its session expires.
@@ -40,18 +41,23 @@ class FullDisks:
 
     @property
     def reason(self) -> str:
-        return "hung disk" if self._context.hung_disks.stalled_paths else "full disk"
+        if self._context.hung_disks.stalled_paths:
+            return "hung disk"
+        return "repair" if self._context.replicas.resigning and not self._full_dirs else "full disk"
 
     def should_leave(self, partition: Partition, leader_id: int, isr: Collection[int], replica_count: int) -> bool:
         hung = self._context.hung_disks
         if should_hand_over(hung.standing(partition, leader_id, isr, replica_count), hung.responsive):
             return True
         has_successor = self._context.node_id in isr and not self._responsive.isdisjoint(isr)
-        return partition.log.log_dir.space.is_full and leader_id != NO_LEADER and has_successor
+        is_resigning = (
+            leader_id == self._context.node_id and partition.topic_partition in self._context.replicas.resigning
+        )
+        return (partition.log.log_dir.space.is_full or is_resigning) and leader_id != NO_LEADER and has_successor
 
     def leaving(self) -> set[TopicPartition]:
         """The replicas on a full or hung disk that are in an ISR with a responsive broker."""
-        if not self._full_dirs:
+        if not self._full_dirs and not self._context.replicas.resigning:
             self._responsive = set()
             return self._context.hung_disks.to_hand_over(self._member.image)
         recent_ms = 2 * self._context.config.replica_fetch_wait_max_ms + SILENCE_MS

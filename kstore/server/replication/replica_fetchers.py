@@ -16,6 +16,7 @@ from kstore.client.broker_client import BrokerClient
 from kstore.cluster.image import ClusterImage
 from kstore.errors import BrokerUnreachableError, InvalidRequestError, KafkaError
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
+from kstore.replica.copy_reads import FETCH_VERSION
 from kstore.replica.fetcher import LIST_OFFSETS_VERSION, Debtor, Fetcher, FetchLimits
 from kstore.replica.partition import Partition
 from kstore.server.replication.member import Member
@@ -229,6 +230,7 @@ class FetchTask:
             if request is not None:
                 await self._fetch_series(request)
             await self._request_bounds()
+            await self._question_leader()
             self._hold_debtors()
             await self._sync()
             await self._flush()
@@ -341,7 +343,7 @@ class FetchTask:
         context.effects.deliver(
             fetcher.on_fetch_response(response, now_ms=context.clock.now_ms(), monotonic_ms=monotonic_ms)
         )
-        if fetcher.has_other_work or self._broker.image is not self._image:
+        if fetcher.has_other_work or fetcher.suspicions or self._broker.image is not self._image:
             return None
         return self._next_request(monotonic_ms)
 
@@ -361,6 +363,13 @@ class FetchTask:
         clock = self._context.clock
         steps = self.fetcher.on_bounds_in_steps(first, last, now_ms=clock.now_ms(), monotonic_ms=clock.monotonic_ms())
         await in_slices(steps)
+
+    async def _question_leader(self) -> None:
+        while self.fetcher.suspicions:
+            timeout_ms = self._context.config.replica_socket_timeout_ms
+            _, suspicion = self.fetcher.suspicions.popitem()
+            response = await self._connect().ask(suspicion.request(), FETCH_VERSION, timeout_ms=timeout_ms)
+            self.fetcher.on_answer(suspicion, response)
 
     async def _pause(self, delay_ms: int) -> None:
         """Waits for the delay, or until a partition is added or has finished waiting for the disk."""

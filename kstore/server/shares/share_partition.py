@@ -272,7 +272,7 @@ class SharePartition:
                 acquired, batches = self.window.acquire(found, data.aborted_transactions, demand, now_ms)
             except CorruptRecordError as error:
                 rarely.log((self.key, "damaged"), logging.ERROR, "%s cannot go on: %s", self, error)
-                raise
+                raise self.partition.log.on_failed_read(data.segment_base_offset, error) from None
             except NotCachedError as error:
                 error.warmup = data.records.read
                 raise

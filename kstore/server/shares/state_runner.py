@@ -3,7 +3,7 @@
 import logging
 from typing import TYPE_CHECKING
 
-from kstore._native.batches.batch import RecordBatch, iter_batches
+from kstore._native.batches.batch import RecordBatch
 from kstore.coordinator.share_state.shard import StateConfig, StateShard
 from kstore.coordinator.share_state.state import ShareKey
 from kstore.errors import KafkaError
@@ -12,6 +12,7 @@ from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.partition import Partition
 from kstore.server.coordinators.coordinator_append import ALL_REPLICAS
 from kstore.server.coordinators.shard_runner import LogSettings, ShardRunner
+from kstore.server.coordinators.sound_reads import sound_reads
 from kstore.server.time_slices import TimeSlices
 
 if TYPE_CHECKING:
@@ -46,25 +47,20 @@ class StateRunner(ShardRunner[StateShard]):
         """Replays all records, because the last one of a key has only a part of its state."""
         slices, count = TimeSlices(), 0
         offset, end_offset = partition.log.log_start_offset, partition.log.log_end_offset
-        while offset < end_offset and not self.is_gone:
-            found = partition.log.read(offset, self._settings().load_buffer_bytes).records
-            if isinstance(found, bytes):
-                break  # No batch is left.
-            data = await self._context.loop.run_in_executor(None, found.read)
-            before = offset
-            for batch in iter_batches(data, allow_partial_tail=True):
+        max_bytes, on_lost = self._settings().load_buffer_bytes, self.shard.on_damage
+        async for batches in sound_reads(
+            lambda: None if self.is_gone else partition.log, offset, end_offset, max_bytes, on_lost
+        ):
+            for batch in batches:
                 if batch.base_offset > offset:
                     self._log_gap(offset, batch.base_offset)
                 count += self._replay_batch(batch)
-                # The last offset of a damaged batch may be wrong.
-                offset = batch.next_offset if batch.is_crc_valid() else batch.base_offset + 1
+                offset = batch.next_offset
                 await slices.give_way()
-            offset = max(offset, before + 1)
         return count
 
     def _replay_batch(self, batch: RecordBatch) -> int:
         try:
-            batch.ensure_valid()
             records = [] if batch.is_control else list(batch.records())
         except KafkaError as error:
             self.shard.on_damage()

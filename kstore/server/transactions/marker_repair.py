@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
-from kstore._native.batches.batch import RecordBatch, iter_batches
+from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import COMMIT_MARKER
 from kstore.coordinator.transaction.lost_markers import Decisions, StoredMarker
 from kstore.coordinator.transaction.metadata import PREPARE_COMMIT, PREPARED, TransactionMetadata
@@ -24,6 +24,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from kstore.server.coordinators.coordinator_append import TIMEOUT_MS
 from kstore.server.coordinators.shard_runner import ShardRunner
+from kstore.server.coordinators.sound_reads import sound_reads
 from kstore.server.transactions.marker_append import append_marker
 
 if TYPE_CHECKING:
@@ -181,15 +182,9 @@ async def _batches(
     context: "CoreContext", key: TopicPartition, offset: int, end_offset: int
 ) -> AsyncIterator[RecordBatch]:
     """The intact batches from `offset` on that begin before `end_offset`."""
-    while offset < end_offset:
-        found, before = _log_of(context, key).read(offset, READ_BYTES).records, offset
-        data = found if isinstance(found, bytes) else await context.loop.run_in_executor(None, found.read)
-        for batch in iter_batches(data, allow_partial_tail=True):
-            if batch.base_offset < end_offset and batch.is_crc_valid():
-                yield batch
-            offset = max(offset, batch.next_offset)
-        if offset == before:
-            return
+    async for batches in sound_reads(lambda: _log_of(context, key), offset, end_offset, READ_BYTES):
+        for batch in batches:
+            yield batch
 
 
 def _log_of(context: "CoreContext", key: TopicPartition) -> PartitionLog:

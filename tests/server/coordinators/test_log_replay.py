@@ -5,6 +5,7 @@ from contextlib import suppress
 
 import pytest
 
+from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.builder import BatchBuilder
 from kstore.coordinator.group.config import GroupConfig
 from kstore.coordinator.group.requests import CommitRequest, OffsetToCommit
@@ -48,7 +49,7 @@ class Log:
 
     def load_into(self, shard):
         last = LastRecords()
-        last.take(self.content, 0, self.end_offset)
+        last.take(iter_batches(self.content))
         for _, *entry in last.in_order():
             replay_entry(shard, *entry)
         return shard

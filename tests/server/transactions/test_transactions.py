@@ -390,7 +390,7 @@ def test_batch_of_the_coordinator_with_a_wrong_crc_is_passed_over(start_broker, 
     broker = start_broker()
     broker.wait_for(lambda app: app.context.transactions.runner_at(0).shard.is_loaded)
     assert broker.call(lambda app: [name for name, _ in app.context.transactions.listed()]) == ["intact"]
-    assert "CRC is wrong" in caplog.text
+    assert "are passed over, because they are damaged" in caplog.text
 
 
 def test_new_coordinator_writes_no_marker_before_the_decision_is_committed(start_broker):

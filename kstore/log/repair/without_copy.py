@@ -1,0 +1,51 @@
+"""Batches for a hole that no other copy can fill. Only `kstore log repair` uses them."""
+
+from collections.abc import Iterator, Mapping
+from itertools import pairwise
+from typing import NamedTuple
+
+from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, RecordBatch
+from kstore._native.batches.builder import control_batch, empty_batch
+from kstore.errors import CorruptRecordError
+from kstore.log.checks.batches import HEAD
+from kstore.log.checks.epochs import epoch_at
+from kstore.log.checks.survey import Subject
+from kstore.log.segment.hole import Hole
+
+MAGIC = 2
+
+
+def with_new_header(subject: Subject, hole: Hole, stored: bytes) -> bytes | None:
+    """The stored batch, if only fields before its CRC are damaged, and its neighbours leave them one value."""
+    epoch = epoch_at(subject.epochs, hole.end_offset - 1)
+    if len(stored) < HEADER_SIZE or epoch < 0:
+        return None
+    data = HEAD.pack(hole.first_offset, len(stored) - LOG_OVERHEAD, epoch, MAGIC) + stored[HEAD.size :]
+    try:
+        batch = RecordBatch(data)
+    except CorruptRecordError:
+        return None
+    return data if batch.is_crc_valid() and batch.next_offset == hole.end_offset else None
+
+
+class Marker(NamedTuple):
+    kind: int
+    producer_id: int
+    producer_epoch: int
+
+
+def fillers(subject: Subject, hole: Hole, markers: Mapping[int, Marker]) -> Iterator[bytes]:
+    """Batches that cover the offsets, so that readers pass them: the markers, and empty ones between them."""
+    bounds = {*markers, *(offset + 1 for offset in markers), *(entry.start_offset for entry in subject.epochs)}
+    inner = [offset for offset in bounds if hole.first_offset < offset < hole.end_offset]
+    for first, end in pairwise(sorted({hole.first_offset, *inner, hole.end_offset})):
+        place = {"base_offset": first, "partition_leader_epoch": (epoch := epoch_at(subject.epochs, first))}
+        if epoch < 0 and subject.epochs:
+            continue  # These offsets are deleted.
+        if (marker := markers.get(first)) is None:
+            yield bytes(empty_batch(base_offset=first, last_offset=end - 1, partition_leader_epoch=epoch))
+        else:
+            kind, producer_id, producer_epoch = marker
+            yield bytes(
+                control_batch(kind, timestamp=-1, producer_id=producer_id, producer_epoch=producer_epoch, **place)
+            )

@@ -1,0 +1,62 @@
+"""Reads a log for a coordinator, which must not decide on a part of its records.
+
+At damage it waits for the check and the repair. It skips only batches of which no replica has a sound copy.
+"""
+
+import asyncio
+import logging
+from asyncio.tasks import sleep
+from collections.abc import AsyncIterator, Callable
+
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.storage.file_records import FileSlice
+from kstore.errors import CorruptRecordError
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.segment.hole import AwaitsRepairError, LostRecordsError
+from kstore.replica.copy_reads import sound_batches
+
+logger = logging.getLogger(__name__)
+
+REPAIR_CHECK_S = 0.05
+
+
+async def sound_reads(
+    current_log: Callable[[], PartitionLog | None],
+    offset: int,
+    end_offset: int,
+    max_bytes: int,
+    on_lost: Callable[[], object] = lambda: None,
+) -> AsyncIterator[list[RecordBatch]]:
+    """The batches from `offset` on that begin before `end_offset`, until `current_log` returns None.
+
+    `on_lost` is called for each skipped range. The partition may be moved to another log meanwhile.
+    Raises KafkaError, OSError.
+    """
+    loop, is_waiting = asyncio.get_running_loop(), False
+    while offset < end_offset and (log := current_log()) is not None:
+        try:
+            found = log.read(offset, max_bytes)
+            if not found.records:
+                return  # Compaction has removed all batches up to the end.
+            batches = await loop.run_in_executor(None, _read, found.records, offset)
+            if not batches:
+                log.suspect(found.segment_base_offset)
+        except LostRecordsError as error:
+            logger.error("%s: %s are passed over, because they are damaged", log.topic_partition, error.hole)
+            on_lost()
+            offset = error.hole.end_offset
+            continue
+        except (AwaitsRepairError, CorruptRecordError):
+            batches = []
+        if batches:
+            yield [batch for batch in batches if batch.base_offset < end_offset]
+            offset, is_waiting = batches[-1].next_offset, False
+            continue
+        if not is_waiting:
+            logger.warning("%s: loading waits for a repair, offset=%d", log.topic_partition, offset)
+        is_waiting = True
+        await sleep(REPAIR_CHECK_S)
+
+
+def _read(records: bytes | FileSlice, offset: int) -> list[RecordBatch]:
+    return sound_batches(records if isinstance(records, bytes) else records.read(), offset)

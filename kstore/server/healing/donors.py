@@ -1,0 +1,79 @@
+"""The other replicas of a partition, as sources of sound batches."""
+
+from kstore._native.batches.batch import RecordBatch
+from kstore.cluster.image import PartitionImage
+from kstore.error_names import error_name
+from kstore.errors import BrokerUnreachableError, CorruptRecordError, InvalidRequestError, KstoreError
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.protocol.messages.fetch import FetchResponse
+from kstore.replica.copy_reads import (
+    CHECK_RACK,
+    FETCH_VERSION,
+    READ_RACK,
+    begins_with,
+    read_request,
+    result_in,
+    sound_batches,
+)
+from kstore.server.context import Context
+from kstore.server.healing.workers import Workers
+
+
+class NotNowError(KstoreError):
+    """A later attempt may succeed."""
+
+
+class Donors:
+    def __init__(self, context: Context, workers: Workers, log: PartitionLog) -> None:
+        self._context = context
+        self._workers = workers
+        self._log = log
+
+    def ids(self, *, only_in_sync: bool = False) -> list[int]:
+        """Those in the ISR come first. Raises NotNowError."""
+        if not self._context.backend.has_other_brokers:
+            return []
+        state: PartitionImage | None = self._context.topics.image.partition(self._log.topic_partition)
+        if state is None:
+            raise NotNowError("its replicas are not known")
+        found = dict.fromkeys([*state.isr, *(() if only_in_sync else state.replicas)])
+        return [each for each in found if each != self._context.node_id]
+
+    async def read(self, donor: int, offset: int, end_offset: int) -> list[RecordBatch]:
+        """Committed batches from `offset` on, or none if compaction has left none up to `end_offset`.
+
+        Raises CorruptRecordError if the donor has no sound batch there, and NotNowError.
+        """
+        if self._ends_before(donor, offset):
+            raise CorruptRecordError(f"broker {donor} has yet to fetch offset {offset} from here")
+        result = await self._ask(donor, offset, READ_RACK)
+        if result.error_code not in (0, CorruptRecordError.code):
+            raise NotNowError(f"broker {donor} responds {error_name(result.error_code)}")
+        if not result.error_code and not result.records:
+            if result.high_watermark < end_offset:
+                raise NotNowError(f"broker {donor} has only the records below {result.high_watermark}")
+            return []
+        batches = await self._workers.run(sound_batches, bytes(result.records or b""), offset)
+        if len(batches) == 1 and (lone := batches[0]).base_offset > offset:
+            again = await self._ask(donor, lone.last_offset, READ_RACK)
+            if not await self._workers.run(begins_with, bytes(again.records or b""), lone):
+                raise NotNowError(f"broker {donor} does not confirm the batch at offset {lone.base_offset}")
+        if batches:
+            return batches
+        await self._ask(donor, offset, CHECK_RACK)
+        raise CorruptRecordError(f"offset {offset} is damaged on broker {donor} too")
+
+    def _ends_before(self, donor: int, offset: int) -> bool:
+        partition = self._context.replicas.partitions.get(self._log.topic_partition)
+        state = None if partition is None or partition.leader is None else partition.leader.followers.get(donor)
+        return state is not None and 0 <= state.end_offset <= offset
+
+    async def _ask(self, donor: int, offset: int, rack: str) -> "FetchResponse.PartitionData":
+        brokers = self._context.transactions.other_brokers
+        partition = self._context.replicas.partitions.get(self._log.topic_partition)
+        if brokers is None or partition is None or partition.log is not self._log:
+            raise NotNowError("this replica has no role")
+        try:
+            return result_in(await brokers.ask(donor, read_request(partition, offset, rack), FETCH_VERSION))
+        except (BrokerUnreachableError, InvalidRequestError) as error:
+            raise NotNowError(f"broker {donor}: {error}") from error

@@ -1,0 +1,82 @@
+"""The tasks and threads of checks and repairs. A stop ends them within one read."""
+
+import asyncio
+import threading
+import time
+from collections.abc import Callable, Coroutine
+from typing import TypeVar
+
+from kstore.log.checks.direct_file import Pace
+from kstore.log.checks.survey import Subject
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.segment.segment import Segment
+from kstore.server.core_context import CoreContext
+from kstore.server.lazy_threads import LazyThreads
+
+Result = TypeVar("Result")
+
+# Besides one for the scrub of each directory.
+THREADS = 3
+
+
+class OutdatedError(Exception):
+    """The work is void, because its segment has changed or the broker stops."""
+
+
+class Workers:
+    def __init__(self, context: CoreContext) -> None:
+        self._context = context
+        self._threads = LazyThreads("scrub", THREADS + len(context.replicas.logs.dirs))
+        self._tasks: dict[asyncio.Task[None], None] = {}
+        self._stopped = threading.Event()
+
+    def start(self, work: Coroutine[object, None, None]) -> asyncio.Task[None]:
+        task = self._context.start_task(work)
+        self._tasks[task] = None
+        task.add_done_callback(self._tasks.pop)
+        return task
+
+    async def run(self, function: Callable[..., Result], *arguments: object) -> Result:
+        """Even a cancelled caller waits for the thread, because it uses the files."""
+        future = self._context.loop.run_in_executor(self._threads, function, *arguments)
+        try:
+            return await asyncio.shield(future)
+        except asyncio.CancelledError:
+            await asyncio.gather(future, return_exceptions=True)
+            raise
+
+    async def stop(self) -> None:
+        self._stopped.set()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        self._threads.close()
+
+    def is_here(self, log: PartitionLog) -> bool:
+        return self._context.replicas.logs.logs.get(log.topic_partition) is log and log.log_dir.failure is None
+
+    def pace(self, log: PartitionLog, segment: Segment, rate: int = 0) -> Pace:
+        """It keeps to the rate, if any, and raises OutdatedError once the segment is cut, replaced or deleted."""
+        truncations, due_s = log.truncations, 0.0
+
+        def pace(size: int) -> None:
+            nonlocal due_s
+            if rate and size:
+                self._stopped.wait(max(due_s - time.monotonic(), 0))
+                due_s = time.monotonic() + size / rate
+            if self._stopped.is_set() or segment.is_removed or log.truncations != truncations or not self.is_here(log):
+                raise OutdatedError
+
+        return pace
+
+
+def subject_of(log: PartitionLog, segment: Segment) -> Subject:
+    return Subject(
+        log.directory.path,
+        segment.base_offset,
+        log.end_of(segment),
+        segment.size,
+        segment is not log.segments.active,
+        log.leader_epoch_cache.entries,
+        list(segment.txn_index.entries()) if segment.txn_index.is_written else None,
+    )
