@@ -1,4 +1,4 @@
-"""`kstore log`: shows, checks and exports the files of log directories. Needs no broker and changes nothing."""
+"""`kstore log`: shows, checks, repairs and exports the files of log directories. It needs no broker."""
 
 import argparse
 import sys
@@ -24,6 +24,12 @@ kstore log verify /var/lib/kstore                   a log directory
 kstore log verify /disk1/kafka /disk2/kafka         all directories of one broker
 kstore log verify data/orders-0 && echo sound       one partition, in a script
 kstore log verify data --json | jq 'select(.severity == "damage")'
+"""
+
+REPAIR_EXAMPLES = """
+kstore log repair data                                  shows the damage, and changes nothing
+kstore log repair data --from /backup/data --execute    takes the damaged records from a backup
+kstore log repair data/orders-0 --give-up --execute     lets readers pass records that are lost
 """
 
 EXPORT_EXAMPLES = """
@@ -73,7 +79,26 @@ def add_commands(commands: Commands) -> None:
     verify.add_argument("--strict", action="store_true", help="exit status 1 also for notices")
     verify.add_argument("--quiet", action="store_true", help="print only findings, without progress and summary")
     add_json(verify)
+    add_repair(group)
     add_export(group)
+
+
+def add_repair(group: Commands) -> None:
+    repair = add_command(
+        group,
+        "repair",
+        run_repair,
+        summary="take damaged records from a backup, or give them up",
+        description=(
+            "For damage of which no replica has a sound copy. It shows what it would do, and keeps the old bytes."
+            "\nExit status: 0 no damage is left; 1 there is damage; 2 a path cannot be used."
+        ),
+        examples=REPAIR_EXAMPLES,
+    )
+    repair.add_argument("path", metavar="DIR", help="a log directory, or a partition's directory")
+    repair.add_argument("--from", dest="backup", metavar="DIR", help="a backup of it, or another replica's directory")
+    repair.add_argument("--give-up", action="store_true", help="remove the damaged records that the backup lacks")
+    repair.add_argument("--execute", action="store_true", help="change the files; no broker may use them")
 
 
 def add_export(group: Commands) -> None:
@@ -153,6 +178,17 @@ def run_verify(options: argparse.Namespace) -> int:
     except OSError as error:
         raise UsageError(f"{error.filename or 'reading'}: {error.strerror or error}") from error
     return FAILED if findings.damage or (options.strict and findings.notices) else 0
+
+
+def run_repair(options: argparse.Namespace) -> int:
+    from kstore.cli.logs.repair.command import repair
+
+    try:
+        return repair(options.path, options.backup, may_give_up=options.give_up, executes=options.execute)
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        raise UsageError(f"{error.filename or options.path}: {error.strerror or error}") from error
 
 
 def run_export(options: argparse.Namespace) -> int:

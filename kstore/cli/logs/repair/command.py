@@ -1,0 +1,75 @@
+"""Shows the plan for all partitions under a path, and carries it out if that is asked for."""
+
+from contextlib import ExitStack
+
+from kstore.cli.logs.repair.plan import Action, Planner, SegmentPlan
+from kstore.cli.logs.repair.rewrite import carry_out
+from kstore.cli.logs.repair.stored import StoredLog, root_of, stored_logs
+from kstore.cli.logs.verify import check_path, log_bytes
+from kstore.cli.terminal.errors import FAILED, UsageError
+from kstore.cli.terminal.output import count_text, size_text
+from kstore.cli.terminal.progress import Progress
+from kstore.errors import DirectoryInUseError
+from kstore.log.dirs.dir_lock import DirLock
+from kstore.log.storage.directory import SWAP_SUFFIX
+from kstore.model import METADATA_TOPIC
+
+
+def repair(path: str, backup_path: str | None, *, may_give_up: bool, executes: bool) -> int:
+    """Returns the exit status. Raises UsageError, OSError."""
+    for each in filter(None, (path, backup_path)):
+        check_path(each)
+    with ExitStack() as resources:
+        if executes:
+            try:
+                resources.callback(DirLock(root_of(path)).release)
+            except DirectoryInUseError as error:
+                raise UsageError(f"{error}; stop it for --execute") from None
+        plans = _plan(path, {} if backup_path is None else stored_logs(backup_path), resources, may_give_up)
+        for plan in plans:
+            _show(plan)
+        possible = [plan for plan in plans if plan.changes or (plan.has_index_fault and not plan.steps)]
+        for plan in possible if executes else ():
+            carry_out(plan)
+    left = sum(step.action is Action.NONE for plan in plans for step in plan.steps)
+    if not plans:
+        print("nothing to repair")
+    if possible and executes:
+        print(f"{count_text(len(possible), 'segment')} rewritten; damaged bytes are kept in *.log.damaged")
+    elif possible:
+        print("nothing was changed; --execute does this")
+    if left:
+        print(f"still damaged: {count_text(left, 'range')}; give a backup with --from, or use --give-up")
+    return FAILED if left or (possible and not executes) else 0
+
+
+def _plan(path: str, backups: dict[str, StoredLog], patches: ExitStack, may_give_up: bool) -> list[SegmentPlan]:
+    progress, plans = Progress("checking", log_bytes(path), enabled=True), []
+    for name, log in stored_logs(path).items():
+        backup = backups.get(name)
+        is_foreign = (
+            backup is not None and None not in (log.topic_id, backup.topic_id) and log.topic_id != backup.topic_id
+        )
+        # A broker that lacks a record of its metadata would set the partitions of a topic aside.
+        gives_up = may_give_up and name != f"{METADATA_TOPIC}-0"
+        planner = Planner(log, None if is_foreign else backup, patches, may_give_up=gives_up)
+        for segment in log.segments:
+            plan = planner.plan(segment, lambda _: None)
+            progress.advance(segment.size, name)
+            if plan.steps and is_foreign:
+                raise UsageError(f"{name}: the backup is of another topic with the same name")
+            if plan.steps or plan.has_index_fault:
+                if any(each.endswith(SWAP_SUFFIX) for each in log.directory.names()):
+                    raise UsageError(f"{name}: a compaction is unfinished; start and stop the broker first")
+                plans.append(plan)
+    progress.clear()
+    return plans
+
+
+def _show(plan: SegmentPlan) -> None:
+    place = f"{plan.log.name}, segment {plan.segment.base_offset}"
+    for hole, action, _ in plan.steps:
+        offsets = f"{hole} " if hole.first_offset < hole.end_offset else ""
+        print(f"{place}: {offsets}({size_text(hole.size)} at position {hole.position}): {action.value}", flush=True)
+    if not plan.steps:
+        print(f"{place}: an index is damaged: rebuild it", flush=True)

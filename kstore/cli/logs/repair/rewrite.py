@@ -1,0 +1,98 @@
+"""Carries out the plan of one segment. After a crash the segment is the old or the new one, with indexes that fit it.
+
+The old bytes of each hole stay beside it as `<base offset>.<position>.log.damaged`.
+"""
+
+import os
+from collections.abc import Iterable, Iterator
+from contextlib import closing
+
+from kstore.cli.logs.repair.plan import SegmentPlan
+from kstore.log.checks.direct_file import PIECE, DirectFile
+from kstore.log.checks.survey import survey
+from kstore.log.config import LogConfig
+from kstore.log.repair.new_indexes import sound_headers
+from kstore.log.segment.damaged_end import free_name
+from kstore.log.segment.segment import Segment
+from kstore.log.storage.directory import (
+    CLEANED_SUFFIX,
+    LOG_SUFFIX,
+    OFFSET_INDEX_SUFFIX,
+    TIME_INDEX_SUFFIX,
+    DiskDirectory,
+    file_name,
+)
+
+
+def carry_out(plan: SegmentPlan) -> None:
+    """Raises OSError."""
+    directory, base_offset = plan.log.directory, plan.segment.base_offset
+    name, status = file_name(base_offset, LOG_SUFFIX), os.stat(plan.segment.path())
+    indexes = [file_name(base_offset, suffix) for suffix in (OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX)]
+    try:
+        with closing(DirectFile(plan.segment.path(), lambda _: None)) as old:
+            for hole in [step.hole for step in plan.changes if step.hole.size]:
+                kept = free_name(directory, f"{file_name(base_offset, '')}.{hole.position}")
+                _write(directory, kept, _pieces(old, hole.position, hole.end), status)
+            _write(directory, name + CLEANED_SUFFIX, _new_content(plan, old), status)
+        # An empty index fits each segment. A missing one would make a start rebuild the transaction index too.
+        for index in indexes:
+            _write(directory, index, (), status)
+        directory.sync()
+        directory.rename(name + CLEANED_SUFFIX, name)
+        directory.sync()
+        _write_indexes(plan)
+        for index in indexes:
+            _finish(directory, index + CLEANED_SUFFIX, status)
+            directory.rename(index + CLEANED_SUFFIX, index)
+    finally:
+        for each in (name, *indexes):
+            directory.delete(each + CLEANED_SUFFIX)
+    directory.sync()
+
+
+def _pieces(file: DirectFile, position: int, end: int) -> Iterator[bytes]:
+    return (file.read(start, min(PIECE, end - start)) for start in range(position, end, PIECE))
+
+
+def _new_content(plan: SegmentPlan, old: DirectFile) -> Iterator[bytes]:
+    position = 0
+    for step in plan.changes:
+        yield from _pieces(old, position, step.hole.position)
+        yield from step.content
+        position = step.hole.end
+    yield from _pieces(old, position, old.size_in_bytes)
+
+
+def _write(directory: DiskDirectory, name: str, pieces: Iterable[bytes], like: os.stat_result) -> None:
+    with open(f"{directory.path}/{name}", "wb") as file:
+        file.writelines(pieces)
+    _finish(directory, name, like)
+
+
+def _finish(directory: DiskDirectory, name: str, like: os.stat_result) -> None:
+    """The file keeps the segment's time for retention, and its owner in case root runs the command."""
+    if os.geteuid() == 0:
+        os.chown(f"{directory.path}/{name}", like.st_uid, like.st_gid)
+    os.chmod(f"{directory.path}/{name}", like.st_mode)
+    directory.set_modified_ms(name, like.st_mtime_ns // 1_000_000)
+    directory.sync_file(name)
+
+
+def _write_indexes(plan: SegmentPlan) -> None:
+    directory, config = plan.log.directory, LogConfig()
+    subject = plan.segment._replace(size=os.path.getsize(plan.segment.path()))
+    holes = survey(subject, lambda _: None).holes
+    new = Segment.create(
+        directory,
+        subject.base_offset,
+        index_interval_bytes=config.index_interval_bytes,
+        max_index_bytes=config.segment_index_bytes,
+        now_ms=0,
+        suffix=CLEANED_SUFFIX,
+    )
+    new.reset_indexes()
+    for header in sound_headers(directory, subject.base_offset, subject.size, holes):
+        new.index_batch_header(header.position, header.size_in_bytes, header.last_offset, header.max_timestamp)
+    new.seal()
+    new.close_handles()

@@ -1,0 +1,87 @@
+"""`kstore log repair` on the directory of a stopped broker."""
+
+import random
+import shutil
+from contextlib import closing
+from itertools import dropwhile
+from pathlib import Path
+
+import pytest
+from confluent_kafka import Consumer, TopicPartition
+
+from tests.damage.harm import OF_SEGMENTS, batches_in, flip, overwrite
+from tests.damage.ward import TOPIC, Ward
+from tests.log.damaged import read_files
+
+
+@pytest.fixture(scope="module")
+def backup(tmp_path_factory):
+    top = tmp_path_factory.mktemp("repair")
+    with Ward(top, 1) as ward:
+        ward.write(random.Random(5))
+        ward.all[0].stop()
+        return shutil.copytree(ward.all[0].path, top / "backup")
+
+
+@pytest.fixture
+def data(backup, tmp_path):
+    return shutil.copytree(backup, tmp_path / "data")
+
+
+def second_segment(root):
+    return sorted(root.glob("orders-0/*.log"))[1]
+
+
+@pytest.mark.parametrize("name", OF_SEGMENTS)
+def test_records_come_from_the_backup(kstore, data, backup, name):
+    OF_SEGMENTS[name](second_segment(data), random.Random(name))
+    damaged, before = second_segment(data).read_bytes(), read_files(data)
+    shown = kstore("log", "repair", data, "--from", backup)
+    assert (shown.status, read_files(data)) == (1, before)
+    assert "nothing was changed" in shown.out
+    assert kstore("log", "repair", data, "--from", backup, "--execute").status == 0
+    assert second_segment(data).read_bytes() == second_segment(backup).read_bytes()
+    assert kstore("log", "verify", data).status == 0
+    kept = [path.read_bytes() in damaged for path in data.glob("orders-0/*.damaged")]
+    assert kept == ([] if name == "cut_between_batches" else [True])
+
+
+@pytest.mark.parametrize("position", [6, 10, 14, 16])
+def test_header_outside_the_checksum_needs_no_backup(kstore, data, backup, position):
+    flip(second_segment(data), batches_in(second_segment(data))[3].position + position, 2)
+    assert "restore the header" in kstore("log", "repair", data / "orders-0", "--execute").out
+    assert second_segment(data).read_bytes() == second_segment(backup).read_bytes()
+
+
+def test_backup_of_another_topic_is_refused(kstore, data, backup):
+    flip(second_segment(data), 70)
+    (data / "orders-0/partition.metadata").write_text("version: 0\ntopic_id: 5L6g3nShT-eMCtK--X86sw")
+    assert "another topic" in kstore("log", "repair", data, "--from", backup, "--execute").err
+
+
+@pytest.mark.parametrize("kind", [0, 1], ids=["from an abort", "from a commit"])
+def test_readers_pass_only_records_that_were_given_up(kstore, tmp_path, kind):
+    with Ward(tmp_path, 1) as ward:
+        ward.write(random.Random(5))
+        node, before = ward.leader, [each.offset for each in ward.brokers.read(TOPIC)]
+        assert "stop it" in kstore("log", "repair", node.path, "--execute").err
+        node.stop()
+        segment = second_segment(Path(node.path))
+        first, *_, following = list(
+            dropwhile(lambda each: not each.is_control or each.control_record()[0] != kind, batches_in(segment))
+        )[:14]
+        overwrite(segment, first.position, bytes(following.position - first.position))
+        refused = kstore("log", "repair", node.path, "--execute")
+        assert refused.status == 1
+        assert f"offsets {first.base_offset} to {following.base_offset - 1}" in refused.out
+        assert kstore("log", "repair", node.path, "--give-up", "--execute").status == 0
+        verified = kstore("log", "verify", node.path)
+        assert verified.status == 0, verified.out
+        segment.with_suffix(".index").unlink()  # The start derives the aborts from the batches, as a new replica does.
+        ward.nodes.start(node)
+        ward.scrub()
+        assert not node.host.app.tasks.healer.cases
+        expected = [offset for offset in before if not first.base_offset <= offset < following.base_offset]
+        with closing(Consumer({"bootstrap.servers": ward.brokers.bootstrap_servers, "group.id": "g"})) as consumer:
+            consumer.assign([TopicPartition(TOPIC, 0, 0)])
+            assert [each.offset() for each in consumer.consume(len(expected), 30)] == expected
