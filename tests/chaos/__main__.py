@@ -15,9 +15,10 @@ from collections import Counter
 from contextlib import nullcontext
 from pathlib import Path
 
+from tests.chaos.bit_rot import SCRUB, wait_until_healed
 from tests.chaos.cluster import KAFKA, KSTORE, Cluster
 from tests.chaos.disk import why_disks_cannot_fail
-from tests.chaos.faults import RollingRestart
+from tests.chaos.faults import RollingRestart, heal_everything
 from tests.chaos.history import History
 from tests.chaos.kraft_cluster import KraftCluster
 from tests.chaos.load import JavaProducer, Where, Worker
@@ -100,7 +101,13 @@ class Chaos:
             # Requests then wait for fsyncs that hang.
             overrides = {**overrides, "log.flush.interval.messages": "1"}
         with kind(
-            directory, kinds=kinds, disks=disks, voters=voters, failing_disks=can_fail, overrides=overrides
+            directory,
+            kinds=kinds,
+            disks=disks,
+            voters=voters,
+            failing_disks=can_fail,
+            overrides=overrides,
+            kstore_options=SCRUB,
         ) as cluster:
             number = first
             while number < first + HISTORIES_OF_A_CLUSTER and (self.left_s > 0 or number == first):
@@ -135,6 +142,8 @@ class Chaos:
                 self.say(RollingRestart().begin(cluster))
                 self.faults["rolling restart"] += 1
             faults.run(cluster, min(self.options.seconds, max(20.0, self.left_s)))
+            heal_everything(cluster)
+            self.say(f"history {number}: all is repaired, {wait_until_healed(cluster)} findings in this cluster")
         self.shares.update(shares.counts)
         self.say(f"history {number}: share group: {counted(shares.counts) or 'none'}")
         self.faults.update(faults.counts)

@@ -116,11 +116,15 @@ class Cluster(ABC):
         disks: int = 1,
         failing_disks: bool = False,
         overrides: Mapping[str, str] | None = None,
+        kstore_options: Sequence[str] = (),
     ) -> None:
         """`kinds` has the kind of each broker, from id 1 on. With `failing_disks`, their disks can be made to fail."""
         self.directory = directory
         self.voters = voters
         self.overrides = dict(overrides or {})
+        self.kstore_options = kstore_options
+        # The partitions whose files a fault has changed.
+        self.harmed: set[str] = set()
         self.failing_disks = failing_disks
         # Brokers that were stopped on purpose. `check_alive` reports any other broker that has exited.
         self.down: set[int] = set()
@@ -178,6 +182,7 @@ class Cluster(ABC):
                 port=broker.clients_port,
                 overrides=self.settings(broker),
                 environment=environment,
+                options=self.kstore_options,
             )
         return self.new_kafka(
             broker, port=broker.clients_port, overrides=self.settings(broker), heap="256m", environment=environment

@@ -411,6 +411,7 @@ class OperatorSlips(OnBroker):
         if not is_safe or not found:
             return stop
         partition = found[int(self.place * len(found))]
+        cluster.harmed.add(partition.name)
         with contextlib.suppress(FileNotFoundError):  # A log may have no file with its epochs yet.
             SLIPS[self.name](partition)
         return f"{stop}, then {self.name} at {partition.name}"

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import NamedTuple
 
+from tests.chaos.bit_rot import BitRot
 from tests.chaos.cluster import CLIENTS, VOTERS, Cluster
 from tests.chaos.faults import (
     BOTH,
@@ -75,6 +76,7 @@ def choices(*, disks_fail: bool, kraft: bool = False) -> dict[str, Choice]:
     if disks_fail:
         found["full disk"] = Choice(1, lambda rng, target: DiskFails(target, error_number=errno.ENOSPC))
         found["hung disk"] = Choice(4, lambda rng, target: DiskHangs(target, only_syncs=rng.random() < 0.4))
+        found["damage"] = Choice(14, lambda rng, target: BitRot(target, rng.random()))
         found["broken disk"] = Choice(1, lambda rng, target: DiskFails(target, error_number=errno.EIO))
     return found
 
