@@ -149,6 +149,10 @@ sim: $(VENV)/.test ## clusters in virtual time: SEEDS=a:b
 year: $(VENV)/.test ## logs, brokers and clusters grow old in virtual time: SEEDS=a:b
 	KSTORE_YEAR_SEEDS=$(SEEDS) $(BIN)/pytest -q -n 2 --dist worksteal tests/aging
 
+.PHONY: heal bench-repair
+heal: $(VENV)/.test ## damages replicas, and kills them during the repair: SEEDS=a:b
+	KSTORE_HEAL_SEEDS=$(SEEDS) $(BIN)/pytest -q -n 3 --dist worksteal tests/damage/test_seeds.py
+
 sim-story: $(VENV)/.test ## prints one run of the simulator: SEED=n
 	$(BIN)/python -m tests.sim --story $(SEED)
 
@@ -247,6 +251,11 @@ bench-volume-cluster: peers ## three brokers on cloud volumes, also while an emp
 bench-compaction: $(VENV)/.test ## compaction on a model of a cloud volume, beside Kafka 4.4
 	@$(PYTHON) tests/setup/prepare.py jars fuse
 	$(BIN)/python -m benchmarks.cloud_volume.compaction $(if $(ONLY),--only $(ONLY))
+
+# About five minutes, as root.
+bench-repair: peers ## the scrub and a repair on cloud volumes
+	@$(PYTHON) tests/setup/prepare.py fuse
+	$(BIN)/python -m benchmarks.cloud_volume.repair
 
 # About 40 minutes, as root. ONLY=broker, follower, controller, log-file or flush.
 .PHONY: bench-hung-disk

@@ -68,6 +68,19 @@ def run_small_producer(bootstrap: str, pipe: Connection) -> None:
     pipe.send(sorted(1000 * seconds for _, seconds in reports))
 
 
+@contextmanager
+def small_producer(bootstrap: str) -> Iterator[list[float]]:
+    """The list gets the sorted waits in ms at the end."""
+    pipe, its_pipe = PROCESSES.Pipe()
+    with its_pipe:
+        PROCESSES.Process(target=run_small_producer, args=(bootstrap, its_pipe), daemon=True).start()
+    pipe.recv()
+    waits_ms: list[float] = []
+    yield waits_ms
+    pipe.send("stop")
+    waits_ms += pipe.recv()
+
+
 class Round:
     def __init__(self, side: str, volume: Volume, table: Path, gigabytes: float) -> None:
         self._side, self._volume, self._table = side, volume, table
@@ -116,15 +129,10 @@ class Round:
 
     @contextmanager
     def _measured(self, name: str, broker: Broker) -> Iterator[None]:
-        pipe, its_pipe = PROCESSES.Pipe()
-        with its_pipe:
-            PROCESSES.Process(target=run_small_producer, args=(broker.bootstrap, its_pipe), daemon=True).start()
-        pipe.recv()
-        began, cpu_s = time.monotonic(), process_times(broker.pid).total
-        yield
-        spent = time.monotonic() - began, process_times(broker.pid).total - cpu_s
-        pipe.send("stop")
-        waits_ms = pipe.recv()
+        with small_producer(broker.bootstrap) as waits_ms:
+            began, cpu_s = time.monotonic(), process_times(broker.pid).total
+            yield
+            spent = time.monotonic() - began, process_times(broker.pid).total - cpu_s
         self.waits[name] = Waits(waits_ms[len(waits_ms) * 99 // 100], waits_ms[-1], *spent)
 
     def _write(self, broker: Broker, topic: str, partitions: int, bytes_per_s: float = float("inf")) -> None:
