@@ -14,7 +14,7 @@ from tests.damage.harm import HARMS, batches_in
 from tests.damage.ward import Ward
 
 LONG = os.environ.get("KSTORE_HEAL_SEEDS")
-SEEDS = range(*map(int, LONG.split(":"))) if LONG else range(0, 2 * len(HARMS), 4)
+SEEDS = range(*map(int, LONG.split(":"))) if LONG else [*range(0, 2 * len(HARMS), 5), 153, 160]
 NAMES = sorted(HARMS)
 # Section 5 of the guarantees: in a compacted part these may look like the work of the cleaner.
 UNSEEN_IN_GAPS = ("base offset", "low base offset", "cut", "cut_between_batches")

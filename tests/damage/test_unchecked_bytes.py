@@ -113,3 +113,10 @@ def test_recovery_believes_no_high_bit_of_an_offset_or_epoch(tmp_path, position,
     flip(segment, batches_in(segment)[4].position + position)
     with closing(open_log(tmp_path, clean_shutdown=False, recovery_point=recovery_point)) as log:
         assert (log.segments.base_offsets, log.log_end_offset, log.latest_epoch) == ([0, 20], 21, 0)
+
+
+def test_raised_last_offset_does_not_lengthen_a_closed_log(tmp_path):
+    write(tmp_path, LogConfig())
+    flip(max(tmp_path.glob("*.log")), 6)
+    with closing(open_log(tmp_path, recovery_point=21, is_durable=True)) as log:
+        assert log.log_end_offset == 21

@@ -19,6 +19,7 @@ from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.recovery import Recovery, SegmentOverflowError
 from kstore.log.producers.producer_replay import needs_snapshot, rebuild_producer_state, take_snapshot
 from kstore.log.producers.producer_state import ProducerState
+from kstore.log.segment.damaged_end import restore_last_offset
 from kstore.log.segment.segment import Segment, create_segment, roll_jitter
 from kstore.log.segment.segment_split import split_segment
 from kstore.log.segment.segments import Segments
@@ -188,6 +189,7 @@ def _recover_segments(options: LoadOptions, recovery: Recovery, damaged: list[Se
         log_end_offset, _ = segments.active.read_end()
     elif options.is_durable and 0 < options.recovery_point < log_end_offset:
         # A clean stop has stored the log end, so the offsets of the last batch may be damaged.
+        restore_last_offset(options.directory, segments.active, options.recovery_point)
         recovery.recover(log_start_offset, options.recovery_point - 1)
         if recovery.doubtful_gaps:
             logger.error("%s: the offset of the last batch may be damaged", options.topic_partition)

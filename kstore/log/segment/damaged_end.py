@@ -8,9 +8,10 @@ log dump` reads them.
 """
 
 import logging
+from contextlib import suppress
 from itertools import count
 
-from kstore.errors import KafkaStorageError
+from kstore.errors import KafkaStorageError, UnsupportedForMessageFormatError
 from kstore.log.segment.segment import Segment
 from kstore.log.storage.directory import DAMAGED_SUFFIX, LOG_SUFFIX, file_name
 from kstore.log.storage.files import Directory
@@ -59,6 +60,25 @@ def _copy_end(directory: Directory, segment: Segment, position: int, name: str) 
         copy.close()
     directory.rename(unfinished, name)
     directory.sync()
+
+
+def restore_last_offset(directory: Directory, segment: Segment, end_offset: int) -> None:
+    """Lowers the base offset of the last batch, if the batch before it and the stored `end_offset` agree on it.
+
+    The log would otherwise look like the longest one, and followers would fetch the batch twice. Raises OSError.
+    """
+    next_offset = segment.base_offset
+    with suppress(UnsupportedForMessageFormatError):
+        for header in segment.records.check():
+            is_last = header.position + header.size_in_bytes == segment.size
+            if is_last and header.base_offset - next_offset == header.last_offset + 1 - end_offset:
+                name = file_name(segment.base_offset, LOG_SUFFIX)
+                with open(f"{directory.path}/{name}", "r+b") as file:
+                    file.seek(header.position)
+                    file.write(next_offset.to_bytes(8))
+                directory.sync_file(name)
+                logger.error("%s: damaged offset %d restored to %d", directory.path, header.base_offset, next_offset)
+            next_offset = header.last_offset + 1
 
 
 def keep_segment(directory: Directory, segment: Segment) -> None:

@@ -261,7 +261,7 @@ class PartitionCheck:
                 f"epoch {entries[-1][0]} begins at offset {entries[-1][1]}, behind the end of the log,"
                 f" {self.log.end_offset}",
             )
-        start_offset = max(self.first_base_offset, self.situation.log_start_offset)
+        start_offset = max(self.log.first_offset, self.situation.log_start_offset)
         if self.situation.is_clean and entries and self.log.epochs and entries[0][1] > start_offset:
             text = f"the epochs begin at offset {entries[0][1]}, the log at {start_offset}"
             findings.damaged(label, "epochs", text)
