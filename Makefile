@@ -89,6 +89,16 @@ test-fast: $(VENV)/.test ## the unit tests, in under a minute
 	    tests/_native tests/client tests/cluster tests/coordinator tests/golden tests/log/*/ tests/protocol \
 	    tests/replica tests/test_*.py
 
+# In a copy with its own environment. NEWEST=/path/to/python chooses another one than the newest on the PATH.
+NEWEST ?= $(shell for minor in $$(seq 30 -1 11); do python3.$$minor -c '' 2> /dev/null && echo python3.$$minor && break; done)
+
+.PHONY: test-python
+test-python: ## the tests of the library and the fixtures on the newest Python
+	$(NEWEST) --version
+	rm -rf build/python && mkdir -p build/python && git ls-files -z | xargs -0 cp --parents -t build/python
+	$(MAKE) -C build/python PYTHON=$(NEWEST) $(VENV)/.test
+	cd build/python && $(PARALLEL_PYTEST) -m "not (slow or kafka or kcat)" tests/embedded tests/testing tests/docs/test_readme.py
+
 ### Long searches
 
 # A process that appends is killed with -9 so many times (20 in `make test`).
