@@ -153,7 +153,7 @@ def test_bad_json_line_ends_the_reading_early(bad: str) -> None:
     [
         ("item;price, EUR\ntea;12,50\n", "--delimiter ;", b'{"item":"tea","price, EUR":"12,50"}'),
         ("a,b,c\tn\nx,y,z\t5\n", "--delimiter tab", b'{"a,b,c":"x,y,z","n":"5"}'),
-        ("1,Ann\n", "--columns id,name", b'{"id":"1","name":"Ann"}'),
+        ("1, Ann\n", "--columns id,name", b'{"id":"1","name":" Ann"}'),
         ("Ann;2024-05-01\n", "--columns name,day", b'{"name":"Ann","day":"2024-05-01"}'),
     ],
 )

@@ -166,13 +166,15 @@ cdef class ShareWindow:
     # A Change for the offsets of each unit, in order.
     cdef list units
     cdef list unwritten
+    # Offset -> count of the deliveries that were the last ones when they were acquired.
+    cdef dict last_deliveries
     cdef bint may_renew
     cdef bint has_dead_letters
 
     def __cinit__(self, int64_t start_offset):
         self.deliveries = Deliveries(start_offset, max_deliveries=1)
         self.deliveries.failed_state = ARCHIVING
-        self.units, self.unwritten = [], []
+        self.units, self.unwritten, self.last_deliveries = [], [], {}
 
     def configure(
         self, *, int32_t max_deliveries, int64_t lock_ms, int32_t max_distance, bint may_renew, bint has_dead_letters
@@ -284,8 +286,26 @@ cdef class ShareWindow:
             return [], b""
         for change in acquired:
             demand.max_records -= change.last_offset + 1 - change.first_offset
+            if change.status.count >= self.deliveries.max_deliveries:
+                self.note_last_delivery(change)
         demand.has_records, demand.has_suspect = True, is_suspect
         return acquired, data
+
+    cdef int note_last_delivery(self, Change change) except -1:
+        cdef int64_t offset
+        for offset in list(self.last_deliveries):
+            if self.deliveries.index_of(offset) == self.deliveries.index_of(offset + 1):  # It is finished.
+                del self.last_deliveries[offset]
+        self.last_deliveries[change.first_offset] = change.status.count
+        return 0
+
+    cdef bint was_last_delivery(self, Change change) except -1:
+        """False if the limit has been raised since, or lowered, because the records then have not failed alone."""
+        cdef int64_t offset
+        for offset in range(change.first_offset, change.last_offset + 1):
+            if self.last_deliveries.get(offset) != change.status.count:
+                return False
+        return change.status.count >= self.deliveries.max_deliveries
 
     cdef int64_t choose_again(self, list acquired, Batches batches, Demand demand, int64_t wanted, int64_t now_ms):
         """Adds available records, unit by unit. Returns how many are still wanted."""
@@ -445,7 +465,7 @@ cdef class ShareWindow:
         for change in changes:
             if change.status.state != ARCHIVING:
                 continue
-            if change.status.cause == RELEASE and change.status.count < self.deliveries.max_deliveries:
+            if change.status.cause == RELEASE and not self.was_last_delivery(change):
                 change.status = Status(AVAILABLE, change.status.count, 0, NO_OWNER, 0)
             elif self.has_dead_letters:
                 change.status.owner = LETTER_WRITER

@@ -19,7 +19,7 @@ EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 LOCAL_EPOCH = EPOCH.replace(tzinfo=None)
 DAY, MILLISECOND, MICROSECOND = timedelta(days=1), timedelta(milliseconds=1), timedelta(microseconds=1)
 EXACT = Context(prec=MAX_PREC)
-# Of the scale and of the bytes of a decimal, because its text takes quadratic time.
+# The limit for the scale and for the bytes of a decimal, because its text takes quadratic time.
 MAX_DECIMAL_SIZE = 20_000
 
 Schema = Mapping[str, object]

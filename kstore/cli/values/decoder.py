@@ -52,7 +52,7 @@ class Decoder:
 
         self._internal = decoder_of(topic, is_control=False)
         self._registry = registry
-        self._subjects = {part: f"{topic}-{part}" for part in PARTS}
+        self._topic = topic
         self._forms = {"key": key_form, "value": value_form}
 
     def decode(self, record: "Record", part: str) -> Content | None:
@@ -64,9 +64,11 @@ class Decoder:
             if form in (AUTO, JSON):
                 if self._internal is not None:
                     return Content(data, self._internal_json(record, part), "kafka")
-                header = dict(record.headers).get(f"__{part}_schema_id") if record.headers else None
-                if (framed := split_prefix(data, header)) is not None:
-                    return self._with_schema(data, framed, self._subjects[part])
+                headers = dict(record.headers)
+                if (framed := split_prefix(data, headers.get(f"__{part}_schema_id"))) is not None:
+                    source = headers.get("__dlq.errors.topic")  # A dead letter has the schema of its record.
+                    topic = source.decode("utf-8", "replace") if source else self._topic
+                    return self._with_schema(data, framed, f"{topic}-{part}")
             return undecoded(data) if form == AUTO else Content(data, _text_in(form, data), form)
         except DecodeError as error:
             return undecoded(data, framed.schema_id if framed else None, str(error))

@@ -25,7 +25,7 @@ TIMEOUT_S = 5
 RETRY_S = 10
 KEPT_SCHEMAS = 1000
 NOT_FOUND = 404
-# A record may have the schema of another subject, as a dead letter or a copy has.
+# A record may have the schema of another subject, as a copy in another topic has.
 OF_OTHER_SUBJECT = (400, 403, NOT_FOUND, 422)
 # The formats in which a registry sends Protobuf.
 SOURCE, COMPILED = None, "serialized"

@@ -29,9 +29,9 @@ DEMAND_INTERVAL_S = 2
 # A login with an unknown key waits at most so long for a download.
 MAX_WAIT_S = 5
 # Also the interval at which a file is read.
-MAX_LOGGED_KEYS = 100
 MIN_REFRESH_MS = 1000
 MIN_BACKOFF_MS = 10
+MAX_LOGGED_KEYS = 100
 
 
 class ProviderKeys:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from kstore._native.batches.batch import iter_batches
 from kstore._native.queues.deliveries import Change
 from kstore._native.storage.file_records import FileSlice
-from kstore.cluster.image import TOPIC_RESOURCE
+from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.topic_changes import TopicSize
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.error_names import error_name
@@ -77,7 +77,7 @@ async def write_letters(client: StateClient, configs: FreshConfigs, source: Sour
         except (MessageTooLargeError, RecordListTooLargeError):
             continue
         if bare := [each for each in letters if each.omission]:
-            message = "%s: share group %r has written %d dead letters without a copy, first_offset=%d: %s"
+            message = "%s: share group %r has written %d dead letters without a whole copy, first_offset=%d: %s"
             log.warning(message, key, source.group_id, len(bare), bare[0].offset, bare[0].omission)
         return [each.offset for each in letters]
     raise MessageTooLargeError(f"max.message.bytes of {destination.topic!r} is too small for the headers of a letter")
@@ -138,21 +138,31 @@ async def _destination(
     if not name.startswith(prefix):
         raise InvalidConfigError(f"{name!r} does not begin with {prefix!r} (errors.deadletterqueue.topic.name.prefix)")
     is_fresh = await configs.refresh(TOPIC_RESOURCE, name)
-    # ZooKeeper has the configuration of a new topic before the controller announces the topic.
-    if name not in context.topics.image.topics and not (is_fresh and context.topics.image.topic_config(name)):
-        if not context.config.errors_deadletterqueue_auto_create_topics_enable:
-            raise InvalidConfigError(f"there is no topic {name!r} (errors.deadletterqueue.auto.create.topics.enable)")
+    if _is_missing(context.topics.image, name) and context.config.errors_deadletterqueue_auto_create_topics_enable:
         await create_topic(context, name, TopicSize(), TOPIC_CONFIGS)
         is_fresh = await configs.refresh(TOPIC_RESOURCE, name)
+        if name not in context.topics.image.topics:
+            raise LeaderNotAvailableError(f"topic {name!r} is being created")
     image = context.topics.image
+    config = log_config(context.config, image.topic_config(name))
+    check_topic(image, name, is_enabled=config.errors_deadletterqueue_group_enable, is_fresh=is_fresh)
+    return TopicPartition(name, source_index % len(image.topics[name].partitions)), config
+
+
+def _is_missing(image: ClusterImage, name: str) -> bool:
+    """ZooKeeper has the configuration of a new topic before the controller announces the topic."""
+    return name not in image.topics and not image.topic_config(name)
+
+
+def check_topic(image: ClusterImage, name: str, *, is_enabled: bool, is_fresh: bool) -> None:
+    """Raises InvalidConfigError if the letters are refused, and LeaderNotAvailableError if they have to wait."""
+    if _is_missing(image, name):
+        raise InvalidConfigError(f"there is no topic {name!r} (errors.deadletterqueue.auto.create.topics.enable)")
     if name not in image.topics:
         raise LeaderNotAvailableError(f"topic {name!r} is being created")
-    if not is_fresh and not image.topic_config(name):
-        raise LeaderNotAvailableError(f"the configuration of topic {name!r} is not known here")
-    config = log_config(context.config, image.topic_config(name))
-    if not config.errors_deadletterqueue_group_enable:
-        raise InvalidConfigError(f"topic {name!r} needs errors.deadletterqueue.group.enable=true")
-    return TopicPartition(name, source_index % len(image.topics[name].partitions)), config
+    if not is_enabled:
+        kind = InvalidConfigError if is_fresh else LeaderNotAvailableError
+        raise kind(f"topic {name!r} needs errors.deadletterqueue.group.enable=true")
 
 
 async def _produce(client: StateClient, key: TopicPartition, batch: bytearray) -> None:

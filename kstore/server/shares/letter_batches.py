@@ -17,6 +17,7 @@ from kstore.model import TopicPartition
 PREFIX = "__dlq.errors."
 OMISSION = f"{PREFIX}copy.omitted"
 TOO_LARGE, UNREADABLE = "The record is too large for this topic.", "The record is deleted or damaged."
+NO_HEADERS = "The headers of the record are too large for this topic."
 # Kafka's texts, which programs may compare.
 MESSAGES = {REJECT: "Offset rejected by client.", RELEASE: "Offset delivery count exceeded the threshold."}
 
@@ -46,9 +47,9 @@ class Letter(NamedTuple):
         own = {PREFIX + name: str(value).encode() for name, value in facts.items()}
         if self.omission:
             own[OMISSION] = self.omission.encode()
-        copied = () if self.original is None else self.original.record.headers
+        copied = () if self.original is None or self.omission else self.original.record.headers
         # The record may be a letter that was put back.
-        return [*((name, value) for name, value in copied if name not in own), *own.items()]
+        return [*((name, value) for name, value in copied if name not in own and name != OMISSION), *own.items()]
 
 
 def fitting_batches(
@@ -74,9 +75,9 @@ def _choices(letters: Sequence[Letter], config: LogConfig) -> Iterator[tuple[Seq
         letters = letters[: len(letters) // 2]
     if first.original is None:
         return
+    codecs = [config.target_compression]
     if config.target_compression == PRODUCER_COMPRESSION:
-        yield [first], first.original.compression  # The readers of the record have this codec.
-        yield [first], ZSTD
-    else:
-        yield [first], config.target_compression
+        codecs = [first.original.compression, ZSTD]  # The readers of the record have the first one.
+    for letter in (first, first._replace(omission=NO_HEADERS)):
+        yield from (([letter], codec) for codec in codecs)
     yield [first._replace(original=None, omission=TOO_LARGE)], NONE

@@ -35,10 +35,17 @@ class Term(NamedTuple):
         return self.is_standalone and stored_epoch > self.epoch
 
     def last_writing_epoch(self, stored_epoch: int) -> int:
-        """A Kafka leader keeps its first epoch while it stays the leader, so it may have written in any later one."""
+        """With a leader or a coordinator of Kafka, the stored epoch stays for the whole term of its leader."""
         if not self.may_follow_kafka:
             return stored_epoch
-        return (self.since_epoch if stored_epoch < self.since_epoch else self.epoch) - 1
+        return self.since_epoch - 1 if stored_epoch < self.since_epoch else self.epoch
+
+
+class FirstFetch(NamedTuple):
+    """`share.auto.offset.reset` counts from this moment, however long the load takes."""
+
+    latest_offset: int
+    time_ms: int
 
 
 class LogEnds(NamedTuple):
@@ -66,7 +73,7 @@ async def load_state(
     key: ShareKey,
     partition: Partition,
     offset_reset: Callable[[], Awaitable[str]],
-    latest_offset: int,
+    first_fetch: FirstFetch,
 ) -> ShareState:
     """The state, with a start offset. Raises KafkaError."""
     backend, leader = client.context.backend, partition.require_leader(partition.leader_epoch)
@@ -82,7 +89,7 @@ async def load_state(
             state = await _cut(client, key, partition, state._replace(leader_epoch=term.epoch), end_offset)
             break
     if state.start_offset < 0:
-        start_offset = await _choose_start(client, partition, await offset_reset(), latest_offset)
+        start_offset = await _choose_start(client, partition, await offset_reset(), first_fetch)
         state = ShareState(state.state_epoch, term.epoch, start_offset, 0)
         await client.ask(WRITE, key, state)
     return state
@@ -128,13 +135,14 @@ def _below(state: ShareState, end_offset: int) -> ShareState:
     )
 
 
-async def _choose_start(client: StateClient, partition: Partition, offset_reset: str, latest_offset: int) -> int:
+async def _choose_start(client: StateClient, partition: Partition, offset_reset: str, first_fetch: FirstFetch) -> int:
+    latest_offset, time_ms = first_fetch
     if offset_reset == "latest":
         return latest_offset
     if offset_reset == "earliest":
         return partition.log.log_start_offset
     context = client.context
-    timestamp = max(0, context.clock.now_ms() - reset_age_ms(offset_reset))
+    timestamp = max(0, time_ms - reset_age_ms(offset_reset))
     try:
         found = partition.log.offset_for_timestamp(timestamp, wait=False)
     except NotCachedError as error:

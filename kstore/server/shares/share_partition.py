@@ -38,7 +38,7 @@ from kstore.server.groups.group_configs import ShareSettings
 from kstore.server.shares.counters import ShareCounters
 from kstore.server.shares.dead_letters import REFUSALS, Source, write_letters
 from kstore.server.shares.fresh_configs import FreshConfigs
-from kstore.server.shares.loading import load_state
+from kstore.server.shares.loading import FirstFetch, load_state
 from kstore.server.shares.state_client import LONGEST_BACKOFF_S, SUMMARIZE, WRITE, Call, Result, StateClient
 from kstore.server.shares.state_writes import StateWrites, Waiter
 
@@ -54,7 +54,7 @@ STOPPED_AFTER_MS = 5000
 class Phase(Enum):
     LOADING = auto()  # Fetches wait for it, and it goes on without members, because it may store `latest`.
     LOADING_LONG = auto()  # Fetches go on with their other partitions.
-    AWAITING_SETTINGS = auto()  # The same, but it outlasts its members, so that `latest` stays at their first fetch.
+    AWAITING_SETTINGS = auto()  # Fetches go on. It outlasts its members, to keep the offset of their first fetch.
     SERVING = auto()
     STALLED = auto()  # A write has failed. No records are acquired, so that changes do not pile up.
     ENDED = auto()
@@ -96,7 +96,8 @@ class SharePartition:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ms = 0
         self._full_at_offset, self._stopped_ms = -1, 0
-        self._context.start_task(self._load(partition.log.high_watermark))
+        self._first_fetch = FirstFetch(partition.log.high_watermark, self._context.clock.now_ms())
+        self._context.start_task(self._load())
 
     def __str__(self) -> str:
         return f"{self.partition.topic_partition}: share group {self.key.group_id!r}"
@@ -133,7 +134,7 @@ class SharePartition:
         self._readers.update_settings()
         return is_fresh
 
-    async def _load(self, latest_offset: int) -> None:
+    async def _load(self) -> None:
         wait_s = self._context.config.share_coordinator_write_timeout_ms / 1000
         timer = self._context.loop.call_later(wait_s, self._on_long_load)
         try:
@@ -141,7 +142,8 @@ class SharePartition:
             await self._client.take_turn()
             while self.is_current and not self.is_loaded:
                 try:
-                    self._begin(await load_state(self._client, self.key, self.partition, offset_reset, latest_offset))
+                    state = await load_state(self._client, self.key, self.partition, offset_reset, self._first_fetch)
+                    self._begin(state)
                 except CoordinatorNotAvailableError as error:
                     rarely.log(self.key.group_id, logging.WARNING, "%s cannot be loaded yet: %s", self, error)
                     self._readers.on_change(self)
@@ -164,8 +166,8 @@ class SharePartition:
         while self.is_current:
             if is_fresh or self._readers.settings.offset_reset == "earliest":
                 return self._readers.settings.offset_reset
-            message = "%s does not start before share.auto.offset.reset can be read"
-            rarely.log((self.key.group_id, "start"), logging.WARNING, message, self)
+            message = "%s does not start before share.auto.offset.reset can be read, latest_offset=%d"
+            rarely.log((self.key, "start"), logging.WARNING, message, self, self._first_fetch.latest_offset)
             self._enter(AWAITING_SETTINGS)
             await sleep(LONGEST_BACKOFF_S)
             is_fresh = await self._refresh_settings()
@@ -423,17 +425,25 @@ class SharePartition:
             self._has_letters_task = True
             self._context.start_task(self._write_letters())
 
+    async def _may_have_other_topic(self, refused: str) -> bool:
+        """A waiting letter proves that the group has had a topic, even if this broker knows none."""
+        is_fresh = await self._refresh_settings()
+        return self._readers.settings.dead_letter_topic != refused or not (is_fresh or refused)
+
     async def _write_letters(self) -> None:
         """A letter is tried as long as it may succeed. After another refusal its record is dropped, as in Kafka."""
         readers, group_id = self._readers, self.key.group_id
         try:
             while self.is_current and (failed := self.window.archiving()):
+                source = Source(group_id, readers.update_settings(), self.partition)
                 try:
-                    source = Source(group_id, readers.update_settings(), self.partition)
                     for offset in await write_letters(self._client, readers.configs, source, failed):
                         self.window.archive(offset, offset, ARCHIVING)
                         readers.counters.dead_letters += 1
                 except REFUSALS as error:
+                    if await self._may_have_other_topic(source.settings.dead_letter_topic):
+                        await sleep(LONGEST_BACKOFF_S)
+                        continue
                     for change in failed:
                         self._drop(change, f"their dead letters are refused: {error}")
                         self.window.archive(change.first_offset, change.last_offset, ARCHIVING)

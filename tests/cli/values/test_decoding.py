@@ -281,3 +281,5 @@ def test_schema_and_its_references_come_from_the_context_of_the_topic(registry: 
     opened._clients[None]._rest_client.get = get
     record, decoder = Record(0, 0, *[b"\0\0\0\0\1\x0e"] * 2), Decoder("t", opened)
     assert [decoder.decode(record, part).text for part in ("key", "value")] == ['{"customer":7}', '{"order":7}']
+    letter = Record(0, 0, None, record.value, [("__dlq.errors.topic", b"t")])
+    assert Decoder("dlq.t", opened).decode(letter, "value").text == '{"order":7}'

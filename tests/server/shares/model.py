@@ -67,8 +67,8 @@ class LateCatalog:
 class StateLog:
     """The share coordinator, and the records from which its successor starts."""
 
-    def __init__(self):
-        self._records = []
+    def __init__(self, *, is_kafka):
+        self.is_kafka, self._records = is_kafka, []
         self.fail_over()
 
     def fail_over(self):
@@ -78,6 +78,9 @@ class StateLog:
         self._shard.finish_loading(0)
 
     def serve(self, operation, key, given):
+        if self.is_kafka and operation is StateShard.write:  # Kafka stores the leader epoch only of a read.
+            stored, _ = self._shard.summarize(key, given)
+            given = given._replace(leader_epoch=min(given.leader_epoch, stored.leader_epoch))
         decision = self._shard.serve(object(), operation, key, given, 0)
         for write in decision.writes:
             decision = self._shard.on_committed(write, base_offset=len(self._records), monotonic_ms=0)
@@ -214,7 +217,7 @@ class Lock(NamedTuple):
 class Model:
     def __init__(self, directory: Path, seed: int):
         self.random, self.loop, self.numbers = Random(seed), SimLoop(), count()
-        self.states, self.catalog, self._process = StateLog(), LateCatalog(), Process("all")
+        self.states, self.catalog, self._process = StateLog(is_kafka=seed % 3 == 0), LateCatalog(), Process("all")
         self.partitions = [self._open(directory, index) for index in range(self.random.randint(1, 3))]
         self.values = [[] for _ in self.partitions]
         self._base_offsets = [[] for _ in self.partitions]
@@ -242,7 +245,7 @@ class Model:
         by_key = {each.topic_partition: each for each in self.partitions}
         return Fake(
             authorizer=Fake(require=lambda *_: None),
-            backend=Fake(share_version=2, has_other_brokers=True, may_share_with_kafka=False),
+            backend=Fake(share_version=2, has_other_brokers=True, may_share_with_kafka=self.states.is_kafka),
             clock=SimClock(self.loop, self._process),
             cold_reads=None,
             config=ServerConfig([]),
@@ -288,8 +291,10 @@ class Model:
         await sleep(random.uniform(0, 10))
         catalog.is_down = False
         await sleep(1)
-        events = {self._produce: 8, self._renew_epoch: 5, self._move_leader: 1, self._lose_tail: 0.3, self._cut_off: 1}
-        for event in random.choices([*events, self._change_settings], [*events.values(), 3], k=STEPS):
+        events = {self._produce: 8, self._renew_epoch: 5, self._move_leader: 1, self._cut_off: 1}
+        events |= {self._change_settings: 3, self._change_limit: random.randrange(2)}
+        events[self._lose_tail] = 0 if self.states.is_kafka else 0.4  # docs/internals/edge-cases.md
+        for event in random.choices(list(events), events.values(), k=STEPS):
             event(random.randrange(len(self.partitions)))
             await sleep(random.expovariate(0.5))
         end_s = self.loop.now + 30 * LOCK_S
@@ -351,6 +356,11 @@ class Model:
         catalog.confirm((TOPIC_RESOURCE, LETTERS), {"errors.deadletterqueue.group.enable": "true"})
         catalog.confirm((GROUP_RESOURCE, GROUP), settings)
         self._has_letters = True
+
+    def _change_limit(self, _index):
+        limit = self.random.choice((2, 3, 5))
+        self.catalog.confirm((GROUP_RESOURCE, GROUP), {"share.delivery.count.limit": str(limit)})
+        self.limit = max(self.limit, limit)
 
     # --- the promises ---
 

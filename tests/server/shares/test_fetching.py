@@ -242,7 +242,7 @@ def test_letters_fit_their_topic(broker, new_queue, caplog):
     wait(lambda: queue.offsets() == {0: (21, 0)})
     found = [(value, headers.get(OMISSION)) for _, value, headers in letters(queue.client, "dlq.small")]
     assert found == [(None, TOO_LARGE), (bytes(5000), None), *[(b"job", None)] * 19]
-    assert "1 dead letters without a copy, first_offset=0" in caplog.text
+    assert "1 dead letters without a whole copy, first_offset=0" in caplog.text
     assert broker.app.context.topics.image.features["share.version"] == 2
 
 
@@ -273,6 +273,15 @@ def test_last_delivery_has_its_response_to_itself_and_waits_for_one_fetch_at_mos
         queue.produce(1, partition=2)
         found.append(member.fetch())
     assert found == [[(0, 0, 1)], [(0, 0, 2)], [(1, 2, 1)], [(1, 1, 2)]]
+
+
+def test_records_that_have_failed_together_get_a_last_delivery_after_the_limit_was_lowered(broker, new_queue):
+    queue = new_queue(broker.port)
+    queue.produce(2)
+    member = queue.member()
+    assert (member.take(), member.fetch((0, 1, RELEASE))) == ([(0, 1, 1)], [(0, 1, 2)])
+    queue.configure(share_delivery_count_limit=2)
+    assert (member.fetch((0, 1, RELEASE)), member.fetch((0, 0, RELEASE))) == ([(0, 0, 3)], [(1, 1, 3)])
 
 
 def test_streams_groups_are_refused(client):

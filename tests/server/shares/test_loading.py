@@ -26,6 +26,6 @@ def test_state_is_cut_where_the_log_has_other_records(case):
     assert cut_offset(*arguments) == expected
 
 
-def test_kafka_may_have_written_until_this_broker_began_to_lead():
+def test_kafka_may_have_written_in_the_whole_term_of_the_stored_epoch():
     beside_kafka = TERM._replace(may_follow_kafka=True)
-    assert (TERM.last_writing_epoch(2), *map(beside_kafka.last_writing_epoch, (2, 5))) == (2, 4, 6)
+    assert (TERM.last_writing_epoch(2), *map(beside_kafka.last_writing_epoch, (2, 5))) == (2, 4, 7)

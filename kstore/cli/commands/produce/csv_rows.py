@@ -23,7 +23,7 @@ def read_rows(
 
     With `columns` the file has no header.
     """
-    rows = _read_cells(lines, delimiter, warn)
+    rows = _read_cells(lines, delimiter, warn, has_header=not columns)
     header_line, header = (0, columns) if columns else next(rows, (1, []))
     names = [(each or "").strip() for each in header]
     origin = "--columns" if columns else f"the header in line {header_line}"
@@ -44,7 +44,7 @@ def read_rows(
 
 
 def _read_cells(
-    lines: Iterable[str], delimiter: str | None, warn: Callable[[str], None]
+    lines: Iterable[str], delimiter: str | None, warn: Callable[[str], None], *, has_header: bool
 ) -> Iterator[tuple[int, list[str | None]]]:
     numbered = dropwhile(lambda each: not each[1].strip(), enumerate(lines, 1))
     number, first = next(numbered, (1, ""))
@@ -57,7 +57,9 @@ def _read_cells(
     if first.strip(' "\r\n') == f"sep={delimiter}":  # Excel's hint
         first = "\n"
     bare_header = QUOTED.sub('"', first).rstrip(f"{delimiter} \r\n")
-    is_padded = delimiter != " " and 0 < bare_header.count(delimiter) == bare_header.count(f"{delimiter} ")
+    is_padded = (
+        has_header and delimiter != " " and 0 < bare_header.count(delimiter) == bare_header.count(f"{delimiter} ")
+    )
     # The lines of the present row, because the module csv of Python 3.11 does not tell which cells had quotes.
     taken: list[str] = []
 

@@ -11,13 +11,14 @@ from asyncio.tasks import sleep
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
+from kstore.cluster.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.zk.configs import Resource, pause_after_listing_s
 from kstore.errors import CorruptMetadataError, SessionLostError
 from kstore.log.topic_keys import KEEP_EVERYTHING
 from kstore.model import TopicPartition
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
 from kstore.server.config.config_keys import without_secrets
+from kstore.server.groups.group_configs import OFFSET_RESET
 from kstore.server.metadata.catalog import configure_logs
 
 if TYPE_CHECKING:
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 RETRY_S = 0.5
+SAFE_CONFIGS = {TOPIC_RESOURCE: KEEP_EVERYTHING, GROUP_RESOURCE: {OFFSET_RESET: "earliest"}}
 
 
 class ConfigListener:
@@ -121,6 +123,7 @@ class ConfigListener:
         except CorruptMetadataError as error:
             if len(wanted) == 1:
                 log.error("%s", error)
+                self._missing.discard(wanted[0])
                 self._keep_records(wanted[0])
             else:
                 # Read the znodes one by one, so that a damaged one does not keep the others from being read.
@@ -128,9 +131,9 @@ class ConfigListener:
                     await self._read([resource])
 
     def _keep_records(self, damaged: Resource) -> None:
-        """A topic without known values deletes nothing, because its znode may have a longer retention."""
-        if damaged[0] == TOPIC_RESOURCE and damaged not in self._broker.image.configs:
-            self._set({damaged: KEEP_EVERYTHING})
+        """A topic without known values deletes nothing, and a group skips nothing, because the znode may say so."""
+        if damaged[0] in SAFE_CONFIGS and damaged not in self._broker.image.configs:
+            self._set({damaged: SAFE_CONFIGS[damaged[0]]})
 
     async def _read_missing(self) -> None:
         try:

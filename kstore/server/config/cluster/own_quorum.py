@@ -42,6 +42,8 @@ def _is_own(server: Endpoint, own: Sequence[Endpoint], of_controller: Sequence[E
     host = server.host.lower()
     hosts = {each.host.lower() for each in own}.difference(WILDCARDS) | {socket.gethostname().lower()}
     if host not in hosts and not any(map(_is_local, _addresses(host))):
+        if host.replace(".", "").isdecimal():  # The next address may be that of a service.
+            hosts = {each.host for each in of_controller}
         return False if any(_is_sibling(host, each) for each in hosts) else None
     at_port = [each.host.lower() for each in of_controller if each.port == server.port]
     if any(each in (host, *WILDCARDS) or _addresses(each) & _addresses(host) for each in at_port):
