@@ -95,6 +95,8 @@ def _find_batch(
     except (CorruptRecordError, UnsupportedForMessageFormatError) as error:
         if segment._rebuilt:
             raise
+        # This raises again if the log is damaged, which saves reading the whole segment.
+        segment.records.search_for_offset(offset, _sound_position_before(segment, offset, wait), wait=wait)
         reason = error
     if segment._rebuilt:
         raise segment.corruption_error(reason)
@@ -102,6 +104,19 @@ def _find_batch(
     segment.rebuild_suspect_indexes(reason, wait=wait)
     _, position = segment._offsets(wait).lookup(offset, wait)
     return segment.records.search_for_offset(offset, max(position, start_position), wait=wait)
+
+
+def _sound_position_before(segment: SegmentFiles, offset: int, wait: bool) -> int:
+    """The position of an earlier index entry that its batch confirms, or 0."""
+    distance = 1
+    while offset - distance > segment.base_offset:
+        with suppress(CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError, ValueError):
+            entry_offset, position = segment._offsets(wait).lookup(offset - distance, wait)
+            header = next(segment.records.batch_headers(position, segment.size, wait=wait), None)
+            if header is not None and header.last_offset == entry_offset:
+                return position
+        distance *= 2
+    return 0
 
 
 def _check_end(segment: SegmentFiles, position: int, wait: bool) -> None:
