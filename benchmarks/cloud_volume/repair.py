@@ -4,6 +4,7 @@ Each record is a batch of its own, which costs the check most. A small producer 
 """
 
 import argparse
+import os
 import signal
 import subprocess
 import tempfile
@@ -14,7 +15,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from statistics import median
 
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import Consumer, ElectionType, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from benchmarks.cloud_volume.small_producer import LIVE, LIVE_PARTITIONS, settings_for, small_producer
@@ -37,7 +38,7 @@ def fill(directory: Path, timestamp: int) -> None:
     assert len(record) == BATCH_BYTES
     with closing(open_log(directory)) as log:
         for _ in range(SEGMENT_BYTES // BATCH_BYTES + 1):
-            append(log, record, now_ms=timestamp)
+            append(log, record.copy(), now_ms=timestamp)
         log.flush(now_ms=timestamp)
 
 
@@ -50,15 +51,25 @@ def start_brokers(stack: ExitStack, volumes: list[Volume]) -> list[KstoreServer]
         stack.enter_context(brokers[-1])
     admin, now_ms = AdminClient(settings_for(brokers[0].bootstrap)), int(1000 * time.time())
     wait_until(lambda: len(admin.list_topics(timeout=10).brokers) == 2, timeout=30, what="two brokers")
-    topics = [NewTopic(TOPIC, 1, 2), NewTopic(LIVE, LIVE_PARTITIONS, replica_assignment=[[1]] * LIVE_PARTITIONS)]
+    topics = [
+        NewTopic(TOPIC, 1, replica_assignment=[[1, 2]]),
+        NewTopic(LIVE, LIVE_PARTITIONS, replica_assignment=[[1]] * LIVE_PARTITIONS),
+    ]
     for created in admin.create_topics(topics).values():
         created.result(30)
-    for broker in reversed(brokers):  # The first one stays the leader.
+    for broker in brokers:
         wait_until(broker.partition_directory(TOPIC).exists, timeout=30, what="the topic")
+    for broker in brokers:
         broker.stop()
         fill(broker.partition_directory(TOPIC), now_ms)
     for broker in brokers:
         broker.start()
+
+    def first_leads() -> bool:
+        admin.elect_leaders(ElectionType.PREFERRED, None).result(30)
+        return admin.list_topics(timeout=10).topics[TOPIC].partitions[0].leader == 1
+
+    wait_until(first_leads, timeout=60, what="the first broker leads", interval=0.5)
     return brokers
 
 
@@ -83,6 +94,8 @@ def repair(broker: KstoreServer, segment: Path, volumes: list[Volume], position:
         message = reader.poll(300)
         assert (message.error(), message.offset()) == (None, position // BATCH_BYTES)
         yield "repair, s", time.monotonic() - began
+    with segment.open("rb") as file:
+        assert any(os.pread(file.fileno(), 4096, position))
     yield "p99 beside the repair, ms", waits_ms[len(waits_ms) * 99 // 100]
     yield "longest wait beside the repair, ms", waits_ms[-1]
 
