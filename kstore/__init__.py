@@ -36,11 +36,13 @@ if TYPE_CHECKING:
     from kstore.embedded.broker import Broker
     from kstore.embedded.log import Log
     from kstore.embedded.message import Message
+    from kstore.embedded.queues.counting import DelayedJob, QueueCounts
     from kstore.embedded.queues.queue import FailedJob, Job, Queue
     from kstore.embedded.reading.cursor import Cursor
     from kstore.embedded.reading.scan import Scan
     from kstore.embedded.readonly.log import ReadonlyLog
     from kstore.embedded.readonly.store import ReadonlyStore
+    from kstore.embedded.shared.log import SharedLog
     from kstore.embedded.store import LogStore
     from kstore.errors import (
         ClosedError,
@@ -83,6 +85,7 @@ __all__ = [
     "CorruptRecordError",
     "Cursor",
     "CursorError",
+    "DelayedJob",
     "DirectoryInUseError",
     "FailedJob",
     "ForkedError",
@@ -103,6 +106,7 @@ __all__ = [
     "OffsetOutOfRangeError",
     "Pending",
     "Queue",
+    "QueueCounts",
     "QueueError",
     "ReadonlyLog",
     "ReadonlyStore",
@@ -110,6 +114,7 @@ __all__ = [
     "RecordBatch",
     "ReentrantCallError",
     "Scan",
+    "SharedLog",
     "TopicAlreadyExistsError",
     "UnknownTopicOrPartitionError",
 ]
@@ -140,6 +145,9 @@ _MODULES = {
     "Record": "kstore._native.batches.record",
     "RecordBatch": "kstore._native.batches.batch",
     "Scan": "kstore.embedded.reading.scan",
+    "SharedLog": "kstore.embedded.shared.log",
+    "QueueCounts": "kstore.embedded.queues.counting",
+    "DelayedJob": "kstore.embedded.queues.counting",
 }
 
 

@@ -212,7 +212,7 @@ class BrokerHost(Guard):
         def do() -> tuple[LogAppendInfo, bool]:
             if partition.leader is None:
                 raise _gone(partition)
-            check_next_offset(partition.log, expected_offset)
+            check_next_offset(partition.log.topic_partition, partition.log.log_end_offset, expected_offset)
             info, effects = partition.append_as_leader(data, 0, len(data), required_acks=1, now_ms=now_ms)
             self.app.context.effects.deliver(effects)
             self.app.context.effects.end_turn()

@@ -4,9 +4,17 @@ from kstore.clock import Clock
 from kstore.errors import InvalidConfigError, KafkaStorageError, UnknownTopicOrPartitionError
 from kstore.log.cleaner.cleaner import CleaningWork
 from kstore.log.cleaner.holds import warn_of_hold
+from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import Work
 from kstore.log.dirs.manager import LogManager
+from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
+
+
+def check_policy(name: TopicPartition, config: LogConfig) -> None:
+    if not config.compact:
+        policy = ",".join(config.cleanup_policy)
+        raise InvalidConfigError(f"{name}: compact() needs a cleanup_policy with 'compact', not {policy!r}")
 
 
 class Compacting:
@@ -24,9 +32,7 @@ class Compacting:
         if self._partition.leader is None:
             raise UnknownTopicOrPartitionError(f"{name} was deleted")
         log.log_dir.check()
-        if not log.config.compact:
-            policy = ",".join(log.config.cleanup_policy)
-            raise InvalidConfigError(f"{name}: compact() needs a cleanup_policy with 'compact', not {policy!r}")
+        check_policy(name, log.config)
         if not self._logs.cleaner.config.enable:
             raise InvalidConfigError(f"{name}: compact() needs log.cleaner.enable=true")
         if name in self._logs.moves.futures:

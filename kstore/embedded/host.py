@@ -333,6 +333,9 @@ class LocalHost(HostCore, Tending):
         if self._background:
             self.run_step(watch)
 
+    def start_background_work(self) -> None:
+        self.run_step(lambda: None if self._maintenance else self._start_maintenance())
+
     def _start_maintenance(self) -> None:
         """Starts the background thread. If that fails, the next append tries it again."""
         try:

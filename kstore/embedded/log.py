@@ -15,34 +15,35 @@ from typing import TYPE_CHECKING, Literal, NoReturn, cast, overload
 from weakref import ref
 
 from kstore._native.batches.record import Record
-from kstore._native.compression_types import PRODUCER_COMPRESSION
-from kstore._native.library.encoder import Encoder
-from kstore._native.library.log_calls import LogCallsCore
 from kstore._native.monitor import Monitor
 from kstore._native.signals import uninterrupted
 from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
-from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
+from kstore.embedded.batch import Batch
+from kstore.embedded.finished import DEFAULTS, NamedReaders, Reader
 from kstore.embedded.host import Host, LocalHost, has_too_many_rolled, read_with_warmup
-from kstore.embedded.message import Data, Message
 from kstore.embedded.options import OptionValue, codec
 from kstore.embedded.paths.home import expand_home
-from kstore.embedded.process.closing import Closable, Parts, close_all, open_when_free
+from kstore.embedded.process.closing import Parts, close_all
+from kstore.embedded.process.waiting_line import open_when_free
 from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading import reader
 from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.isolation import FindCommitted, VisibleRange
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
 from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
+from kstore.embedded.shared.log import SharedLog, open_shared
 from kstore.embedded.single import open_single
-from kstore.errors import ClosedError, KafkaStorageError, MessageTooLargeError, NotCachedError, RecordListTooLargeError
+from kstore.embedded.writable import WritableLog, has_ended
+from kstore.errors import ClosedError, KafkaStorageError, NotCachedError
 from kstore.log.cleaner import deleted_head
+from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import LogStartsWork
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.model import LONG_MAX
 from kstore.replica.partition import Partition
-from kstore.times import Duration, milliseconds_of, seconds_of
+from kstore.times import Duration, seconds_of
 
 if TYPE_CHECKING:
     from typing import Unpack
@@ -50,7 +51,7 @@ if TYPE_CHECKING:
     from kstore.embedded.options import LogOptions
 
 
-class Log(LogCallsCore, QueueSource, Closable):
+class Log(WritableLog):
     """A log that any thread can append to and read. Created by `Log.open`, `LogStore.log` and `Broker.log`.
 
     `LogCallsCore` has `append` and `log[offset]`.
@@ -70,13 +71,8 @@ class Log(LogCallsCore, QueueSource, Closable):
         # `_host` is replaced when the log is closed.
         self._host = self._owner = host
         self._partition = partition
-        config = partition.log.config
-        if config.target_compression != PRODUCER_COMPRESSION:
-            # Use the compression of the topic, so that the append does not recompress the batches.
-            compression, level = config.target_compression, config.compression_level
-        self._encoder = Encoder(compression, level, Message, host.warnings_given, host.clock)
+        self._prepare_writing(compression, level, host.warnings_given)
         self._close = close
-        self._batches = Parts(_has_ended)
         self._siblings = siblings
         if siblings is not None:
             siblings.add(self)
@@ -88,13 +84,31 @@ class Log(LogCallsCore, QueueSource, Closable):
         path: str | os.PathLike[str] | None,
         *,
         readonly: Literal[False] = False,
+        shared: Literal[False] = False,
         compression: str = "none",
         compression_level: int | None = None,
         clock: Clock | None = None,
         background: bool = True,
         wait_s: Duration | None = 0,
+        delete_finished: Reader | Iterable[Reader] | None = None,
         **options: "Unpack[LogOptions]",
     ) -> "Log": ...
+    @overload
+    @classmethod
+    def open(
+        cls,
+        path: str | os.PathLike[str],
+        *,
+        readonly: Literal[False] = False,
+        shared: Literal[True],
+        compression: str = "none",
+        compression_level: int | None = None,
+        clock: Clock | None = None,
+        background: bool = True,
+        wait_s: Duration | None = 0,
+        delete_finished: Reader | Iterable[Reader] | None = None,
+        **options: "Unpack[LogOptions]",
+    ) -> SharedLog: ...
     @overload
     @classmethod
     def open(cls, path: str | os.PathLike[str], *, readonly: Literal[True]) -> ReadonlyLog: ...
@@ -105,13 +119,15 @@ class Log(LogCallsCore, QueueSource, Closable):
         path: str | os.PathLike[str] | None,
         *,
         readonly: bool = False,
+        shared: bool = False,
         compression: str = "none",
         compression_level: int | None = None,
         clock: Clock | None = None,
         background: bool = True,
         wait_s: Duration | None = 0,
+        delete_finished: Reader | Iterable[Reader] | None = None,
         **options: "Unpack[LogOptions]",
-    ) -> "Log | ReadonlyLog":
+    ) -> "Log | SharedLog | ReadonlyLog":
         """Opens the log in the directory `path`, and creates it if it does not exist. None is a log in memory, which
         exists until it is closed.
 
@@ -121,21 +137,33 @@ class Log(LogCallsCore, QueueSource, Closable):
         may also be the directory of a partition. If another writer has the directory, the call waits up to `wait_s`
         for it, and without a limit for None.
 
+        With `shared`, several processes of one machine may have the log open. `delete_finished` names queues and
+        cursors: the background work then calls `delete_finished` with them.
+
         Raises DirectoryInUseError, InvalidConfigError, ConfigError if the directory is not that of a single log,
         KafkaStorageError if the log is damaged, OSError.
         """
         if readonly:
+            if shared or delete_finished is not None:
+                raise ValueError("readonly=True excludes shared and delete_finished. It also reads a shared log")
             if path is None:
                 raise ValueError("there is nothing to read in a new log in memory")
             return open_readonly(expand_home(path))
         own_codec = codec(compression)
+        readers = None if delete_finished is None else NamedReaders(delete_finished)
+        values = cast("dict[str, OptionValue]", options if readers is None else {**DEFAULTS, **options})
 
-        def open_log(undo: ExitStack) -> "Log":
-            values = cast("dict[str, OptionValue]", options)
+        def open_log(undo: ExitStack) -> "Log | SharedLog":
+            if shared:
+                member = open_shared(path, values, readers, undo, clock=clock, background=background)
+                return SharedLog(member, own_codec, compression_level)._delete_after(readers, member, background)
             host, partition = open_single(path, values, undo, clock=clock, background=background)
-            return cls(host, partition, compression=own_codec, level=compression_level, close=host.close)
+            if readers is not None and background:
+                host.start_background_work()
+            log = cls(host, partition, compression=own_codec, level=compression_level, close=host.close)
+            return log._delete_after(readers, host, background)
 
-        return open_when_free(open_log, seconds_of("wait_s", wait_s))
+        return open_when_free(path, open_log, seconds_of("wait_s", wait_s))
 
     # --- properties ---
 
@@ -154,6 +182,10 @@ class Log(LogCallsCore, QueueSource, Closable):
         return self._host.do(lambda: self._partition.log.size_in_bytes)
 
     @property
+    def _config(self) -> LogConfig:
+        return self._partition.log.config
+
+    @property
     def _may_wait(self) -> bool:
         """True if an append may wait, for an fsync or for the thread of a broker."""
         config = self._partition.log.config
@@ -169,57 +201,17 @@ class Log(LogCallsCore, QueueSource, Closable):
 
     # --- writing ---
 
-    def extend(self, messages: Iterable[Data | Message | Record], *, expected_offset: int | None = None) -> range:
-        """Appends several records as one batch, all or none of them, and returns their offsets.
+    def _append_batch(self, data: bytearray, now_ms: int, expected_offset: int | None) -> int:
+        return self._host.append(self._partition, data, now_ms, expected_offset).first_offset
 
-        A message is a value, a Message, or the Record of another log. Raises as `append`; a batch may have
-        `max_message_bytes`.
-        """
-        now_ms = self._host.clock.now_ms()
-        builder = self._encoder.encode_all(messages, now_ms)
-        if not builder.count:
-            end_offset = self.end_offset
-            return range(end_offset, end_offset)
-        try:
-            info = self._host.append(self._partition, builder.build(), now_ms, expected_offset)
-        except (MessageTooLargeError, RecordListTooLargeError) as error:
-            if builder.count == 1:
-                raise
-            hint = f"extend() writes its {builder.count} records as one batch; log.batch() splits them into several"
-            raise type(error)(f"{error}. {hint}") from None
-        return range(info.first_offset, info.last_offset + 1)
-
-    def batch(
-        self,
-        *,
-        linger_ms: Duration = 5,
-        batch_bytes: int = BATCH_BYTES,
-        buffer_bytes: int = BUFFER_BYTES,
-    ) -> Batch:
-        """Collects many small appends, of any thread, into few large batches. A record waits at most `linger_ms`.
-
-        with log.batch() as batch:
-            pending = batch.append(b"value")
-        pending.result()    # its offset
-        """
+    def _batch_writer(self) -> tuple[Monitor, Callable[[bytearray], int]]:
         host, partition = self._host, self._partition
-        host.check()
-        config = partition.log.config
-        batch = Batch(
-            self._encoder,
-            lambda builder: host.append(partition, builder.build(), host.clock.now_ms(), None).first_offset,
-            f"the log {partition.topic_partition}",
-            cast("Monitor", host),
-            linger_ms=milliseconds_of("linger_ms", linger_ms),
-            batch_bytes=_size_of("batch_bytes", batch_bytes),
-            buffer_bytes=_size_of("buffer_bytes", buffer_bytes),
-            largest_batch=min(config.max_message_bytes, config.segment_bytes),
-        )
-        self._batches.add(batch)
+        return cast("Monitor", host), lambda data: host.append(partition, data, host.clock.now_ms(), None).first_offset
+
+    def _add_batch(self, batch: Batch) -> None:
+        super()._add_batch(batch)
         if self._siblings is not None:
             self._siblings.add_batch(batch)
-        self._host.check()  # A `close` since the first check has not seen this batch.
-        return batch
 
     def flush(self) -> None:
         """Makes all earlier appends durable.
@@ -238,11 +230,8 @@ class Log(LogCallsCore, QueueSource, Closable):
         self._host.check()
         return self._partition.leader is not None and self._partition.log.log_dir.failure is None
 
-    def _queue_clock(self) -> Clock:
+    def _clock(self) -> Clock:
         return self._host.clock
-
-    def _is_compacted(self) -> bool:
-        return self._partition.log.config.compact
 
     def _stable_end(self) -> int:
         return self._host.do(lambda: self._partition.log.last_stable_offset)
@@ -383,9 +372,17 @@ class Log(LogCallsCore, QueueSource, Closable):
         """
         self._host.compact(self._partition)
 
-    def tend(self) -> None:
-        """Does the background work that is due: flush_ms, retention, compaction, deletions, checkpoints."""
+    def _tend(self) -> None:
         self._host.tend()
+
+    def _first_segment_end(self) -> int:
+        segments = self._partition.log.segments
+        second = self._host.do(lambda: segments.higher(segments.first.base_offset))
+        return LONG_MAX if second is None else second.base_offset
+
+    def _delete_in_background(self, offset: int) -> None:
+        self.delete_before(offset)
+        cast("LocalHost", self._host).retain_soon()
 
     # --- the end ---
 
@@ -402,8 +399,7 @@ class Log(LogCallsCore, QueueSource, Closable):
         self._owner.run_to_end(self._close_all)
 
     def _close_all(self) -> None:
-        closes: list[Callable[[], object]] = [batch.close for batch in self._batches]
-        closes.append(self._refuse)
+        closes: list[Callable[[], object]] = [*self._last_writes(), self._refuse]
         if self._close is not None:
             closes.append(self._close)
         close_all(closes)
@@ -424,7 +420,7 @@ class OpenLogs:
 
     def __init__(self) -> None:
         self._logs: set[ref[Log]] = set()
-        self._batches = Parts(_has_ended)
+        self._batches = Parts(has_ended)
         self._is_closing = False
 
     def add(self, log: Log) -> None:
@@ -443,15 +439,6 @@ class OpenLogs:
                 yield log.close
         for batch in self._batches:
             yield batch.close
-
-
-def _has_ended(batch: Batch) -> bool:
-    return batch._has_ended
-
-
-def _size_of(name: str, size: float) -> int:
-    """A size of 0 counts as 1, which makes a batch of each record."""
-    return max(1, int(min(size, LONG_MAX)) if isinstance(size, float) else offset_of(name, size))
 
 
 def _batch_boundary(log: PartitionLog, offset: int) -> int:

@@ -24,6 +24,7 @@ from kstore.embedded.process.descriptors import limit_read_files
 from kstore.errors import ConfigError, KafkaStorageError
 from kstore.log.dirs.manager import LogManager
 from kstore.log.dirs.meta_properties import META_PROPERTIES
+from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.directory import (
     DIR_SUFFIXES,
     LOG_SUFFIX,
@@ -87,8 +88,11 @@ def lead_single(logs: LogManager, directory: str, now_ms: int) -> Partition:
     for topic_partition, reason in logs.offline.items():
         raise KafkaStorageError(f"{directory}: {topic_partition} cannot be opened: {reason}")
     log = logs.get_or_create(next(iter(logs.logs), ONLY), now_ms=now_ms)
-    partition = Partition(log)
     # A new epoch after a crash lets other readers detect lost records (KIP-320).
-    epoch = max(log.latest_epoch, 0) + log.recovered_from_crash
+    return lead(log, max(log.latest_epoch, 0) + log.recovered_from_crash)
+
+
+def lead(log: PartitionLog, epoch: int) -> Partition:
+    partition = Partition(log)
     partition.become_leader(broker_id=NODE, epoch=epoch, replicas=(NODE,), isr=frozenset((NODE,)))
     return partition

@@ -8,7 +8,7 @@ import logging
 import threading
 import weakref
 from collections.abc import Callable, Iterable, Sequence
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 from kstore._native.monitor import Monitor
 from kstore.clock import Clock
@@ -36,6 +36,7 @@ class Tending(Guard):
         Guard.__init__(self, name)
         self.clock = clock
         self.logs = logs
+        self.before_background_work: Callable[[], object] = lambda: None
         self._has_appended = False
         # True once `tend` or `close` has done retention. The files of deleted segments then go at the close.
         self._has_retained = False
@@ -68,6 +69,7 @@ class Tending(Guard):
 
         self.check()
         if is_background:
+            self.before_background_work()
             # The tending thread may join this one, when its signal handler closes the host.
             self._tender.run_if_free(tend)
         else:
@@ -126,6 +128,10 @@ class Tending(Guard):
         self._has_retained = True
         self.logs.cleaner.end_rest()
         self.logs.begin_retention(self._logs_with_known_policy())
+
+    def retain_soon(self) -> None:
+        """Lets the next background work do retention, without its interval."""
+        self.modify(self._begin_retention)
 
     def _retain_all(self) -> None:
         """Does retention for `close`. The lock is held."""
@@ -187,10 +193,19 @@ class Tending(Guard):
                 raise interrupt
 
 
+class Tended(Protocol):
+    name: str
+    refusal: str | None
+
+    @property
+    def is_interrupted(self) -> bool: ...
+    def tend(self, *, is_background: bool = False) -> None: ...
+
+
 class MaintenanceThread(threading.Thread):
     """Does the background work of a host. It has only a weak reference, so an unused host can be deleted."""
 
-    def __init__(self, host: Tending) -> None:
+    def __init__(self, host: Tended) -> None:
         super().__init__(name="kstore-tend", daemon=True)
         self._host = weakref.ref(host)
         self._stopping = Wakeup()

@@ -6,12 +6,13 @@
  *     failing_calls_syncs_after_hit()                   how many fsyncs there were of the file whose call failed
  *
  * An error of 0 makes a call short: it writes or reads half of its bytes. Any other failing call has no effect,
- * as in the kernel.
+ * as in the kernel. An error of -1 kills the process instead of the call, or after half of a write.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -72,6 +73,8 @@ static ssize_t descriptor_path(int fd, char *path) {
 
 /* Whether this is the call that is to fail. */
 static int fails(int kind, const char *path) {
+    if (error_number < 0 && hit[0])
+        raise(SIGKILL);
     if (!(kinds & (kind | SYNC)) || strncmp(path, directory, directory_length) != 0)
         return 0;
     if (kind == SYNC && hit_path[0] && strcmp(path, hit_path) == 0)
@@ -102,6 +105,8 @@ static int fails_on(int kind, int fd) {
 }
 
 static int refuse(void) {
+    if (error_number < 0)
+        raise(SIGKILL);
     errno = error_number;
     return -1;
 }
@@ -109,7 +114,7 @@ static int refuse(void) {
 /* A call that is to fail and can be short: refused, or made so. */
 #define SHORT_OR(kind, fd, size)                                                                             \
     if (fails_on(kind, fd)) {                                                                                \
-        if (error_number != 0)                                                                               \
+        if (error_number > 0)                                                                                \
             return refuse();                                                                                 \
         size = size > 1 ? size / 2 : size;                                                                   \
     }

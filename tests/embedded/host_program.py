@@ -30,6 +30,11 @@ def open_log(path: str) -> Opened:
     return Opened(log, log.close)
 
 
+def open_shared_log(path: str) -> Opened:
+    log = kstore.Log.open(path, shared=True, **OPTIONS)
+    return Opened(log, log.close)
+
+
 def open_compacted_log(path: str) -> Opened:
     log = kstore.Log.open(path, segment_bytes=800, flush_messages=1, cleanup_policy="compact")
     return Opened(log, log.close)
@@ -164,6 +169,8 @@ class Program:
         self._returned.update(zip(values, self._log.extend(messages), strict=True))
 
     def _truncate(self) -> None:
+        if isinstance(self._log, kstore.SharedLog):
+            return
         try:
             self._log.truncate_to(2)
         finally:

@@ -1,5 +1,6 @@
 """Helpers for the tests of the library."""
 
+import time
 from pathlib import Path
 
 import kstore
@@ -15,6 +16,13 @@ def fill(log, count: int, prefix: str = "value") -> None:
     """Appends single records that name their offset."""
     for offset in range(log.end_offset, log.end_offset + count):
         log.append(f"{prefix} {offset}")
+
+
+def wait_for(condition) -> None:
+    deadline = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.005)
 
 
 def offsets(records) -> list[int]:

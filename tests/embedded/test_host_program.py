@@ -23,6 +23,7 @@ from tests.embedded.host_program import (
     open_broker,
     open_compacted_log,
     open_log,
+    open_shared_log,
     open_store,
 )
 from tests.marks import slow
@@ -30,8 +31,9 @@ from tests.marks import slow
 EXHAUSTIVE = os.environ.get("KSTORE_INTERRUPTS") == "all"
 HANDLERS = ["interrupt", "use", "close", "close_and_leave"]
 PROGRAMS = [(open_log, 30), (open_store, 6), slow(open_log, 300), slow(open_store, 100), slow(open_broker, 40)]
+PROGRAMS += [(open_shared_log, 5), slow(open_shared_log, 200)]
 if EXHAUSTIVE:
-    PROGRAMS = [(open_log, None), (open_store, None), (open_broker, None)]
+    PROGRAMS = [(open_log, None), (open_store, None), (open_broker, None), (open_shared_log, None)]
 
 
 @pytest.fixture

@@ -26,7 +26,7 @@ EXHAUSTIVE = os.environ.get("KSTORE_FAIL_CALLS") == "all"
 # In all; each call and error gets its share.
 SAMPLED = amount(40, long=120)
 
-SHORT = 0
+SHORT, KILL = 0, -1
 OPEN, WRITE, SYNC, RENAME, READ, TRUNCATE, UNLINK = (1 << bit for bit in range(7))
 FAILURES = {
     "open": (OPEN, (errno.EIO, errno.ENOSPC, errno.EMFILE, errno.EINTR)),
@@ -43,9 +43,9 @@ CASES = [(name, error) for name, (_, errors) in FAILURES.items() for error in er
 class Victim:
     """The process that runs the script, again and again."""
 
-    def __init__(self, directory: Path, library: Path) -> None:
+    def __init__(self, directory: Path, library: Path, module: str) -> None:
         self._process = subprocess.Popen(
-            [sys.executable, "-m", "tests.embedded.system_calls_victim", str(directory)],
+            [sys.executable, "-m", module, str(directory)],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
@@ -67,13 +67,27 @@ class Victim:
 
 
 @pytest.fixture(scope="module")
-def victim(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Victim]:
+def victim(library: Path) -> Iterator[Victim]:
+    yield from running_victim(library, "tests.embedded.system_calls_victim")
+
+
+@pytest.fixture(scope="module")
+def member(library: Path) -> Iterator[Victim]:
+    yield from running_victim(library, "tests.embedded.shared.victim")
+
+
+@pytest.fixture(scope="module")
+def library(tmp_path_factory: pytest.TempPathFactory) -> Path:
     library = tmp_path_factory.mktemp("library") / "failing_calls.so"
     flags = ["-std=c11", "-Wall", "-Wextra", "-Werror", "-O1", "-shared", "-fPIC"]
     subprocess.run(["cc", *flags, str(HERE / "failing_calls.c"), "-o", str(library), "-ldl"], check=True)
+    return library
+
+
+def running_victim(library: Path, module: str) -> Iterator[Victim]:
     fast = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
     with tempfile.TemporaryDirectory(prefix="kstore-calls-", dir=fast) as directory:
-        running = Victim(Path(directory), library)
+        running = Victim(Path(directory), library, module)
         yield running
         running.close()
 
@@ -128,3 +142,18 @@ def test_failed_system_call_loses_no_acknowledged_record(victim: Victim, name: s
         done = victim.run(kinds, nth, error)
         wrong += [f"{nth} of {count}, {done['told'].get('hit')}: {what}" for what in broken(name, error, **done)]
     assert not wrong, "\n".join(wrong[:40])
+
+
+@pytest.mark.timeout(3600)
+@pytest.mark.parametrize(
+    ("kinds", "error"),
+    [(OPEN | WRITE | SYNC | RENAME | TRUNCATE | UNLINK, KILL), (127, errno.EIO), (WRITE | SYNC | RENAME, errno.ENOSPC)],
+    ids=["kill", "EIO", "ENOSPC"],
+)
+def test_failure_or_kill_of_one_member_of_a_shared_log_loses_no_record(member: Victim, kinds: int, error: int) -> None:
+    whole = member.run(kinds, 0, error)
+    assert "error" not in whole, whole["error"]
+    calls = range(1, whole["seen"] + 1)
+    for nth in calls if EXHAUSTIVE else random.Random(error).sample(calls, amount(3, long=40)):
+        done = member.run(kinds, nth, error)
+        assert "error" not in done, f"{nth} of {len(calls)}: {done['error']}"

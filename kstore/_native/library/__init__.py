@@ -1,4 +1,5 @@
 """The library's work for each record. `kstore/embedded` has the rest.
 
-In dependency order: encoder, batching, piece, lookup, host, log_calls, columns, inotify, cursor_commit, byte_locks.
+In dependency order: encoder, batching, piece, lookup, host, log_calls,
+shared_page, appender, columns, inotify, cursor_commit, byte_locks.
 """

@@ -1,5 +1,6 @@
 from abc import abstractmethod
 from collections.abc import Sequence
+from datetime import timedelta
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.library.encoder import Encoder
@@ -21,7 +22,13 @@ class BatchCore:
 
     def _add(self, filling: FillingCore, full: FillingCore | None) -> bool: ...
     def append(
-        self, value: Data, *, key: Data = None, headers: Headers = (), timestamp_ms: Time | None = None
+        self,
+        value: Data,
+        *,
+        key: Data = None,
+        headers: Headers = (),
+        timestamp_ms: Time | None = None,
+        not_before: Time | timedelta | None = None,
     ) -> Pending:
         """Adds a record to the batch, which is written soon, and returns its Pending.
 

@@ -12,6 +12,8 @@ from kstore._native.batches.builder cimport BatchBuilder
 from kstore._native.library.encoder cimport Encoder, bytes_of, header_pairs
 from kstore._native.monitor cimport Monitor
 
+from kstore._native.library.encoder import delayed_headers
+
 # Maximum size of a record without key, value and headers, and of a header without name and value: lengths, timestamp
 # and offset (DefaultRecord.java).
 cdef enum:
@@ -61,7 +63,7 @@ cdef class BatchCore:
         self._guard.notify_all()
         return True
 
-    def append(self, value, *, key=None, headers=(), timestamp_ms=None):
+    def append(self, value, *, key=None, headers=(), timestamp_ms=None, not_before=None):
         """Adds a record to the batch, which is written soon, and returns its Pending.
 
         Raises KstoreError if an earlier batch could not be written, MessageTooLargeError, RuntimeError if the writer
@@ -71,6 +73,8 @@ cdef class BatchCore:
         cdef FillingCore filling
         cdef int64_t timestamp = self._encoder.timestamp_of(timestamp_ms, self._encoder.now_ms())
         cdef bytes key_bytes = bytes_of("key", key), value_bytes = bytes_of("value", value)
+        if not_before is not None:
+            headers = delayed_headers(headers, not_before, self._encoder.now_ms())
         cdef list pairs = header_pairs(headers)
         cdef Py_ssize_t size = RECORD_OVERHEAD + size_of(key_bytes) + size_of(value_bytes)
         if pairs is not None:

@@ -3,6 +3,9 @@ from typing import final
 from kstore._native.batches.builder import BatchBuilder
 from kstore.clock import Clock
 
+NOT_BEFORE: str
+
+def delayed_headers(headers: object, not_before: object, now_ms: int) -> list[tuple[str, str]]: ...
 def bytes_of(name: str, data: object) -> bytes | None: ...
 
 @final

@@ -16,9 +16,13 @@ from kstore._native.system_clock cimport milliseconds
 import sys
 import warnings
 from collections.abc import Iterable, Mapping
+from datetime import timedelta
 
 from kstore._native.system_clock import SystemClock
-from kstore.times import timestamp_ms_of
+from kstore.times import MILLISECOND, timestamp_ms_of
+
+# The header with the time from which a queue hands a record out, as decimal milliseconds since 1970.
+NOT_BEFORE = "kstore.not_before"
 
 # As milliseconds these are the first months of 1970. As seconds they are the years 1973 to 2286.
 cdef int64_t FIRST_SECOND = 100_000_000
@@ -66,6 +70,18 @@ cdef list header_pairs(object headers):
             raise headers_error(headers) from None
         pairs.append((header_name(name), bytes_of("a value in headers", value)))
     return pairs
+
+
+def delayed_headers(headers, not_before, int64_t now_ms):
+    """The headers with NOT_BEFORE at their end. `not_before` is a time, or a timedelta from `now_ms`."""
+    if isinstance(not_before, timedelta):
+        time_ms = now_ms - (-not_before // MILLISECOND)
+    else:
+        time_ms = timestamp_ms_of("not_before", not_before)
+        is_other_unit = 0 < time_ms < LAST_SECOND <= now_ms // 10 or time_ms >= FIRST_MICROSECOND > now_ms
+        if is_other_unit and hasattr(not_before, "__index__"):
+            raise ValueError(f"not_before={time_ms} is not in milliseconds since 1970: pass a datetime or a timedelta")
+    return [*(header_pairs(headers) or ()), (NOT_BEFORE, str(max(0, time_ms)))]
 
 
 cdef object headers_error(object headers):

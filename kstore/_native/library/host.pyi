@@ -2,12 +2,12 @@ from abc import abstractmethod
 from collections.abc import Callable
 
 from kstore._native.batches.record import Record
-from kstore._native.log.log import FetchData, LogCore
+from kstore._native.log.log import FetchData
 from kstore._native.monitor import Monitor
 from kstore.log.partition.append import LogAppendInfo
 from kstore.replica.partition import Partition
 
-def check_next_offset(log: LogCore, expected_offset: int | None) -> int: ...
+def check_next_offset(name: object, end_offset: int, expected_offset: int | None) -> int: ...
 
 class HostCore(Monitor):
     _watchers: dict[tuple[str, int], list[tuple[Callable[[], bool], Callable[[], object]]]]

@@ -34,15 +34,15 @@ from kstore.errors import KstoreError, OffsetConflictError
 cdef RecordFinder finder = RecordFinder()
 
 
-cpdef int check_next_offset(LogCore log, object expected_offset) except -1:
-    """Raises OffsetConflictError if the log does not end at `expected_offset`."""
-    if expected_offset is not None and log.log_end_offset != expected_offset:
+cpdef int check_next_offset(object name, int64_t end_offset, object expected_offset) except -1:
+    """Raises OffsetConflictError if the log with this name does not end at `expected_offset`."""
+    if expected_offset is not None and end_offset != expected_offset:
         if not hasattr(expected_offset, "__index__"):
             raise TypeError(f"expected_offset must be an int or None, not {expected_offset!r:.80}")
         raise OffsetConflictError(
-            f"{log.topic_partition} goes on at offset {log.log_end_offset}, not at {expected_offset}",
+            f"{name} goes on at offset {end_offset}, not at {expected_offset}",
             expected=expected_offset,
-            actual=log.log_end_offset,
+            actual=end_offset,
         )
     return 0
 
@@ -104,7 +104,7 @@ cdef class HostCore(Monitor):
     cdef int check_append(self, PartitionCore partition, expected_offset) except -1:
         if self.refusal is not None or partition.leader is None:
             self.check_partition(partition)
-        return check_next_offset(partition.log, expected_offset)
+        return check_next_offset(partition.log.topic_partition, partition.log.log_end_offset, expected_offset)
 
     cdef LogAppendInfo append_batch(self, PartitionCore partition, bytearray data, int64_t now_ms, expected_offset):
         cdef LogAppendInfo info = None

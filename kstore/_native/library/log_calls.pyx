@@ -7,6 +7,8 @@ from kstore._native.library.encoder cimport Encoder
 from kstore._native.library.host cimport HostCore
 from kstore._native.replica.partition cimport PartitionCore
 
+from kstore._native.library.encoder import delayed_headers
+
 cdef object MAX_OFFSET = INT64_MAX
 
 
@@ -16,24 +18,31 @@ cdef class LogCallsCore:
     cdef public PartitionCore _partition
     cdef public Encoder _encoder
 
-    def append(self, value, *, key=None, headers=(), timestamp_ms=None, expected_offset=None):
+    def append(self, value, *, key=None, headers=(), timestamp_ms=None, expected_offset=None, not_before=None):
         """Appends a record and returns its offset.
 
         A str is stored as UTF-8. `headers` are (name, value) pairs, or a mapping. `timestamp_ms` may be a datetime, and
         is the current time by default. If the next offset is not `expected_offset`, OffsetConflictError is raised. Also
         raises MessageTooLargeError, InvalidRecordError, KafkaStorageError. The log is then unchanged.
+
+        A queue hands the record out only from `not_before` on, which is a time, or a timedelta from now.
         """
         host = self._host
         cdef int64_t now_ms = self._encoder.now_ms()
+        if not_before is not None:
+            headers = delayed_headers(headers, not_before, now_ms)
         cdef bytearray data = self._encoder.encode(value, key, headers, timestamp_ms, now_ms)
         if isinstance(host, HostCore):
             return (<HostCore>host).append_batch(self._partition, data, now_ms, expected_offset).first_offset
-        return host.append(self._partition, data, now_ms, expected_offset).first_offset
+        return self._append_batch(data, now_ms, expected_offset)
 
     def __getitem__(self, offset):
         host = self._host
-        if type(offset) is int and offset < MAX_OFFSET and offset >= 0 and isinstance(host, HostCore):
-            record = (<HostCore>host).record_at(self._partition, offset)
+        if type(offset) is int and offset < MAX_OFFSET and offset >= 0:
+            if isinstance(host, HostCore):
+                record = (<HostCore>host).record_at(self._partition, offset)
+            else:
+                record = self._find_record(offset)
             if record is not None:
                 return record
         return self._get(offset)

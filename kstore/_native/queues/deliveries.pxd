@@ -22,7 +22,8 @@ cdef struct Status:
     int32_t state
     # How often the record was acquired.
     int32_t count
-    # Why it was archived: GAP, REJECT, or RELEASE for the end of its last delivery. 0 in other states.
+    # Why it was archived: GAP, REJECT, or RELEASE for the end of its last delivery. 0 in other states,
+    # except for the mark of `embedded/queues/suspects.py`.
     int32_t cause
     int64_t owner
     # The end of the lock if it is acquired, and that of the delay if it is available.
@@ -56,8 +57,11 @@ cdef class Deliveries:
     cdef Unfinished *records
     cdef Py_ssize_t size
     cdef Py_ssize_t capacity
-    # No `until_ms` of them is earlier.
+    # The number of them that have a time for their first delivery. They take no room in the window.
+    cdef Py_ssize_t scheduled
+    # No available one of them has an earlier `until_ms`, and no acquired one.
     cdef int64_t due_ms
+    cdef int64_t expiry_ms
 
     cdef int64_t start(self) noexcept
     cdef int64_t room_from(self, int64_t offset) noexcept

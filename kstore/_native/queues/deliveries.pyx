@@ -75,6 +75,10 @@ cdef inline bint is_same(Status a, Status b) noexcept:
     )
 
 
+cdef inline bint is_scheduled(Status status) noexcept:
+    return status.state == AVAILABLE and status.count == 0 and status.until_ms > 0
+
+
 cdef int add_change(list changes, int64_t offset, Status status) except -1:
     """Neighbours with the same status share a change."""
     cdef Change last = changes[len(changes) - 1] if changes else None
@@ -83,6 +87,14 @@ cdef int add_change(list changes, int64_t offset, Status status) except -1:
     else:
         changes.append(new_change(offset, offset, status))
     return 0
+
+
+def merged(changes):
+    """Changes of single offsets in their order, with one change for neighbours of the same status."""
+    cdef list runs = []
+    for change in changes:
+        add_change(runs, (<Change?>change).first_offset, (<Change>change).status)
+    return runs
 
 
 cdef inline int64_t later(int64_t now_ms, int64_t by_ms) noexcept:
@@ -112,7 +124,7 @@ cdef class Deliveries:
         self.max_unfinished = max_unfinished
         self.max_distance = max_distance
         self.failed_state = ARCHIVED
-        self.due_ms = INT64_MAX
+        self.due_ms = self.expiry_ms = INT64_MAX
 
     def __dealloc__(self):
         PyMem_Free(self.records)
@@ -129,16 +141,29 @@ cdef class Deliveries:
 
     cdef int64_t room_from(self, int64_t offset) noexcept:
         """The number of new records that the window takes, if the first has this offset."""
-        return min(self.max_unfinished - self.size, self.max_distance - (offset - self.start() if self.size else 0))
+        cdef int64_t distance = offset - self.start() if self.size else 0
+        return min(self.max_unfinished - self.size + self.scheduled, self.max_distance - distance)
 
-    def next_offset(self, int64_t now_ms):
-        """The lowest offset that can be acquired, which is `end_offset` for a new record. -1 if the window is full."""
-        cdef Py_ssize_t i
+    def next_offset(self, int64_t now_ms, int64_t least=0):
+        """The lowest offset from `least` on that can be acquired: `end_offset` for a new record, or -1 if the window is
+        full."""
+        cdef Unfinished record
+        cdef int64_t due_ms = INT64_MAX
         if self.due_ms <= now_ms:
-            for i in range(self.size):
-                if self.records[i].status.state == AVAILABLE and self.records[i].status.until_ms <= now_ms:
-                    return self.records[i].offset
+            for record in self.records[: self.size]:
+                if record.status.state == AVAILABLE:
+                    if record.status.until_ms <= now_ms and record.offset >= least:
+                        return record.offset
+                    due_ms = min(due_ms, record.status.until_ms)
+            self.due_ms = due_ms
         return self.end_offset if self.room_from(self.end_offset) > 0 else -1
+
+    def status_of(self, int64_t offset):
+        """The Change that gives an unfinished record its status. None for other offsets."""
+        cdef Py_ssize_t i = self.index_of(offset)
+        if i == self.size or self.records[i].offset != offset:
+            return None
+        return new_change(offset, offset, self.records[i].status)
 
     def owners(self):
         cdef Py_ssize_t i
@@ -217,16 +242,16 @@ cdef class Deliveries:
     def expire(self, int64_t now_ms):
         """Releases the records whose locks have ended."""
         cdef Unfinished record
-        cdef int64_t due_ms = INT64_MAX
+        cdef int64_t expiry_ms = INT64_MAX
         cdef list changes = []
-        if now_ms < self.due_ms:
+        if now_ms < self.expiry_ms:
             return changes
         for record in self.records[: self.size]:
             if record.status.state == ACQUIRED and record.status.until_ms <= now_ms:
                 add_change(changes, record.offset, self.released(record.status.count, now_ms, -1))
-            else:
-                due_ms = min(due_ms, record.status.until_ms)
-        self.due_ms = due_ms
+            elif record.status.state == ACQUIRED:
+                expiry_ms = min(expiry_ms, record.status.until_ms)
+        self.expiry_ms = expiry_ms
         return self.apply_all(changes)
 
     def release_owners(self, owners, int64_t now_ms):
@@ -267,7 +292,13 @@ cdef class Deliveries:
         if change.status.state in (AVAILABLE, ACQUIRED, ARCHIVING):
             count = change.last_offset + 1 - change.first_offset
             self.reserve(self.size + min(count, <int64_t>INT32_MAX))
+        if change.status.state == AVAILABLE:
             self.due_ms = min(self.due_ms, change.status.until_ms)
+        elif change.status.state == ACQUIRED:
+            self.expiry_ms = min(self.expiry_ms, change.status.until_ms)
+        for i in range(low, high):
+            self.scheduled -= is_scheduled(self.records[i].status)
+        self.scheduled += count * is_scheduled(change.status)
         if high < self.size and low + count != high:
             memmove(self.records + low + count, self.records + high, (self.size - high) * sizeof(Unfinished))
         for i in range(count):

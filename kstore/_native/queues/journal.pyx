@@ -11,7 +11,7 @@ A process locks the file, applies the entries of the others, decides, and append
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from cpython.exc cimport PyErr_CheckSignals
-from libc.errno cimport EINTR, ENOENT, errno
+from libc.errno cimport EDQUOT, EINTR, ENOENT, ENOSPC, errno
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
 
 from kstore._native.libkstore cimport (
@@ -216,12 +216,27 @@ cdef class JournalCore(Monitor):
             return
         with nogil:
             status = ks_file_append(handle.fd, data, size, self.position)
+        for change in changes:
+            self.note(change)
+        self.writes += 1
+        if status == -ENOSPC or status == -EDQUOT:
+            self.compact_in_place()
+            return
         raise_status(status, self.path)
         self.position += size
         self.crc = <uint32_t>ks_load32(data + size - CRC_SIZE)
+
+    def overwrite(self, bytes content not None, int64_t size):
+        """Makes a header and its entries the content of the locked file, with zeros up to `size`."""
+        cdef FileHandle handle = <FileHandle?>self.handle
+        padded, written = content.ljust(size, b"\0"), 0
+        while written < len(padded):
+            written += os.pwrite(handle.fd, padded[written:], written)
+        self.position, self.crc = len(content), int.from_bytes(content[len(content) - CRC_SIZE :])
         self.writes += 1
-        for change in changes:
-            self.note(change)
+
+    def forget_state(self):
+        self.deliveries = None
 
     def records_read(self, Py_ssize_t header_size):
         """(offset, checksum) of all entries with the state LAST_RECORD."""

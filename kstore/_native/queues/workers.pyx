@@ -21,6 +21,12 @@ cdef extern from "<fcntl.h>":
     enum: F_OFD_GETLK, F_OFD_SETLK
 
 
+def open_for_lock(str path not None):
+    """Opens or creates a file, which is closed with the last reference to the result. Raises OSError."""
+    cdef int access = os.O_RDWR if os.access(path, os.W_OK) or not os.path.exists(path) else os.O_RDONLY
+    return open_handle(path, access | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+
+
 @cython.final
 @cython.no_gc
 @cython.freelist(8)
@@ -45,7 +51,8 @@ cdef class Worker:
     cdef readonly list abandoned
     cdef str directory
     cdef FileHandle handle
-    cdef int64_t number
+    cdef readonly int64_t number
+    cdef object __weakref__
     cdef uint32_t leases
 
     def __cinit__(self, str directory not None):
@@ -58,6 +65,11 @@ cdef class Worker:
         cdef FileHandle handle = open_handle(self.directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         self.lock_byte(handle, F_OFD_SETLK, F_RDLCK, self.number)
         self.handle = handle
+
+    def share_byte(self, int64_t number):
+        """Locks another byte until the next `appear`. True if another worker has locked it too."""
+        self.lock_byte(<FileHandle?>self.handle, F_OFD_SETLK, F_RDLCK, number)
+        return self.lock_byte(self.handle, F_OFD_GETLK, F_WRLCK, number) != F_UNLCK
 
     def leave(self):
         self.handle = None

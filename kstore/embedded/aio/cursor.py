@@ -8,7 +8,7 @@ from time import perf_counter
 
 from kstore._native.batches.record import Record
 from kstore.embedded.aio.iterator import LogIterator
-from kstore.embedded.aio.threads import LONGEST_TURN_S, in_thread
+from kstore.embedded.aio.threads import LONGEST_TURN_S, readers, writers
 from kstore.embedded.reading.arguments import limit_of
 from kstore.embedded.reading.cursor import Cursor
 from kstore.embedded.reading.cursor_file import Place
@@ -79,7 +79,7 @@ class AsyncCursor:
         async def after(previous: "asyncio.Future[None] | None") -> None:
             if previous is not None and not previous.done():
                 await asyncio.wait([previous])
-            await in_thread(write)
+            await writers.run(write)
 
         self._writing = asyncio.ensure_future(after(self._writing))
         await asyncio.shield(self._writing)
@@ -104,7 +104,7 @@ class CursorIterator(AsyncIterator[Record]):
         if self._is_closed:
             raise StopAsyncIteration
         if self._started is None:
-            place, progress = await in_thread(cursor._locate, self._isolation, follows=self._follows)
+            place, progress = await readers.run(cursor._locate, self._isolation, follows=self._follows)
             cursor._on_start(place, progress)
             records = LogIterator(progress, iter, limit=self._limit, follows=self._follows, timeout_s=self._timeout_s)
             self._started = progress, records
@@ -112,7 +112,7 @@ class CursorIterator(AsyncIterator[Record]):
         try:
             record = await anext(records, None)
             if record is None and self._limit is None:
-                await in_thread(cursor._on_end, progress)
+                await readers.run(cursor._on_end, progress)
         except OffsetOutOfRangeError as error:
             raise cursor._lost_place(error) from error
         if record is None:

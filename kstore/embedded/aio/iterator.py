@@ -11,10 +11,11 @@ from contextlib import suppress
 from typing import TypeVar
 
 from kstore._native.library.piece import Piece
+from kstore.embedded.aio.threads import readers
 from kstore.embedded.aio.waiting import wait_in_files, wait_in_log
 from kstore.embedded.log import Log
 from kstore.embedded.reading.progress import Progress
-from kstore.embedded.readonly.log import ReadonlyLog
+from kstore.embedded.readonly.log import LogInFiles
 from kstore.errors import NotCachedError
 
 Item = TypeVar("Item")
@@ -73,7 +74,7 @@ class LogIterator(AsyncIterator[Item]):
         progress, log = self._progress, self._progress.log
         if not self._follows:
             return await self._load()
-        if isinstance(log, ReadonlyLog):
+        if isinstance(log, LogInFiles):
             piece = None
 
             async def has_piece() -> bool:
@@ -96,7 +97,7 @@ class LogIterator(AsyncIterator[Item]):
         if isinstance(self._progress.log, Log):
             with suppress(NotCachedError):
                 return self._progress.next_piece(wait=False)
-        self._loading = asyncio.get_running_loop().run_in_executor(None, self._progress.next_piece)
+        self._loading = readers.start(self._progress.next_piece)
         self._loading.add_done_callback(_mark_as_retrieved)
         return await self._result()
 

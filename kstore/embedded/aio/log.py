@@ -5,30 +5,35 @@ import os
 from asyncio.tasks import sleep
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from contextlib import suppress
-from time import monotonic, perf_counter
+from datetime import timedelta
+from functools import partial
+from time import perf_counter
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import Record
+from kstore._native.library.encoder import delayed_headers
 from kstore._native.library.piece import Piece
 from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
 from kstore.embedded.aio.cursor import AsyncCursor
 from kstore.embedded.aio.iterator import LogIterator
 from kstore.embedded.aio.queue import AsyncQueue
-from kstore.embedded.aio.threads import LONGEST_TURN_S, Opening, in_thread
-from kstore.embedded.aio.waiting import deadline_after, wait_in_files, wait_in_log
+from kstore.embedded.aio.threads import LONGEST_TURN_S, Opening, closers, openers, readers, tenders, writers
+from kstore.embedded.aio.waiting import Signal, wait_in_files, wait_in_log
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
+from kstore.embedded.finished import Reader
 from kstore.embedded.log import Log
 from kstore.embedded.message import Data, Headers, Message
-from kstore.embedded.process.closing import RETRY_S
+from kstore.embedded.process.waiting_line import pauses_in_line
 from kstore.embedded.reading.arguments import limit_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
 from kstore.embedded.reading.scan import Scan
 from kstore.embedded.reading.sending import Sent, Slice, is_plain
-from kstore.embedded.readonly.log import ReadonlyLog
-from kstore.errors import DirectoryInUseError, NotCachedError
+from kstore.embedded.readonly.log import LogInFiles, ReadonlyLog
+from kstore.embedded.shared.log import SharedLog
+from kstore.errors import DirectoryInUseError, DiskWaitError, NotCachedError
 from kstore.times import Duration, Time, seconds_of
 
 if TYPE_CHECKING:
@@ -44,7 +49,7 @@ Result = TypeVar("Result")
 class AsyncReadonlyLog:
     """Reads any log: `AsyncReadonlyLog(log)`."""
 
-    def __init__(self, log: "Log | ReadonlyLog") -> None:
+    def __init__(self, log: "Log | SharedLog | ReadonlyLog") -> None:
         self._readable = log
 
     @property
@@ -74,7 +79,7 @@ class AsyncReadonlyLog:
 
     def __getitem__(self, offset: int) -> Coroutine[Any, Any, Record]:
         """`await log[offset]` is the record with this offset."""
-        return in_thread(self._readable.__getitem__, offset)
+        return readers.run(self._readable.__getitem__, offset)
 
     # Without this line a plain `for` would call `__getitem__` for ever.
     __iter__ = None
@@ -127,19 +132,19 @@ class AsyncReadonlyLog:
         isolation: Isolation = READ_COMMITTED,
     ) -> Scan:
         """The records for a data frame, like `Log.scan`. Build the data frame in a thread."""
-        return await in_thread(self._readable.scan, offset, until, since=since, before=before, isolation=isolation)
+        return await readers.run(self._readable.scan, offset, until, since=since, before=before, isolation=isolation)
 
     async def wait(self, offset: int) -> None:
         """Waits for a record at `offset`. Raises ClosedError if the log is closed meanwhile."""
         log = self._readable
-        if isinstance(log, ReadonlyLog):
-            await wait_in_files(log, lambda: in_thread(log._has_news, offset, None, None), None)
+        if isinstance(log, LogInFiles):
+            await wait_in_files(log, lambda: readers.run(log._has_news, offset, None, None), None)
         else:
             await wait_in_log(log, log._is_visible(offset, None, None), None)
 
     async def offset_for_timestamp(self, timestamp_ms: Time) -> int | None:
         """The offset of the first record with this or a later timestamp. None if there is none."""
-        return await in_thread(self._readable.offset_for_timestamp, timestamp_ms)
+        return await readers.run(self._readable.offset_for_timestamp, timestamp_ms)
 
     async def send_slice(self, sock: "socket.socket", offset: int, max_bytes: int) -> Sent:
         """Sends batches like `Log.send_slice`, for a non-blocking socket.
@@ -162,10 +167,10 @@ class AsyncReadonlyLog:
         """Reads from the page cache, or in a thread if the records are not there."""
         with suppress(NotCachedError):
             return self._readable._fetch_cached(offset, max_bytes)
-        return await in_thread(self._readable._fetch, offset, max_bytes)
+        return await readers.run(self._readable._fetch, offset, max_bytes)
 
     async def close(self) -> None:
-        await in_thread(self._readable.close)
+        await closers.run_to_end(self._readable.close)
 
     async def __aenter__(self) -> Self:
         self._readable.__enter__()
@@ -180,12 +185,12 @@ class AsyncReadonlyLog:
 class AsyncLog(AsyncReadonlyLog):
     """Reads and writes a log: `AsyncLog(log)`, or `AsyncLog.open(path)`."""
 
-    def __init__(self, log: Log) -> None:
+    def __init__(self, log: Log | SharedLog) -> None:
         super().__init__(log)
         self._log = log
         self._turn_began = perf_counter()
         self._flushing: asyncio.Future[None] | None = None
-        # The tasks in `_write_after_flush`, and the lock that keeps their order.
+        # The tasks in `_write_in_order`, and the lock that keeps their order.
         self._held_up = 0
         self._in_order = asyncio.Lock()
 
@@ -194,18 +199,22 @@ class AsyncLog(AsyncReadonlyLog):
         cls,
         path: str | os.PathLike[str] | None,
         *,
+        shared: bool = False,
         compression: str = "none",
         compression_level: int | None = None,
         clock: Clock | None = None,
         background: bool = True,
         wait_s: Duration | None = 0,
+        delete_finished: Reader | Iterable[Reader] | None = None,
         **options: "Unpack[LogOptions]",
     ) -> Opening[Self]:
         """Opens or creates a log like `Log.open`, for `await` or `async with`."""
 
-        def open_log() -> Log:
-            return Log.open(
+        def open_log() -> Any:
+            return Log.open(  # type: ignore[call-overload, misc]
                 path,
+                shared=shared,
+                delete_finished=delete_finished,
                 compression=compression,
                 compression_level=compression_level,
                 clock=clock,
@@ -214,14 +223,15 @@ class AsyncLog(AsyncReadonlyLog):
             )
 
         async def opening() -> Any:
-            deadline = deadline_after(seconds_of("wait_s", wait_s))
-            while True:  # A wait in the thread could not be cancelled.
-                try:
-                    return cls(await in_thread(open_log))
-                except DirectoryInUseError:
-                    if not monotonic() < deadline:
-                        raise
-                await sleep(RETRY_S)
+            woken = Signal()
+            with pauses_in_line(path, seconds_of("wait_s", wait_s), woken.wake) as pauses:
+                for pause_s in pauses:  # A wait in the thread could not be cancelled.
+                    await woken.wait(pause_s)
+                    try:
+                        return cls(await openers.run_to_end(open_log, lambda log: log.close()))
+                    except DirectoryInUseError as error:
+                        refusal = error
+                raise refusal
 
         return Opening(opening())
 
@@ -238,8 +248,13 @@ class AsyncLog(AsyncReadonlyLog):
         headers: Headers = (),
         timestamp_ms: Time | None = None,
         expected_offset: int | None = None,
+        not_before: Time | timedelta | None = None,
     ) -> int:
         """Appends a record and returns its offset, like `Log.append`."""
+        if not_before is not None:
+            headers = delayed_headers(headers, not_before, self._log._clock().now_ms())
+        if isinstance(self._log, SharedLog):
+            return (await self.extend([Message(value, key, headers, timestamp_ms)], expected_offset=expected_offset))[0]
 
         def append() -> int:
             return self._log.append(
@@ -250,34 +265,43 @@ class AsyncLog(AsyncReadonlyLog):
 
     async def extend(self, messages: Iterable[Data | Message | Record], *, expected_offset: int | None = None) -> range:
         """Appends several records as one batch, like `Log.extend`."""
+        log = self._log
+        if isinstance(log, SharedLog) and not log._may_wait:
+            extend, append = log._encode_all(messages, expected_offset), log._host.append
+            return await self._write(partial(extend, append), partial(extend, partial(append, wait=False)))
+        return await self._write(partial(log.extend, messages, expected_offset=expected_offset))
 
-        def extend() -> range:
-            return self._log.extend(messages, expected_offset=expected_offset)
-
-        return await self._write(extend)
-
-    async def _write(self, write: Callable[[], Result]) -> Result:
+    async def _write(self, write: Callable[[], Result], try_write: Callable[[], Result] | None = None) -> Result:
+        """`try_write` raises DiskWaitError where `write` would wait for another process."""
         if self._log._may_wait:
-            return await in_thread(write)
-        if self._held_up or self._log._has_too_many_rolled:
-            return await self._write_after_flush(write)
-        result = write()
+            return await writers.run(write)
+        if self._held_up or self._needs_flush():
+            return await self._write_in_order(write, try_write)
+        try:
+            result = (try_write or write)()
+        except DiskWaitError:
+            return await self._write_in_order(write, try_write)
         if perf_counter() - self._turn_began >= LONGEST_TURN_S:
             # The pause comes after the write, so that the records of several tasks keep the order of their calls.
             await sleep(0)
             self._turn_began = perf_counter()
         return result
 
-    async def _write_after_flush(self, write: Callable[[], Result]) -> Result:
-        """Flushes the sealed segments in a thread, because `write` would do that on the event loop."""
+    def _needs_flush(self) -> bool:
+        return isinstance(self._log, Log) and self._log._has_too_many_rolled
+
+    async def _write_in_order(self, write: Callable[[], Result], try_write: Callable[[], Result] | None) -> Result:
+        """Waits in a thread for the flush of sealed segments, or for another process."""
         if not self._held_up:
             self._in_order = asyncio.Lock()  # The last one may belong to another event loop.
         self._held_up += 1
         try:
             async with self._in_order:
-                if self._log._has_too_many_rolled:
-                    await in_thread(self._log._flush_rolled)
-                return write()
+                if isinstance(self._log, Log) and self._needs_flush():
+                    await writers.run(self._log._flush_rolled)
+                with suppress(DiskWaitError):
+                    return (try_write or write)()
+                return await writers.run(write)
         finally:
             self._held_up -= 1
 
@@ -292,31 +316,38 @@ class AsyncLog(AsyncReadonlyLog):
 
     async def flush(self) -> None:
         """Makes all earlier appends durable, like `Log.flush`."""
+        if isinstance(self._log, SharedLog):  # The fsync of another process may not report this one's lost pages.
+            await writers.run(self._log.flush)
+            return
         log, end_offset = self._log, self._log.end_offset
         while log.flushed_offset < end_offset <= log.end_offset:
             running = self._flushing
             # A finished flush stays in `_flushing` until the next turn of the loop, so check `done()`.
             if running is None or running.done():
-                running = self._flushing = asyncio.ensure_future(in_thread(log.flush))
+                running = self._flushing = asyncio.ensure_future(writers.run(log.flush))
                 running.add_done_callback(self._flushed)
             # Shield the shared flush, so that the cancellation of one task does not cancel it for the others.
             await asyncio.shield(running)
 
     async def delete_before(self, offset: int) -> int:
         """Deletes the records before `offset`, like `Log.delete_before`."""
-        return await in_thread(self._log.delete_before, offset)
+        return await tenders.run(self._log.delete_before, offset)
+
+    async def delete_finished(self, *named: Reader) -> int:
+        """Deletes the records that all queues and cursors have finished, like `Log.delete_finished`."""
+        return await tenders.run(self._log.delete_finished, *named)
 
     async def truncate_to(self, offset: int) -> int:
         """Removes the records from `offset` on, like `Log.truncate_to`."""
-        return await in_thread(self._log.truncate_to, offset)
+        return await writers.run(self._log.truncate_to, offset)
 
     async def compact(self) -> None:
         """Compacts the log now, like `Log.compact`."""
-        await in_thread(self._log.compact)
+        await tenders.run(self._log.compact)
 
     async def tend(self) -> None:
         """Does the background work that is due, like `Log.tend`."""
-        await in_thread(self._log.tend)
+        await tenders.run(self._log.tend)
 
     def _flushed(self, running: "asyncio.Future[None]") -> None:
         if self._flushing is running:
@@ -334,11 +365,11 @@ class AsyncBatch:
 
     async def flush(self) -> None:
         """Waits until all earlier appends are in the log, like `Batch.flush`."""
-        await in_thread(self._batch.flush)
+        await writers.run(self._batch.flush)
 
     async def close(self) -> None:
         """Writes all records and ends the writer, like `Batch.close`."""
-        await in_thread(self._batch.close)
+        await closers.run_to_end(self._batch.close)
 
     async def __aenter__(self) -> Self:
         self._batch.__enter__()

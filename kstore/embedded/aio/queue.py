@@ -3,46 +3,45 @@
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from time import monotonic
 from types import TracebackType
 from typing import Self
 
-from kstore.embedded.aio.threads import Result, in_thread
+from kstore.embedded.aio.threads import Threads, closers, readers
 from kstore.embedded.aio.waiting import deadline_after
+from kstore.embedded.queues.counting import DelayedJob, QueueCounts
 from kstore.embedded.queues.queue import POLL_S, FailedJob, Job, JobRecord, Queue
 from kstore.times import Duration, seconds_of
 
-
-async def _despite_cancellation(future: "asyncio.Future[Result]") -> None:
-    while not future.done():
-        with suppress(asyncio.CancelledError):
-            await asyncio.wait([future])
+# Calls that wait for an fsync at the same time share it.
+CALLING_THREADS = 8
 
 
 class AsyncJob(JobRecord):
     """A `Job` with `await` and `async with`. A cancellation within the block releases it."""
 
-    __slots__ = ("_job",)
+    __slots__ = ("_job", "_threads")
 
-    def __init__(self, job: Job) -> None:
-        self._job = job
+    def __init__(self, job: Job, threads: Threads) -> None:
+        self._job, self._threads = job, threads
         self.record, self.delivery_count = job.record, job.delivery_count
 
     async def accept(self) -> None:
         """The job is done."""
-        await in_thread(self._job.accept)
+        await self._threads.run_to_end(self._job.accept)
 
-    async def release(self, *, delay_s: Duration | None = None) -> None:
+    async def release(self, *, delay_s: Duration | None = None, error: BaseException | str | None = None) -> None:
         """The job returns, like after `Job.release`."""
-        await in_thread(self._job.release, delay_s=delay_s)
+        await self._threads.run_to_end(partial(self._job.release, delay_s=delay_s, error=error))
 
-    async def reject(self) -> None:
+    async def reject(self, error: BaseException | str | None = None) -> None:
         """The job fails without another delivery."""
-        await in_thread(self._job.reject)
+        await self._threads.run_to_end(partial(self._job.reject, error))
 
     async def renew(self) -> None:
         """Starts the time of `lock_s` again."""
-        await in_thread(self._job.renew)
+        await self._threads.run(self._job.renew)
 
     async def __aenter__(self) -> Self:
         return self
@@ -50,7 +49,25 @@ class AsyncJob(JobRecord):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await asyncio.shield(in_thread(self._job.__exit__, kind, error, trace))
+        await self._threads.run_to_end(partial(self._job.__exit__, kind, error, trace))
+
+
+class JobIterator(AsyncIterator[AsyncJob]):
+    """An asynchronous generator would end at a cancellation or an error."""
+
+    def __init__(self, take: Callable[[], Awaitable[AsyncJob | None]]) -> None:
+        self._take = take
+        self._has_ended = False
+
+    async def __anext__(self) -> AsyncJob:
+        if self._has_ended or (job := await self._take()) is None:
+            self._has_ended = True
+            raise StopAsyncIteration
+        return job
+
+    async def aclose(self) -> None:
+        """Ends the iteration."""
+        self._has_ended = True
 
 
 class AsyncQueue:
@@ -60,13 +77,15 @@ class AsyncQueue:
         self._queue = queue
         self._wait_for_offset = wait_for_offset
         self.path = queue.path
+        # Takes have a thread of their own, so that idle tasks do not delay a renewal.
+        self._taker, self._threads = Threads("take", 1), Threads("queue", CALLING_THREADS)
 
     def __repr__(self) -> str:
         return f"<AsyncQueue of {self._queue!r}>"
 
     async def offset(self) -> int:
         """The queue needs no record below this offset."""
-        return await in_thread(lambda: self._queue.offset)
+        return await self._threads.run(lambda: self._queue.offset)
 
     async def take(self, *, timeout_s: Duration | None = None) -> AsyncJob | None:
         """Waits for a job, like `Queue.take`. A cancelled call takes none."""
@@ -74,22 +93,15 @@ class AsyncQueue:
         while True:
             end_offset, job = await self._look_in_thread()
             if job is not None:
-                return AsyncJob(job)
-            if (left_s := deadline - monotonic()) <= 0:
+                return AsyncJob(job, self._threads)
+            if (left_s := deadline - monotonic()) <= 0 or self._queue._is_stopped:
                 return None
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(left_s, POLL_S)):
                     await self._wait_for_offset(end_offset)
 
     async def _look_in_thread(self) -> tuple[int, Job | None]:
-        looking = asyncio.get_running_loop().run_in_executor(None, self._look)
-        try:
-            return await asyncio.shield(looking)
-        except asyncio.CancelledError:
-            await _despite_cancellation(looking)
-            if looking.exception() is None and (job := looking.result()[1]) is not None:
-                await _despite_cancellation(looking.get_loop().run_in_executor(None, job._take_back))
-            raise
+        return await self._taker.run_to_end(self._look, lambda found: found[1]._take_back() if found[1] else None)
 
     def _look(self) -> tuple[int, Job | None]:
         return self._queue._log._bounds()[1], self._queue._take_now()
@@ -97,41 +109,52 @@ class AsyncQueue:
     def __aiter__(self) -> AsyncIterator[AsyncJob]:
         return self.follow(timeout_s=0)
 
-    async def follow(self, *, timeout_s: Duration | None = None) -> AsyncIterator[AsyncJob]:
-        """Takes jobs and waits for more. It ends after `timeout_s` without one."""
-        while (job := await self.take(timeout_s=timeout_s)) is not None:
-            yield job
+    def follow(self, *, timeout_s: Duration | None = None) -> AsyncIterator[AsyncJob]:
+        """Takes jobs and waits for more. It ends after `timeout_s` without one, and goes on after a cancelled step."""
+        return JobIterator(partial(self.take, timeout_s=seconds_of("timeout_s", timeout_s)))
+
+    def stop(self) -> None:
+        """Ends the loops over this object after their running jobs, like `Queue.stop`."""
+        self._queue.stop()
+
+    async def counts(self) -> QueueCounts:
+        """The numbers of waiting, running, delayed and failed jobs."""
+        return await readers.run(self._queue.counts)
+
+    async def delayed(self) -> list[DelayedJob]:
+        """The jobs that wait for their `not_before` or for a retry."""
+        return await readers.run(self._queue.delayed)
 
     async def failed(self) -> list[FailedJob]:
         """The jobs that were rejected or have used up their deliveries."""
-        return await in_thread(self._queue.failed)
+        return await readers.run(self._queue.failed)
 
     async def put_back(self, *jobs: FailedJob | int) -> None:
         """Makes failed jobs available, like `Queue.put_back`."""
-        await in_thread(self._queue.put_back, *jobs)
+        await self._threads.run(self._queue.put_back, *jobs)
 
-    async def discard(self, *jobs: FailedJob | int) -> None:
-        """Removes jobs from the list of failed ones."""
-        await in_thread(self._queue.discard, *jobs)
+    async def discard(self, *jobs: FailedJob | DelayedJob | int) -> None:
+        """Gives up failed or delayed jobs."""
+        await self._threads.run(self._queue.discard, *jobs)
 
     async def skip_deleted(self) -> None:
         """Gives up the jobs below the start of the log."""
-        await in_thread(self._queue.skip_deleted)
+        await self._threads.run(self._queue.skip_deleted)
 
     async def reset(self, offset: int | None = None) -> None:
         """Makes all records from `offset` on new jobs, like `Queue.reset`."""
-        await in_thread(self._queue.reset, offset)
+        await self._threads.run(self._queue.reset, offset)
 
     async def flush(self) -> None:
         """Makes the earlier calls survive a crash of the machine."""
-        await in_thread(self._queue.flush)
+        await self._threads.run(self._queue.flush)
 
     async def close(self) -> None:
         """The jobs that have not ended return to the queue."""
-        await in_thread(self._queue.close)
+        await closers.run_to_end(self._queue.close)
 
     async def __aenter__(self) -> Self:
-        await in_thread(self._queue._open)
+        await self._threads.run_to_end(self._queue._open)
         return self
 
     async def __aexit__(

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Literal, Self, overload
 
 from kstore.clock import Clock
 from kstore.embedded.aio.log import AsyncLog, AsyncReadonlyLog
-from kstore.embedded.aio.threads import Opening, in_thread
+from kstore.embedded.aio.threads import Opening, closers, openers, readers, tenders, writers
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.scan import Offsets, Scan
 from kstore.embedded.readonly.store import ReadonlyStore
@@ -57,7 +57,7 @@ class AsyncReadonlyStore:
         isolation: Isolation = READ_COMMITTED,
     ) -> Scan:
         """The records for a data frame, like `LogStore.scan`. Build the data frame in a thread."""
-        return await in_thread(
+        return await readers.run(
             self._readable.scan,
             topic,
             partitions=partitions,
@@ -69,7 +69,7 @@ class AsyncReadonlyStore:
         )
 
     async def close(self) -> None:
-        await in_thread(self._readable.close)
+        await closers.run_to_end(self._readable.close)
 
     async def __aenter__(self) -> Self:
         self._readable.__enter__()
@@ -118,25 +118,25 @@ class AsyncLogStore(AsyncReadonlyStore):
                 return AsyncReadonlyStore(LogStore.open(path, readonly=True))  # type: ignore[call-overload]
             return cls(LogStore.open(path, clock=clock, background=background))
 
-        return Opening(in_thread(open_store))
+        return Opening(openers.run_to_end(open_store, lambda store: store._readable.close()))
 
     async def create(
         self, topic: str, *, partitions: int = 1, exist_ok: bool = False, **options: "Unpack[LogOptions]"
     ) -> None:
         """Creates a topic, like `LogStore.create`."""
-        await in_thread(self._store.create, topic, partitions=partitions, exist_ok=exist_ok, **options)
+        await writers.run(self._store.create, topic, partitions=partitions, exist_ok=exist_ok, **options)
 
     async def configure(self, topic: str, **options: "Unpack[LogOptions]") -> None:
         """Changes options of a topic, like `LogStore.configure`."""
-        await in_thread(self._store.configure, topic, **options)
+        await writers.run(self._store.configure, topic, **options)
 
     async def grow(self, topic: str, partitions: int) -> None:
         """Gives a topic more partitions."""
-        await in_thread(self._store.grow, topic, partitions)
+        await writers.run(self._store.grow, topic, partitions)
 
     async def delete(self, topic: str) -> None:
         """Deletes a topic, like `LogStore.delete`."""
-        await in_thread(self._store.delete, topic)
+        await writers.run(self._store.delete, topic)
 
     def log(
         self, topic: str, partition: int = 0, *, compression: str = "none", compression_level: int | None = None
@@ -150,8 +150,8 @@ class AsyncLogStore(AsyncReadonlyStore):
 
     async def flush(self) -> None:
         """Makes all earlier appends to all logs durable."""
-        await in_thread(self._store.flush)
+        await writers.run(self._store.flush)
 
     async def tend(self) -> None:
         """Does the background work that is due."""
-        await in_thread(self._store.tend)
+        await tenders.run(self._store.tend)

@@ -1,10 +1,19 @@
-"""Runs the calls that may wait for the disk in threads."""
+"""Runs the calls that may wait for the disk in threads.
+
+The loop's default pool is never used, because the program may fill it. Each kind of call has threads of its own, so a
+close or a renewal does not wait behind the calls that wait for it.
+"""
 
 import asyncio
+import os
 from collections.abc import Callable, Coroutine, Generator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
 from types import TracebackType
 from typing import Any, ParamSpec, Protocol, Self, TypeVar
+
+from kstore.errors import KstoreError
 
 Result = TypeVar("Result")
 Arguments = ParamSpec("Arguments")
@@ -13,10 +22,49 @@ Arguments = ParamSpec("Arguments")
 LONGEST_TURN_S = 0.001
 
 
-async def in_thread(
-    function: Callable[Arguments, Result], /, *arguments: Arguments.args, **options: Arguments.kwargs
-) -> Result:
-    return await asyncio.get_running_loop().run_in_executor(None, partial(function, *arguments, **options))
+class Threads:
+    """Up to `count` threads, which start when they are needed and end with this object."""
+
+    def __init__(self, name: str, count: int) -> None:
+        self._new_pool = partial(ThreadPoolExecutor, count, f"kstore-{name}")
+        self._pid, self._pool = os.getpid(), self._new_pool()
+
+    def start(self, function: Callable[[], Result]) -> "asyncio.Future[Result]":
+        if self._pid != os.getpid():  # A forked child has none of the threads.
+            self._pool, self._pid = self._new_pool(), os.getpid()
+        return asyncio.get_running_loop().run_in_executor(self._pool, function)
+
+    async def run(
+        self, function: Callable[Arguments, Result], /, *arguments: Arguments.args, **options: Arguments.kwargs
+    ) -> Result:
+        """A cancellation drops the call if it has not begun."""
+        return await self.start(partial(function, *arguments, **options))
+
+    async def run_to_end(
+        self, function: Callable[[], Result], undo: Callable[[Result], object] | None = None
+    ) -> Result:
+        """A cancellation waits for the call, and for `undo` of its result."""
+        running = self.start(function)
+        try:
+            await asyncio.wait([running])
+        except asyncio.CancelledError as cancelled:
+            while not running.done():
+                with suppress(asyncio.CancelledError):
+                    await asyncio.wait([running])
+            if running.exception() is not None:
+                raise cancelled from running.exception()
+            if undo is not None:
+                with suppress(KstoreError, OSError):
+                    await closers.run_to_end(partial(undo, running.result()))
+            raise
+        return running.result()
+
+
+readers = Threads("read", 16)
+writers = Threads("write", 32)
+tenders = Threads("tend", 8)
+openers = Threads("open", 8)
+closers = Threads("close", 32)
 
 
 class Closable(Protocol):

@@ -7,7 +7,7 @@ from time import monotonic
 
 from kstore.embedded.log import Log
 from kstore.embedded.readonly.changes import changes, pauses_s
-from kstore.embedded.readonly.log import ReadonlyLog
+from kstore.embedded.readonly.log import LogInFiles
 
 
 class Signal:
@@ -27,6 +27,8 @@ class Signal:
 
     async def wait(self, timeout_s: float) -> None:
         await asyncio.wait([self._woken], timeout=None if timeout_s == float("inf") else timeout_s)
+        if self._woken.done():
+            self._woken = self._loop.create_future()
 
 
 def deadline_after(timeout_s: float | None) -> float:
@@ -50,7 +52,7 @@ async def wait_in_log(log: Log, is_visible: Callable[[], bool], timeout_s: float
     return True
 
 
-async def wait_in_files(log: ReadonlyLog, has_news: Callable[[], Awaitable[bool]], timeout_s: float | None) -> bool:
+async def wait_in_files(log: LogInFiles, has_news: Callable[[], Awaitable[bool]], timeout_s: float | None) -> bool:
     """False after `timeout_s`."""
     deadline, pauses = deadline_after(timeout_s), pauses_s()
     while True:

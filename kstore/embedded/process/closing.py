@@ -3,18 +3,13 @@
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
-from time import monotonic, sleep
 from types import TracebackType
 from typing import Generic, Self, TypeVar
 
 from kstore._native.signals import uninterrupted
-from kstore.errors import DirectoryInUseError
 from kstore.log.dirs.dir_lock import locks_of_this_thread
 
 Resource = TypeVar("Resource")
-
-# The pause between two attempts to lock a directory.
-RETRY_S = 0.01
 
 
 class Closable:
@@ -107,15 +102,3 @@ def open_or_undo(open_it: Callable[[ExitStack], Resource]) -> Resource:
     except BaseException:
         uninterrupted(undo.close)
         raise
-
-
-def open_when_free(open_it: Callable[[ExitStack], Resource], wait_s: float | None) -> Resource:
-    """As `open_or_undo`, and repeats the call for `wait_s` while the directory is in use. Signals end the wait."""
-    deadline = float("inf") if wait_s is None else monotonic() + wait_s
-    while True:
-        try:
-            return open_or_undo(open_it)
-        except DirectoryInUseError:
-            if not monotonic() < deadline:
-                raise
-        sleep(RETRY_S)

@@ -9,13 +9,15 @@ from time import monotonic
 
 from kstore._native.batches.record import Record
 from kstore._native.library.cursor_commit import checksum_of
-from kstore._native.queues.deliveries import ARCHIVED, AVAILABLE, RELEASE, RENEW, Change
+from kstore._native.queues.deliveries import ACCEPT, ACKNOWLEDGED, ARCHIVED, AVAILABLE, RELEASE, RENEW, Change, merged
 from kstore._native.queues.journal import last_record
 from kstore._native.queues.workers import Lease
 from kstore.clock import Clock
+from kstore.embedded.queues.counting import State, not_before_ms, offsets_of
 from kstore.embedded.queues.job_reader import JobReader
 from kstore.embedded.queues.queue_file import QueueFile
 from kstore.embedded.queues.settings import Settings
+from kstore.embedded.queues.suspects import crashed, is_suspect, suspects_of
 from kstore.embedded.reading.cursor_file import place_after
 from kstore.embedded.reading.places import stored_at
 from kstore.embedded.reading.seams import check_seam
@@ -26,6 +28,12 @@ logger = logging.getLogger(__name__)
 
 # A worker that always finds a job looks so often for workers that have ended.
 SWEEP_S = 0.1
+# To discard a delayed job that no worker has read, the file has to list the jobs before it. So many are allowed.
+LONGEST_READ_AHEAD = 100_000
+
+EXPIRED = "the job was held for longer than lock_s"
+DROPPED = "the program dropped the job"
+WORKER_ENDED = "the worker ended while it had the job"
 
 Delivery = tuple[Record, int, Lease]  # the number is the delivery count
 
@@ -37,6 +45,8 @@ class Dispenser:
         self._now_ms = clock.now_ms
         self._reader = JobReader(log, file, settings)
         self._skips_gaps = settings.skip_gaps
+        self._max_deliveries = settings.max_deliveries
+        self._suspects = suspects_of(file.path, file.worker)
         self._next_sweep_s = 0.0
 
     # --- workers ---
@@ -45,7 +55,7 @@ class Dispenser:
         """The available job with the lowest offset. Raises QueueError."""
         file, now_ms = self._file, self._now_ms()
         if expired := file.deliveries.expire(now_ms):
-            self._store_releases(expired)
+            self._store_ends(expired, EXPIRED)
         if file.worker.abandoned or monotonic() >= self._next_sweep_s:
             self._sweep(now_ms)
         try:
@@ -54,22 +64,51 @@ class Dispenser:
             raise self._lost_place(error) from None
 
     def _deliver(self, now_ms: int) -> Delivery | None:
-        file, deliveries = self._file, self._file.deliveries
-        while (offset := deliveries.next_offset(now_ms)) >= 0:
-            is_new = offset == deliveries.end_offset
-            record = self._reader.next_record(offset) if is_new else self._read_again(offset)
-            if record is not None:
-                lease, offset = file.worker.new_lease(), record.offset
+        deliveries, suspects, least = self._file.deliveries, self._suspects, 0
+        if suspects.running is not None and suspects.is_running_alone(deliveries):
+            return None
+        while (offset := deliveries.next_offset(now_ms, least)) >= 0:
+            if offset == deliveries.end_offset:
+                return self._deliver_new(now_ms)
+            runs_alone = is_suspect(deliveries.status_of(offset), self._max_deliveries)
+            if runs_alone and suspects.is_process_busy(deliveries):
+                if not least and suspects.should_wait_for(offset):
+                    break
+                least = offset + 1
+            elif (record := self._read_again(offset)) is None:
+                self._skip_gap(offset)
+            else:
+                lease = self._file.worker.new_lease()
                 [change] = deliveries.acquire(offset, offset, lease.owner, now_ms)
-                file.store([last_record(offset, self._reader.checksum), change] if is_new else [change])
+                self._file.store([change])
+                if runs_alone:
+                    suspects.on_delivery(change)
                 return record, change.count, lease
-            if is_new:
-                break
-            if not self._skips_gaps:
-                raise self._reader.gap_error(offset)
-            logger.warning("%s: skipping an unfinished job whose record is gone, offset=%d", file.path, offset)
-            file.apply([Change(offset, offset, ARCHIVED)])
         return None
+
+    def _deliver_new(self, now_ms: int) -> Delivery | None:
+        file, deliveries = self._file, self._file.deliveries
+        while (record := self._reader.next_record(deliveries.end_offset)) is not None:
+            if record.headers and not_before_ms(record) > now_ms:
+                self._set_aside(record)
+                continue
+            lease, offset = file.worker.new_lease(), record.offset
+            [change] = deliveries.acquire(offset, offset, lease.owner, now_ms)
+            file.store([last_record(offset, self._reader.checksum), change])
+            return record, change.count, lease
+        return None
+
+    def _set_aside(self, record: Record) -> None:
+        """Stores the record that was read last as a job without a delivery."""
+        change = Change(record.offset, record.offset, AVAILABLE, until_ms=not_before_ms(record))
+        self._file.deliveries.apply(change)
+        self._file.store([last_record(record.offset, self._reader.checksum), change])
+
+    def _skip_gap(self, offset: int) -> None:
+        if not self._skips_gaps:
+            raise self._reader.gap_error(offset)
+        logger.warning("%s: skipping an unfinished job whose record is gone, offset=%d", self._file.path, offset)
+        self._file.apply([Change(offset, offset, ARCHIVED)])
 
     def _read_again(self, offset: int) -> Record | None:
         record = self._log._record_at(offset)
@@ -78,61 +117,105 @@ class Dispenser:
         self._file.check_log()
         return record
 
-    def acknowledge(self, offset: int, kind: int, owner: int, delay_ms: int) -> bool:
+    def acknowledge(self, offset: int, kind: int, owner: int, delay_ms: int, error: str | None) -> bool:
         """False if the owner no longer holds the job."""
         try:
             changes = self._file.deliveries.acknowledge(offset, offset, kind, owner, self._now_ms(), delay_ms)
         except InvalidRecordStateError:
             return False
-        if kind == RELEASE:
-            self._store_releases(changes)
-        else:
+        if kind == ACCEPT:
             self._file.store(changes)
+        else:
+            self._store_ends(changes, error)
         return True
 
     def take_back(self, offset: int, count: int, owner: int) -> None:
         """Undoes a delivery that no worker has seen."""
-        if self.acknowledge(offset, RENEW, owner, 0):
-            self._file.apply([Change(offset, offset, AVAILABLE, count - 1)])
+        if self.acknowledge(offset, RENEW, owner, 0, None):
+            change, suspect = Change(offset, offset, AVAILABLE, count - 1), self._suspects.running
+            self._file.apply([crashed(change) if suspect is not None and suspect.owner == owner else change])
 
     def _sweep(self, now_ms: int) -> bool:
         """Releases dropped jobs, and the jobs of workers that have ended. True if there are any."""
         worker, deliveries = self._file.worker, self._file.deliveries
         abandoned = worker.abandoned[:]
-        changes = deliveries.release_owners(abandoned + worker.gone(deliveries.owners()), now_ms)
-        self._store_releases(changes)
+        self._store_ends(dropped := deliveries.release_owners(abandoned, now_ms), DROPPED)
         del worker.abandoned[: len(abandoned)]
+        orphans = [crashed(each) for each in deliveries.release_owners(worker.gone(deliveries.owners()), now_ms)]
+        for change in orphans:
+            deliveries.apply(change)
+        self._store_ends(orphans, WORKER_ENDED)
         self._next_sweep_s = monotonic() + SWEEP_S
-        return bool(changes)
+        return bool(dropped or orphans)
 
-    def _store_releases(self, changes: list[Change]) -> None:
+    def _store_ends(self, changes: list[Change], error: str | None) -> None:
+        """Stores the ends of deliveries. The jobs that fail by them keep the `error`."""
+        failures = {offset: each for each in changes if each.state == ARCHIVED for offset in offsets_of(each)}
+        if failures:
+            self._file.errors.add(dict.fromkeys(failures, error), self._file.failed)
         self._file.store(changes)
-        for change in changes:
-            for offset in range(change.first_offset, change.last_offset + 1) if change.state == ARCHIVED else ():
+        for offset, change in failures.items():
+            if change.cause == RELEASE:
                 logger.warning("%s: job failed, offset=%d, deliveries=%d", self._file.path, offset, change.count)
 
-    # --- failed jobs ---
+    # --- failed and delayed jobs ---
 
-    def failed(self) -> list[Change]:
+    def _refresh(self) -> None:
         self._check_truncation()
-        self._store_releases(self._file.deliveries.expire(self._now_ms()))
+        self._store_ends(self._file.deliveries.expire(self._now_ms()), EXPIRED)
         self._sweep(self._now_ms())
-        return [change for _, change in sorted(self._file.failed.items())]
 
-    def end_failure(self, offsets: Collection[int], state: int, *, needs_records: bool) -> None:
-        """Gives failed jobs another state, all or none. Raises ValueError."""
+    def state(self) -> State:
+        self._refresh()
+        return State(self._file.deliveries.snapshot(), self._file.deliveries.end_offset, len(self._file.failed))
+
+    def failed(self) -> list[tuple[Change, str | None]]:
+        self._refresh()
+        errors = self._file.errors.read()
+        return [(change, errors.get(offset)) for offset, change in sorted(self._file.failed.items())]
+
+    def put_back(self, offsets: Collection[int]) -> None:
+        """Changes all jobs or none, like `discard`. Raises ValueError."""
         for offset in offsets:
             if offset not in self._file.failed:
                 raise ValueError(f"{self._file.name} has no failed job at offset {offset}")
-            if needs_records and stored_at(self._log, offset) is None:
+            if stored_at(self._log, offset) is None:
                 raise ValueError(f"the record of the failed job at offset {offset} was deleted: discard the job")
-        self._file.apply([Change(offset, offset, state) for offset in sorted(offsets)])
+        self._set_state(offsets, AVAILABLE)
+
+    def discard(self, offsets: Collection[int]) -> None:
+        for offset in offsets:
+            if offset not in self._file.failed and not self._is_delayed(offset):
+                raise ValueError(f"{self._file.name} has no failed job at offset {offset}, and no delayed one")
+        try:
+            self._read_ahead(max(offsets, default=-1))
+        except OffsetOutOfRangeError as error:
+            raise self._lost_place(error) from None
+        self._set_state(offsets, ACKNOWLEDGED)
+
+    def _is_delayed(self, offset: int) -> bool:
+        """True also if its time has just come, because the caller cannot prevent that."""
+        if offset >= self._file.deliveries.end_offset:
+            return (record := stored_at(self._log, offset)) is not None and not_before_ms(record) > 0
+        status = self._file.deliveries.status_of(offset)
+        return status is not None and status.state == AVAILABLE and status.until_ms > 0
+
+    def _read_ahead(self, offset: int) -> None:
+        deliveries = self._file.deliveries
+        while (distance := offset - deliveries.end_offset) >= 0:
+            if distance > LONGEST_READ_AHEAD or (record := self._reader.next_record(deliveries.end_offset)) is None:
+                raise ValueError(f"{self._file.name} is {distance} offsets before the job {offset}: discard it later")
+            self._set_aside(record)
+
+    def _set_state(self, offsets: Collection[int], state: int) -> None:
+        self._file.apply(merged(Change(offset, offset, state) for offset in sorted(offsets)))
+        self._file.errors.add(dict.fromkeys(offsets) if state == AVAILABLE else {}, self._file.failed)
 
     # --- a log that has lost records ---
 
     def needed_offset(self) -> int:
         self._check_truncation()  # New jobs would lie below the offset.
-        return min([self._file.deliveries.start_offset, *self._file.failed])
+        return self._file.needed_offset
 
     def _check_truncation(self) -> None:
         end_offset = self._file.deliveries.end_offset

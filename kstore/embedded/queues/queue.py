@@ -1,16 +1,20 @@
 """Queues: each record of a log is a job for one of many workers, and is done at least once."""
 
+import os
 from collections.abc import Iterator
 from contextlib import suppress
 from time import monotonic
 from types import TracebackType
 from typing import Any, NamedTuple, Self
+from weakref import WeakSet
 
 from kstore._native.batches.record import Record
-from kstore._native.queues.deliveries import ACCEPT, ACKNOWLEDGED, AVAILABLE, REJECT, RELEASE, RENEW
+from kstore._native.queues.deliveries import ACCEPT, REJECT, RELEASE, RENEW
 from kstore.clock import Clock
 from kstore.embedded.process.closing import Closable
+from kstore.embedded.queues.counting import Counter, DelayedJob, QueueCounts
 from kstore.embedded.queues.dispenser import Delivery, Dispenser
+from kstore.embedded.queues.error_file import text_of
 from kstore.embedded.queues.queue_file import QueueFile
 from kstore.embedded.queues.settings import Settings, whole_ms
 from kstore.embedded.reading.arguments import offset_of
@@ -24,11 +28,20 @@ POLL_S = 0.1
 USUAL_DELAY = -1
 
 
-class FailedJob(NamedTuple):
+class FailedJobFields(NamedTuple):
     offset: int
     delivery_count: int
     is_rejected: bool  # otherwise its last delivery has failed
     record: Record | None  # None if retention or compaction has removed it
+
+
+class FailedJob(FailedJobFields):
+    """`error` is a short text of its last error, or None. It is no item of the tuple, which programs may unpack."""
+
+    error: str | None = None
+
+    def __repr__(self) -> str:
+        return f"{super().__repr__()[:-1]}, error={self.error!r})"
 
 
 class JobRecord:
@@ -64,43 +77,43 @@ class Job(JobRecord):
     Any thread may call its methods. They raise JobLostError if the job has ended or has returned to the queue.
     """
 
-    __slots__ = ("_lease", "_queue")
+    __slots__ = ("_dispenser", "_file", "_flushes", "_lease")
 
     def __init__(self, queue: "Queue", delivery: Delivery) -> None:
-        self._queue = queue
+        # A queue may get new parts in a forked child. Its jobs stay the parent's.
+        self._file, self._dispenser, self._flushes = queue._file, queue._dispenser, queue._settings.flush
         self.record, self.delivery_count, self._lease = delivery
 
     def accept(self) -> None:
         """The job is done."""
         self._acknowledge(ACCEPT)
 
-    def release(self, *, delay_s: Duration | None = None) -> None:
+    def release(self, *, delay_s: Duration | None = None, error: BaseException | str | None = None) -> None:
         """The job returns after `delay_s`, or the queue's `retry_delay_s`. It fails if this was its last delivery."""
-        self._acknowledge(RELEASE, USUAL_DELAY if delay_s is None else whole_ms("delay_s", delay_s))
+        self._acknowledge(RELEASE, USUAL_DELAY if delay_s is None else whole_ms("delay_s", delay_s), text_of(error))
 
-    def reject(self) -> None:
-        """The job fails without another delivery."""
-        self._acknowledge(REJECT)
+    def reject(self, error: BaseException | str | None = None) -> None:
+        """The job fails without another delivery, and keeps a short text of the `error`."""
+        self._acknowledge(REJECT, error=text_of(error))
 
     def renew(self) -> None:
         """Starts the time of `lock_s` again."""
         self._acknowledge(RENEW)
 
-    def _acknowledge(self, kind: int, delay_ms: int = USUAL_DELAY) -> None:
-        queue, lease = self._queue, self._lease
-        if not queue._file.run(queue._dispenser.acknowledge, self.record.offset, kind, lease.owner, delay_ms):
+    def _acknowledge(self, kind: int, delay_ms: int = USUAL_DELAY, error: str | None = None) -> None:
+        lease = self._lease
+        if not self._file.run(self._dispenser.acknowledge, self.record.offset, kind, lease.owner, delay_ms, error):
             why = "has ended before" if lease.has_ended else "has returned to the queue, such as after lock_s"
             lease.has_ended = True
-            raise JobLostError(f"the job at offset {self.offset} of {queue.path} {why}")
+            raise JobLostError(f"the job at offset {self.offset} of {self._file.path} {why}")
         if kind != RENEW:
             lease.has_ended = True
-            if queue._flushes:
-                queue._file.sync()
+            if self._flushes:
+                self._file.sync()
 
     def _take_back(self) -> None:
-        queue = self._queue
         with suppress(ClosedError):
-            queue._file.run(queue._dispenser.take_back, self.offset, self.delivery_count, self._lease.owner)
+            self._file.run(self._dispenser.take_back, self.offset, self.delivery_count, self._lease.owner)
 
     def __enter__(self) -> Self:
         return self
@@ -114,7 +127,7 @@ class Job(JobRecord):
             self._acknowledge(ACCEPT)
             return
         with suppress(JobLostError, ClosedError):  # The job has returned, and the first error says more.
-            self._acknowledge(RELEASE)
+            self.release(error=error)
 
 
 class Queue(Closable):
@@ -129,9 +142,17 @@ class Queue(Closable):
         log._isolate(settings.isolation)
         self.path = path
         self._log = log
-        self._flushes = settings.flush
-        self._file = QueueFile(path, log, settings.new_deliveries)
-        self._dispenser = Dispenser(log, self._file, clock, settings)
+        self._clock = clock
+        self._settings = settings
+        self._counter = Counter(log, settings.isolation)
+        self._is_stopped = False
+        self._become_worker()
+        if log._survives_forks:
+            _inherited.add(self)
+
+    def _become_worker(self) -> None:
+        self._file = QueueFile(self.path, self._log, self._settings.new_deliveries)
+        self._dispenser = Dispenser(self._log, self._file, self._clock, self._settings)
 
     def _open(self) -> Self:
         """Creates the file, so that the deletion of jobs is noticed from now on."""
@@ -146,19 +167,22 @@ class Queue(Closable):
         return self._file.run(self._dispenser.needed_offset)
 
     def take(self, *, timeout_s: Duration | None = None) -> Job | None:
-        """Waits for a job. None after `timeout_s`. Raises QueueError if jobs would be skipped, and ClosedError."""
+        """Waits for a job. None after `timeout_s` or `stop`. Raises QueueError if jobs would be skipped."""
         wait_s = None if timeout_s is None else seconds_of("timeout_s", timeout_s)
         job = self._take_now()
         if job is not None or wait_s == 0:
             return job
         deadline = float("inf") if wait_s is None else monotonic() + wait_s
-        while True:
+        while not self._is_stopped:
             end_offset = self._log._bounds()[1]
             if (job := self._take_now()) is not None or (left_s := deadline - monotonic()) <= 0:
                 return job
             self._log._wait(end_offset, min(left_s, POLL_S), None, None)
+        return None
 
     def _take_now(self) -> Job | None:
+        if self._is_stopped:
+            return None
         self._log._check_intact()
         delivery = self._file.run(self._dispenser.take)
         return None if delivery is None else Job(self, delivery)
@@ -172,24 +196,35 @@ class Queue(Closable):
         wait_s = seconds_of("timeout_s", timeout_s)
         return iter(lambda: self.take(timeout_s=wait_s), None)
 
+    def stop(self) -> None:
+        """Ends the loops over this object after their running jobs. Any thread or signal handler may call it."""
+        self._is_stopped = True
+
+    def counts(self) -> QueueCounts:
+        """The numbers of waiting, running, delayed and failed jobs. It reads each waiting record once."""
+        return self._counter.counts(self._file.run(self._dispenser.state), self._clock.now_ms())
+
+    def delayed(self) -> list[DelayedJob]:
+        """The jobs that wait for their `not_before` or for a retry, by offset."""
+        return list(self._counter.delayed(self._file.run(self._dispenser.state), self._clock.now_ms()))
+
     def failed(self) -> list[FailedJob]:
         """The jobs that were rejected or have used up their deliveries, by offset."""
-        return [
-            FailedJob(each.first_offset, each.count, each.cause == REJECT, stored_at(self._log, each.first_offset))
-            for each in self._file.run(self._dispenser.failed)
-        ]
+        jobs = []
+        for change, error in self._file.run(self._dispenser.failed):
+            offset = change.first_offset
+            jobs.append(job := FailedJob(offset, change.count, change.cause == REJECT, stored_at(self._log, offset)))
+            job.error = error
+        return jobs
 
     def put_back(self, *jobs: FailedJob | int) -> None:
         """Makes failed jobs, or the ones at these offsets, available with all their deliveries. Raises ValueError."""
-        self._end_failure(jobs, AVAILABLE)
+        self._file.run(self._dispenser.put_back, set(map(_offset_of, jobs)))
+        self._file.sync()
 
-    def discard(self, *jobs: FailedJob | int) -> None:
-        """Removes jobs from the list of failed ones. Raises ValueError."""
-        self._end_failure(jobs, ACKNOWLEDGED)
-
-    def _end_failure(self, jobs: tuple[FailedJob | int, ...], state: int) -> None:
-        offsets = {job.offset if isinstance(job, FailedJob) else offset_of("a job", job) for job in jobs}
-        self._file.run(lambda: self._dispenser.end_failure(offsets, state, needs_records=state == AVAILABLE))
+    def discard(self, *jobs: FailedJob | DelayedJob | int) -> None:
+        """Gives up failed or delayed jobs, so that they keep no records. Raises ValueError."""
+        self._file.run(self._dispenser.discard, set(map(_offset_of, jobs)))
         self._file.sync()
 
     def skip_deleted(self) -> None:
@@ -213,7 +248,24 @@ class Queue(Closable):
 
     def close(self) -> None:
         """The jobs that this object has handed out and that have not ended return to the queue."""
+        _inherited.discard(self)
         self._file.close()
 
     def _check(self) -> None:
         self._file.check()
+
+
+def _offset_of(job: FailedJob | DelayedJob | int) -> int:
+    return job.offset if isinstance(job, FailedJob | DelayedJob) else offset_of("a job", job)
+
+
+# The open queues that a forked child goes on with, as a new worker.
+_inherited: WeakSet[Queue] = WeakSet()
+
+
+def _after_fork() -> None:
+    for queue in list(_inherited):
+        queue._become_worker()
+
+
+os.register_at_fork(after_in_child=_after_fork)

@@ -5,65 +5,59 @@
 
 When the entries reach that size, a new file with a new snapshot replaces this one. A crash or damage leaves a prefix
 of the entries. So jobs may return, but none is skipped.
+
+A full disk has no room for a new file, and the jobs have to be done to free it. The file is overwritten then. A crash
+in that write leaves a prefix of the old or of the new entries, because the header lies in one sector.
 """
 
-import errno
 import logging
 import os
-import re
 import stat
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from typing import NamedTuple
 from zlib import crc32
 
-from kstore._native.queues.deliveries import ACKNOWLEDGED, ACQUIRED, AVAILABLE, Change, Deliveries
-from kstore._native.queues.journal import ENTRY_SIZE, JournalCore, encode_entries, last_record
+from kstore._native.queues.deliveries import ACKNOWLEDGED, ACQUIRED, AVAILABLE, Change, Deliveries, merged
+from kstore._native.queues.journal import ENTRY_SIZE, encode_entries, last_record
 from kstore._native.queues.workers import Worker
 from kstore.embedded.process.guard import Guard
+from kstore.embedded.queues.error_file import ErrorFile, copy_rights
+from kstore.embedded.queues.stored_queue import MAGIC, StoredQueue
 from kstore.embedded.reading.cursor_file import Place
-from kstore.embedded.reading.places import check_place, is_replaced, stored_at
+from kstore.embedded.reading.places import is_replaced
 from kstore.embedded.reading.source import Source
 from kstore.errors import QueueError
 from kstore.log.storage.checkpoint_file import fsync_directory, install_temporary, open_temporary, write_and_close
+from kstore.log.storage.disk_space import NO_SPACE
 
 logger = logging.getLogger(__name__)
 
-HEADER = re.compile(rb"(kstore-queue 1 (\S+) (\d+) (\d+)\n)(.{4})", re.DOTALL)
 MAX_HEADER_BYTES = 512
 SMALLEST_BYTES = 256 * 1024
 
 
-class QueueFile(Guard, JournalCore):
+class Snapshot(NamedTuple):
+    header: bytes
+    entries: bytes
+    size: int
+
+    @property
+    def padded(self) -> bytes:
+        return (self.header + self.entries).ljust(self.size, b"\0")
+
+
+class QueueFile(Guard, StoredQueue):
     """Except for `sync` and `close`, its methods are for a function that `run` calls."""
 
     def __init__(self, path: str, log: Source, new_deliveries: Callable[[int], Deliveries]) -> None:
         self.worker = Worker(os.path.dirname(path))
-        JournalCore.__init__(self, path)
+        self.errors = ErrorFile(path)
+        StoredQueue.__init__(self, path, log, new_deliveries)
         Guard.__init__(self, f"the queue {path}")
-        self._log = log
-        self._log_name = str(log._topic_partition).encode()
-        self._new_deliveries = new_deliveries
-        self._header_size = 0
         self._syncing = threading.RLock()
         self._synced_writes = self._synced_loads = self._loads = 0
-
-    @property
-    def place(self) -> Place:
-        """The place of the next new job."""
-        return Place(self.deliveries.end_offset, self.record_offset, self.record_checksum)
-
-    def earlier_places(self) -> list[Place]:
-        return [Place(offset + 1, offset, checksum) for offset, checksum in self.records_read(self._header_size)]
-
-    def check_log(self) -> None:
-        """Raises OffsetOutOfRangeError if the log does not go on at `place`."""
-        place, start_offset = self.place, self._log._bounds()[0]
-        # If compaction has removed the last record, an earlier one may still show a truncation.
-        if place.record_offset >= start_offset and stored_at(self._log, place.record_offset) is None:
-            known = (each for each in reversed(self.earlier_places()) if stored_at(self._log, each.record_offset))
-            place = next(known, place)._replace(offset=place.offset)
-        check_place(self._log, place)
 
     def apply(self, changes: list[Change]) -> None:
         for change in changes:
@@ -75,22 +69,17 @@ class QueueFile(Guard, JournalCore):
     def load(self, status: os.stat_result) -> None:
         if not stat.S_ISREG(status.st_mode):
             raise QueueError(f"{self.path} is not a regular file")
+        self.errors.close()
         self.worker.appear()
         self._loads += 1
-        if not status.st_size:
+        # A full disk or a kill in `_overwrite` may leave a new file with a few zeros.
+        if status.st_size < MAX_HEADER_BYTES and not any(self.read(status.st_size)):
             self._log._check_intact()
             self.rewrite([], Place(self._log._bounds()[0]))
             return
-        header = HEADER.match(self.read(MAX_HEADER_BYTES))
-        if header is None or crc32(header[1]).to_bytes(4) != header[5]:
-            raise QueueError(f"{self.path} is damaged or is no queue file: delete it to get all jobs of the log again")
-        if header[2] != self._log_name:
-            raise QueueError(
-                f"{self.path} is a queue of {header[2].decode()}, not of {self._log_name.decode()}: choose another file"
-            )
-        self._header_size = header.end()
-        deliveries = self._new_deliveries(int(header[3]))
-        if not self.begin(deliveries, self.read(status.st_size), header.end(), int(header[4])):
+        is_whole = self.parse(self.read(MAX_HEADER_BYTES), lambda: self.read(status.st_size))
+        self.errors.meet_workers(self.worker)
+        if not is_whole:
             logger.warning(
                 "%s: damaged entry, so the jobs of later entries return, position=%d", self.path, self.position
             )
@@ -100,28 +89,52 @@ class QueueFile(Guard, JournalCore):
     def open_changes(self) -> list[Change]:
         """The unfinished and the failed jobs, by offset."""
         unfinished = (change for change in self.deliveries.snapshot() if change.state != ACKNOWLEDGED)
-        return sorted([*unfinished, *self.failed.values()], key=lambda change: change.first_offset)
+        failed = merged(self.failed[offset] for offset in sorted(self.failed))
+        return sorted([*unfinished, *failed], key=lambda change: change.first_offset)
 
     def compact(self) -> None:
         try:
-            self.rewrite(self.open_changes(), self.place)
+            self._replace(self._snapshot(self.open_changes(), self.place).padded)
         except OSError as error:
-            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+            if error.errno not in NO_SPACE:
                 raise
-            # The program needs the queue to find the records that it may delete.
-            self.limit = self.position + 100 * ENTRY_SIZE
+            self.limit = self.position + 100 * ENTRY_SIZE  # `store` goes on until the file cannot grow.
+
+    def compact_in_place(self) -> None:
+        self._overwrite(self._snapshot(self.open_changes(), self.place))
 
     def rewrite(self, changes: list[Change], place: Place, *, is_reset: bool = False) -> None:
         """Replaces the file durably. All other jobs below the place are finished. The call of `run` has to end then."""
+        snapshot = self._snapshot(changes, place, is_reset=is_reset)
+        try:
+            self._replace(snapshot.padded)
+        except OSError as error:
+            if error.errno not in NO_SPACE:
+                raise
+            self._overwrite(snapshot)
+            self.forget_state()
+
+    def _snapshot(self, changes: list[Change], place: Place, *, is_reset: bool = False) -> Snapshot:
         start_offset = changes[0].first_offset if changes else place.offset
         if changes and changes[-1].last_offset < place.offset - 1:
             changes = [*changes, Change(place.offset - 1, place.offset - 1, ACKNOWLEDGED)]
         earlier = [each for each in self._landmarks(place) if not (is_reset and is_replaced(self._log, each))]
         changes = [*(last_record(each.record_offset, each.record_checksum) for each in (*earlier, place)), *changes]
         size = max(SMALLEST_BYTES, MAX_HEADER_BYTES + 2 * ENTRY_SIZE * len(changes))
-        line = b"kstore-queue 1 %s %d %d\n" % (self._log_name, start_offset, size)
-        entries = encode_entries(changes, crc32(line))
-        self._replace((line + crc32(line).to_bytes(4) + entries).ljust(size, b"\0"))
+        line = b"%s 1 %s %d %d\n" % (MAGIC, self._log_name, start_offset, size)
+        return Snapshot(line + crc32(line).to_bytes(4), encode_entries(changes, crc32(line)), size)
+
+    def _overwrite(self, snapshot: Snapshot) -> None:
+        content = snapshot.header + snapshot.entries
+        with open(self.path, "r+b") as file:
+            try:
+                os.posix_fallocate(file.fileno(), 0, len(content))  # so that the write does not fail half-way
+            except OSError as error:
+                error.add_note(f"{self.name} needs {len(content)} bytes for its unfinished and failed jobs")
+                raise
+        self.overwrite(content, os.stat(self.path).st_size)
+        self._header_size, self.limit = len(snapshot.header), snapshot.size
+        self.sync_entries()
 
     def _landmarks(self, place: Place) -> list[Place]:
         """Earlier places at doubling distances. They limit the jobs that a truncation repeats."""
@@ -132,17 +145,14 @@ class QueueFile(Guard, JournalCore):
 
     def _replace(self, content: bytes) -> None:
         """Keeps the rights of the file, because its workers may be different users."""
-        old = os.stat(self.path)
         try:
             write_and_close(open_temporary(self.path), content, sync=True)
+            copy_rights(self.path, self.path + ".tmp")
+            install_temporary(self.path)
         except OSError:
             with suppress(OSError):
                 os.unlink(self.path + ".tmp")
             raise
-        with suppress(PermissionError):
-            os.chmod(self.path + ".tmp", stat.S_IMODE(old.st_mode))
-            os.chown(self.path + ".tmp", old.st_uid if os.geteuid() == 0 else -1, old.st_gid)
-        install_temporary(self.path)
         fsync_directory(os.path.dirname(self.path))
 
     # --- without the lock ---
@@ -175,6 +185,7 @@ class QueueFile(Guard, JournalCore):
     def _close(self) -> None:
         self.closed()
         self.drop_file()
+        self.errors.close()
         self.worker.leave()
 
     def forked(self) -> None:

@@ -29,9 +29,9 @@ class QueueSource(ReadableLog):
         from kstore.embedded.queues.settings import settings_of
 
         file = os.path.realpath(self._reader_file("queue", name, path))
-        return Queue(self, file, self._queue_clock(), settings_of(options, is_compacted=self._is_compacted()))
+        return Queue(self, file, self._clock(), settings_of(options, is_compacted=self._is_compacted()))
 
-    def _queue_clock(self) -> Clock:
+    def _clock(self) -> Clock:
         return SystemClock()
 
     def _is_compacted(self) -> bool:

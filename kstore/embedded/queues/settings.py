@@ -27,6 +27,7 @@ class Settings(NamedTuple):
     flush: bool
     isolation: Isolation
     skip_gaps: bool
+    max_deliveries: int
 
 
 def settings_of(options: QueueOptions, *, is_compacted: bool) -> Settings:
@@ -39,15 +40,16 @@ def settings_of(options: QueueOptions, *, is_compacted: bool) -> Settings:
     lock_ms = UNLIMITED if lock_s is None else whole_ms("lock_s", lock_s)
     if lock_ms == 0:
         raise ValueError(f"lock_s must be None or above 0, not {lock_s!r}")
+    max_deliveries = _count_of("max_deliveries", options.get("max_deliveries", 5))
     new_deliveries = partial(
         Deliveries,
-        max_deliveries=_count_of("max_deliveries", options.get("max_deliveries", 5)),
+        max_deliveries=max_deliveries,
         max_unfinished=_count_of("max_unfinished", options.get("max_unfinished", 10_000)),
         delays_ms=tuple(whole_ms("retry_delay_s", delay) for delay in delays),
         lock_ms=lock_ms,
     )
     isolation, skip_gaps = options.get("isolation", READ_UNCOMMITTED), options.get("skip_gaps", is_compacted)
-    return Settings(new_deliveries, bool(options.get("flush")), isolation, skip_gaps)
+    return Settings(new_deliveries, bool(options.get("flush")), isolation, skip_gaps, max_deliveries)
 
 
 def whole_ms(name: str, duration: Duration) -> int:

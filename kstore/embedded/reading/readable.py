@@ -11,11 +11,13 @@ from kstore.embedded.paths.home import expand_home
 from kstore.embedded.reading.arguments import limit_of, offset_of
 from kstore.embedded.reading.cursor import Cursor
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
+from kstore.embedded.reading.missed_tombstones import KNOWN_SUFFIX
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.scan import Scan
 from kstore.embedded.reading.sending import Sent, Slice, send
 from kstore.embedded.reading.source import Source
 from kstore.errors import NoSuchRecordError, OffsetOutOfRangeError
+from kstore.log.storage.directory import READER_SUFFIXES
 from kstore.model import LONG_MAX
 from kstore.times import Duration, Time, seconds_of, timestamp_ms_of
 
@@ -23,6 +25,13 @@ if TYPE_CHECKING:
     import socket
 
 READER_NAME = re.compile(r"[A-Za-z0-9._-]{1,200}")
+# See `queues/error_file.py`. All releases accept this ending in a partition.
+ERRORS_SUFFIX = "+errors.queue"
+
+
+def is_reader_file(name: str) -> bool:
+    """True for the file of a cursor or a queue, and not for the second file that each may have."""
+    return name.endswith(READER_SUFFIXES) and not name.endswith((KNOWN_SUFFIX, ERRORS_SUFFIX))
 
 
 class ReadableLog(Source):

@@ -32,6 +32,9 @@ class ReadHold:
 class Source(ABC):
     """An underscore marks the methods that only the library uses."""
 
+    # True if a forked child goes on with the queues of the log.
+    _survives_forks = False
+
     def __init__(self, topic_partition: TopicPartition) -> None:
         self._topic_partition = topic_partition
         self._holds: dict[ref[ReadHold], object] = {}

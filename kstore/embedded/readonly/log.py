@@ -68,8 +68,8 @@ class Names(NamedTuple):
         return self.bases[:1], [(base, self.files[base]) for base in bases]
 
 
-class ReadonlyLog(QueueSource, Closable):
-    """A log that another process may be writing. Created by `ReadonlyStore.log` and `Log.open(..., readonly=True)`."""
+class LogInFiles(QueueSource, Closable):
+    """Reads a log without an owner's knowledge of its files."""
 
     def __init__(self, root: str, topic_partition: TopicPartition) -> None:
         super().__init__(topic_partition)
@@ -100,12 +100,6 @@ class ReadonlyLog(QueueSource, Closable):
     def _check(self) -> None:
         if self._is_closed:
             raise ClosedError(f"the log {self._topic_partition} is closed")
-
-    def _reader_directory(self, kind: str) -> str:
-        raise ValueError(
-            f"a read-only log writes nothing into {self._path}: name the {kind}'s file, as in"
-            f' log.{kind}(path="mailer.{kind}")'
-        )
 
     # --- names ---
 
@@ -248,6 +242,16 @@ class ReadonlyLog(QueueSource, Closable):
                     woken.wait(min(left_s, next(pauses)))
         finally:
             self._waiting.discard(woken)
+
+
+class ReadonlyLog(LogInFiles):
+    """A log that another process may be writing. Created by `ReadonlyStore.log` and `Log.open(..., readonly=True)`."""
+
+    def _reader_directory(self, kind: str) -> str:
+        raise ValueError(
+            f"a read-only log writes nothing into {self._path}: name the {kind}'s file, as in"
+            f' log.{kind}(path="mailer.{kind}")'
+        )
 
 
 def _list_segments(directory: str) -> Names:

@@ -56,6 +56,21 @@ def _flock(kind: int, start: int, length: int) -> bytes:
     return FLOCK.pack(kind, os.SEEK_SET, start, length, 0)
 
 
+def try_lock(descriptor: int, kind: int, start: int = 0, length: int = 0) -> bool:
+    """Sets a lock of the open file, by default on all of it. False if another lock excludes it. Raises OSError."""
+    try:
+        fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, _flock(kind, start, length))
+    except (BlockingIOError, PermissionError):
+        return False
+    return True
+
+
+def is_byte_locked(descriptor: int, byte: int) -> bool:
+    """True if another open file has a lock on the byte. Raises OSError."""
+    kind, *_ = FLOCK.unpack(fcntl.fcntl(descriptor, fcntl.F_OFD_GETLK, _flock(fcntl.F_WRLCK, byte, 1)))
+    return bool(kind != fcntl.F_UNLCK)
+
+
 def holder_of(descriptor: int) -> int | None:
     """The process that has locked an open file. None if it is not locked, or locked from another pid namespace."""
     kind, pid = lock_on(descriptor)

@@ -26,8 +26,10 @@ class LogDirs:
     `cluster_id` is None and `node_id` is -1 until they are read from a directory or set by `write_owner`.
     """
 
-    def __init__(self, paths: Sequence[str], *, cluster_id: str | None = None, node_id: int = -1) -> None:
-        """Creates and locks the directories.
+    def __init__(
+        self, paths: Sequence[str], *, cluster_id: str | None = None, node_id: int = -1, takes_locks: bool = True
+    ) -> None:
+        """Creates and locks the directories. Without `takes_locks` the caller keeps other owners out.
 
         Raises ConfigError if none can be used, and if one is listed twice, used by another process, or belongs to
         another cluster or node.
@@ -38,7 +40,7 @@ class LogDirs:
         self.directory_ids: dict[str, bytes] = {}
         self._locks: dict[str, DirLock] = {}
         try:
-            self._open_dirs(paths)
+            self._open_dirs(paths, takes_locks)
         except BaseException:
             self.unlock()
             raise
@@ -48,7 +50,7 @@ class LogDirs:
         """The directories that are online."""
         return [log_dir for log_dir in self.dirs if log_dir.failure is None]
 
-    def _open_dirs(self, paths: Sequence[str]) -> None:
+    def _open_dirs(self, paths: Sequence[str], takes_locks: bool) -> None:
         seen: set[str] = set()
         for path in paths:
             log_dir = LogDir(os.path.abspath(path))
@@ -59,7 +61,8 @@ class LogDirs:
                 if real in seen:
                     raise ConfigError(f"log.dirs has the directory {real} twice: {', '.join(paths)}")
                 seen.add(real)
-                self._locks[log_dir.path] = DirLock(log_dir.path)
+                if takes_locks:
+                    self._locks[log_dir.path] = DirLock(log_dir.path)
                 self._check_owner(log_dir)
             except OSError as error:
                 log_dir.fail("opening the log directory", error)

@@ -47,9 +47,10 @@ class LogTable:
         node_id: int,
         recovery_threads: int,
         producer_id_expiration_ms: int,
+        takes_locks: bool = True,
     ) -> None:
         """Creates and locks the directories. Raises ConfigError (see LogDirs)."""
-        self._log_dirs = LogDirs(log_dirs, cluster_id=cluster_id, node_id=node_id)
+        self._log_dirs = LogDirs(log_dirs, cluster_id=cluster_id, node_id=node_id, takes_locks=takes_locks)
         self.dirs = self._log_dirs.dirs
         self.directory_ids = self._log_dirs.directory_ids
         self.default_config = default_config

@@ -103,6 +103,7 @@ class LogManager(LogTable):
         producer_id_expiration_check_ms: int = 600_000,
         broker_epoch: int = -1,
         cleaner_config: CleanerConfig | None = None,
+        takes_locks: bool = True,
     ) -> None:
         """Creates and locks the directories. Raises ConfigError (see LogDirs)."""
         super().__init__(
@@ -112,6 +113,7 @@ class LogManager(LogTable):
             node_id=node_id,
             recovery_threads=recovery_threads,
             producer_id_expiration_ms=producer_id_expiration_ms,
+            takes_locks=takes_locks,
         )
         self.cleaner = LogCleaner(self.logs, cleaner_config or CleanerConfig(), self.moves.futures)
         self.broker_epoch = broker_epoch

@@ -115,6 +115,7 @@ def begin_sync(log: LogState, *, with_new_epochs: bool = True) -> FlushJob | Non
 def complete_sync(log: LogState, job: FlushJob) -> None:
     """Takes the result of a job. Raises KafkaStorageError. After a failed fsync the directory stays offline."""
     if job.error is not None:
+        job.records.clear()  # The traceback keeps the job, and its open files would keep their space on a full disk.
         report = log.log_dir.io_error if job.is_writing else log.log_dir.sync_error
         raise report(f"flushing {log.topic_partition}", job.error) from job.error
     if job.cold_file is not None:

@@ -8,21 +8,25 @@ not wait: an append has already waited for the sync, and background tasks ask `p
 import logging
 
 from kstore.errors import RecordListTooLargeError
+from kstore.log.config import LogConfig
 from kstore.log.partition.flush import wait_for_disk
 from kstore.log.partition.log_state import LogState
 from kstore.log.producers.producer_replay import take_snapshot
 from kstore.log.segment.segment import Segment, create_segment
 from kstore.log.storage.directory import SEGMENT_SUFFIXES, file_name
+from kstore.model import TopicPartition
 
 logger = logging.getLogger(__name__)
 
 
+def check_fits_a_segment(topic_partition: TopicPartition, config: LogConfig, size: int) -> None:
+    if size > config.segment_bytes:
+        raise RecordListTooLargeError(f"{topic_partition}: {size} bytes exceed segment.bytes={config.segment_bytes}")
+
+
 def roll_for(log: LogState, size: int, first_offset: int, now_ms: int) -> Segment:
     """Rolls to a new segment for `size` bytes. Raises RecordListTooLargeError, KafkaStorageError."""
-    if size > log.config.segment_bytes:
-        raise RecordListTooLargeError(
-            f"{log.topic_partition}: {size} bytes exceed segment.bytes={log.config.segment_bytes}"
-        )
+    check_fits_a_segment(log.topic_partition, log.config, size)
     return roll(log, now_ms=now_ms, expected_next_offset=first_offset)
 
 

@@ -35,6 +35,8 @@ logger = logging.getLogger(__name__)
 # See `dirs.incarnation`.
 INCARNATION_FILE = ".kstore_incarnation"
 KEEP_FILE = ".kstore_keep"
+# See `embedded.shared.membership`.
+SHARED_FILE = ".kstore_shared"
 # See `server.hangs.probe`.
 PULSE_FILE = ".kstore_pulse"
 # See `server.healing.progress`.

@@ -34,7 +34,7 @@ from kstore.log.storage.directory import (
     parse_partition_dir_name,
 )
 from kstore.log.storage.disk_space import PROBE_FILE, RESERVE_FILE
-from kstore.log.storage.log_dir import INCARNATION_FILE, KEEP_FILE, PULSE_FILE, SCRUB_FILE
+from kstore.log.storage.log_dir import INCARNATION_FILE, KEEP_FILE, PULSE_FILE, SCRUB_FILE, SHARED_FILE
 from kstore.log.storage.lost_pages import FAILED_FILE
 from kstore.model import TopicPartition, uuid_to_text
 
@@ -50,6 +50,7 @@ KNOWN_ROOT_FILES = {
     INCARNATION_FILE,
     KEEP_FILE,
     RESERVE_FILE,
+    SHARED_FILE,
     PULSE_FILE,
     SCRUB_FILE,
     FAILED_FILE,

@@ -1,0 +1,39 @@
+from abc import abstractmethod
+from collections.abc import Callable
+from typing import NoReturn, TypeVar, TypeVarTuple
+
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.library.shared_page import SharedPage
+from kstore._native.monitor import Monitor
+from kstore._native.storage.file_records import FileRecords
+
+_Result = TypeVar("_Result")
+_Arguments = TypeVarTuple("_Arguments")
+
+def set_size(records: FileRecords, size: int) -> None: ...
+
+class AppenderCore(Monitor):
+    def append(self, data: bytearray, now_ms: int, expected_offset: int | None, wait: bool = True) -> int: ...
+    def run_exclusive(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result: ...
+
+    # The steps that `SharedHost` in `embedded/shared/host.py` adds:
+
+    @abstractmethod
+    def refuse(self) -> NoReturn:
+        """Raises the error for `refusal`."""
+
+    @abstractmethod
+    def join(self) -> SharedPage:
+        """Makes this process a member unless it is one, and sets `_page`. Raises ClosedError."""
+
+    @abstractmethod
+    def sync(self, end_offset: int) -> None:
+        """Makes the records below `end_offset` durable."""
+
+    @abstractmethod
+    def _append_rarely(self, batch: RecordBatch, now_ms: int, expected_offset: int | None) -> None:
+        """Stamps and appends a checked batch, after a repair or a roll if one is needed."""
+
+    @abstractmethod
+    def _write_error(self, number: int) -> Exception:
+        """The error for a write that has failed with this errno."""

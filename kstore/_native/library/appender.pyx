@@ -1,0 +1,168 @@
+"""Appends to a log that several processes share. `embedded/shared/appender.py` has the fields and the rare steps.
+
+    check the batch -> lock -> stamp its offset -> write -> publish the end -> unlock
+
+The usual append does not need the GIL while it has the lock, so a busy thread of one process holds up no other process.
+"""
+
+from cpython.exc cimport PyErr_CheckSignals
+from libc.errno cimport EAGAIN, EINTR, errno
+from libc.stdint cimport INT64_MAX, int32_t, int64_t
+
+from kstore._native.batches.batch cimport RecordBatch
+from kstore._native.library.shared_page cimport FLUSHED_OFFSET, HAS_FAILED, LEADER_EPOCH, End, SharedPage
+from kstore._native.libkstore cimport (
+    KS_BATCH_BASE_OFFSET,
+    KS_BATCH_LAST_OFFSET_DELTA,
+    KS_BATCH_MAX_TIMESTAMP,
+    ks_batch_last_offset,
+    ks_batch_stamp,
+    ks_file_append,
+    ks_load32,
+    ks_load64,
+)
+from kstore._native.log.append_rules cimport AppendRulesCore, single_batch
+from kstore._native.log.segment cimport SegmentCore
+from kstore._native.monitor cimport Monitor
+from kstore._native.signals cimport Deferral, defer_signals
+from kstore._native.status cimport raise_status
+from kstore._native.storage.file cimport FileHandle
+from kstore._native.storage.file_records cimport FileRecords
+
+from kstore._native.log.append_rules import CLIENT
+from kstore.errors import DiskWaitError
+
+cdef extern from "<sys/file.h>" nogil:
+    enum: LOCK_EX, LOCK_NB, LOCK_UN
+    int flock(int fd, int operation)
+
+cdef enum:
+    ANY_OFFSET = -1
+
+
+def set_size(FileRecords records not None, int64_t size):
+    """Sets the size up to which a file is read, and at which it is appended to. The file itself stays as it is."""
+    records.size_in_bytes = size
+
+
+cdef int64_t write_at_end(
+    SharedPage page, SegmentCore segment, int fd, RecordBatch batch, int64_t expected_offset
+) noexcept nogil:
+    """The bytes written, -errno, or 0 if a rare step has to come first. The lock is held."""
+    cdef End end = page.read_end()
+    cdef int64_t last_offset = end.offset + ks_load32(batch.data + KS_BATCH_LAST_OFFSET_DELTA)
+    if page.fields.is_changing or page.fields.marks[<int>HAS_FAILED] or end.base_offset != segment.base_offset:
+        return 0
+    # Other processes may have used up the room that `fits` has seen.
+    if end.size + batch.size_in_bytes > segment._segment_bytes or last_offset > segment._last_possible_offset:
+        return 0
+    if expected_offset != ANY_OFFSET and expected_offset != end.offset:
+        return 0
+    ks_batch_stamp(batch.data, end.offset, <int32_t>page.fields.marks[<int>LEADER_EPOCH])
+    page.set_changing(True)
+    cdef int64_t written = ks_file_append(fd, batch.data, batch.size_in_bytes, end.size)
+    if written > 0:
+        page.write_end(End(end.base_offset, end.size + written, last_offset + 1))
+    return written
+
+
+cdef class AppenderCore(Monitor):
+    cdef public SharedPage _page
+    cdef public SegmentCore _segment
+    cdef public AppendRulesCore _rules
+    cdef public int _lock_descriptor
+    cdef public int64_t _flush_messages
+
+    def append(self, bytearray data not None, int64_t now_ms, expected_offset, bint wait=True):
+        """Returns the first offset of the batch. Without `wait` it raises DiskWaitError instead of waiting for the
+        lock or taking a rare step, and may be called again with the same data."""
+        if self.refusal is not None or self._page is None:
+            if not wait:
+                raise DiskWaitError(f"{self.name} has to be opened")
+            self.join()
+        if not wait:
+            data = data[:]  # A stamped batch would not pass the check again.
+        cdef RecordBatch batch = self._rules.check(single_batch(data, 0, len(data)), now_ms, CLIENT)
+        cdef int64_t flushed_offset = self._page.fields.marks[<int>FLUSHED_OFFSET]
+        self._rules.stamp(batch, 0, 0, now_ms)
+        if not self.append_usually(batch, now_ms, expected_offset, wait):
+            if not wait:
+                raise DiskWaitError(f"{self.name} has to wait for its lock or for the disk")
+            self._append_rarely(batch, now_ms, expected_offset)
+        cdef int64_t end_offset = ks_batch_last_offset(batch.data) + 1
+        if end_offset - flushed_offset >= self._flush_messages:
+            self.sync(end_offset)
+        return ks_load64(batch.data + KS_BATCH_BASE_OFFSET)
+
+    cdef bint append_usually(self, RecordBatch batch, int64_t now_ms, expected_offset, bint wait) except -1:
+        cdef int64_t status, expected = ANY_OFFSET
+        if expected_offset is not None:
+            if type(expected_offset) is not int or not 0 <= expected_offset < INT64_MAX:
+                return False
+            expected = expected_offset
+        if wait:
+            self.enter()
+        elif self.is_busy or not self.mutex.try_acquire():
+            return False
+        try:
+            status = self.lock_and_write(batch, now_ms, expected, LOCK_EX if wait else LOCK_EX | LOCK_NB)
+        finally:
+            self.mutex.release()
+        if status < 0 and status != -EINTR and status != -EAGAIN:
+            raise self._write_error(-status)
+        return status > 0
+
+    cdef int64_t lock_and_write(self, RecordBatch batch, int64_t now_ms, int64_t expected, int operation) except? -1:
+        cdef SegmentCore segment = self._segment
+        cdef SharedPage page = self._page
+        cdef int64_t status, timestamp = ks_load64(batch.data + KS_BATCH_MAX_TIMESTAMP)
+        # An empty segment does not know the time at which it rolls.
+        if self.refusal is not None or page is None or segment is None or not segment.size:
+            return 0
+        if not segment.fits(batch.size_in_bytes, segment.base_offset, timestamp, now_ms):
+            return 0
+        cdef FileHandle handle = (<FileRecords?>segment._records).handle()
+        with nogil:
+            if flock(self._lock_descriptor, operation) == 0:
+                status = write_at_end(page, segment, handle.fd, batch, expected)
+                flock(self._lock_descriptor, LOCK_UN)
+            else:
+                status = -errno
+        return status
+
+    def run_exclusive(self, function, *arguments):
+        """As `run_step`, with the lock of all appenders. Signal handlers also run during the wait for it."""
+        cdef Deferral deferral
+        while True:
+            PyErr_CheckSignals()
+            deferral = defer_signals()
+            try:
+                if self.lock():
+                    try:
+                        return function(*arguments)
+                    finally:
+                        self.unlock()
+            finally:
+                if deferral is not None:
+                    deferral.end()
+
+    cdef bint lock(self) except -1:
+        """False after a signal."""
+        cdef int status
+        self.enter()
+        with nogil:
+            status = 0 if flock(self._lock_descriptor, LOCK_EX) == 0 else -errno
+        if status == 0:
+            self.is_busy = True
+            return True
+        self.mutex.release()
+        if self._lock_descriptor < 0:
+            self.refuse()
+        raise_status(0 if status == -EINTR else status, self.name)
+        return False
+
+    cdef int unlock(self) except -1:
+        flock(self._lock_descriptor, LOCK_UN)
+        self.is_busy = False
+        self.mutex.release()
+        return self.run_postponed()

@@ -1,0 +1,39 @@
+from libc.stdint cimport int64_t
+
+cdef struct End:
+    # The active segment, the size of its whole batches, and the offset after them.
+    int64_t base_offset
+    int64_t size
+    int64_t offset
+
+cdef struct Fields:
+    # `ends[version % 2]` is the published end.
+    int64_t version
+    End ends[2]
+    # The files may be ahead of the published end.
+    int64_t is_changing
+    int64_t marks[16]
+
+cpdef enum:
+    # The marks, which only rise:
+    LEADER_EPOCH
+    START_OFFSET
+    FLUSHED_OFFSET
+    # The names of the segments up to this base offset are durable.
+    NAMED_OFFSET
+    # 1 after a failure of the disk.
+    HAS_FAILED
+    # The marks of the last keeper, which sets them freely: its time, and the end that it has seen.
+    KEPT_MS
+    KEPT_BASE_OFFSET
+    KEPT_SIZE
+    MARKS
+
+
+cdef class SharedPage:
+    cdef Fields *fields
+
+    cdef End read_end(self) noexcept nogil
+    cdef void write_end(self, End end) noexcept nogil
+    cdef void set_changing(self, bint is_changing) noexcept nogil
+    cdef int64_t *mark(self, int number) except NULL

@@ -1,0 +1,108 @@
+"""The memory that the processes of a shared log have in common. Its content on the disk is never used.
+
+The end has two copies. A writer fills the unused one and then switches, so a kill leaves the old or the new end, and a
+reader needs no lock.
+"""
+
+cimport cython
+from libc.errno cimport errno
+from libc.stdint cimport int64_t
+from posix.mman cimport MAP_FAILED, MAP_SHARED, PROT_READ, PROT_WRITE, mmap, munmap
+
+from kstore._native.status cimport raise_status
+from kstore._native.storage.file cimport FileHandle, open_handle
+
+import os
+from collections import namedtuple
+
+cdef extern from * nogil:
+    enum: IN_ORDER "__ATOMIC_SEQ_CST"
+    int64_t load "__atomic_load_n"(int64_t *place, int order)
+    void store "__atomic_store_n"(int64_t *place, int64_t value, int order)
+    void fence "__atomic_thread_fence"(int order)
+    bint replace "__sync_bool_compare_and_swap"(int64_t *place, int64_t old, int64_t new)
+
+PAGE_BYTES = sizeof(Fields)
+LogEnd = namedtuple("LogEnd", ["base_offset", "size", "offset"])
+
+
+@cython.final
+cdef class SharedPage:
+    """Maps the start of a file. `page[MARK]` is one of the numbers beside the end."""
+
+    def __cinit__(self, str path not None):
+        # A mapping keeps the locks of its descriptor alive in a forked child, so it gets one without locks.
+        cdef FileHandle handle = open_handle(path, os.O_RDWR | os.O_CLOEXEC | os.O_NOFOLLOW)
+        cdef void *mapped
+        if os.fstat(handle.fd).st_size < PAGE_BYTES:
+            raise ValueError(f"{path} is shorter than {PAGE_BYTES} bytes")
+        with nogil:
+            mapped = mmap(NULL, sizeof(Fields), PROT_READ | PROT_WRITE, MAP_SHARED, handle.fd, 0)
+        raise_status(-errno if mapped == MAP_FAILED else 0, path)
+        self.fields = <Fields *>mapped
+
+    def __dealloc__(self):
+        if self.fields != NULL:
+            munmap(self.fields, sizeof(Fields))
+
+    # --- the end ---
+
+    cdef End read_end(self) noexcept nogil:
+        cdef End end
+        cdef int64_t version
+        while True:
+            version = load(&self.fields.version, IN_ORDER)
+            end = self.fields.ends[version & 1]
+            fence(IN_ORDER)
+            if version == load(&self.fields.version, IN_ORDER):
+                return end
+
+    cdef void write_end(self, End end) noexcept nogil:
+        cdef int64_t version = self.fields.version + 1
+        self.fields.ends[version & 1] = end
+        store(&self.fields.version, version, IN_ORDER)
+        self.set_changing(False)
+
+    cdef void set_changing(self, bint is_changing) noexcept nogil:
+        store(&self.fields.is_changing, is_changing, IN_ORDER)
+
+    @property
+    def end(self):
+        cdef End end = self.read_end()
+        return LogEnd(end.base_offset, end.size, end.offset)
+
+    @property
+    def end_offset(self):
+        return self.read_end().offset
+
+    @property
+    def is_changing(self):
+        return load(&self.fields.is_changing, IN_ORDER) != 0
+
+    def begin_change(self):
+        """Only for the process with the lock of the appenders, like `publish`."""
+        self.set_changing(True)
+
+    def publish(self, int64_t base_offset, int64_t size, int64_t offset):
+        """Ends a change."""
+        self.write_end(End(base_offset, size, offset))
+
+    # --- marks ---
+
+    cdef int64_t *mark(self, int number) except NULL:
+        if not 0 <= number < MARKS:
+            raise IndexError(f"there is no mark {number}")
+        return &self.fields.marks[number]
+
+    def __getitem__(self, int number):
+        return load(self.mark(number), IN_ORDER)
+
+    def __setitem__(self, int number, int64_t value):
+        store(self.mark(number), value, IN_ORDER)
+
+    def raise_to(self, int number, int64_t value):
+        """Sets a mark, unless it is higher. It needs no lock."""
+        cdef int64_t *place = self.mark(number)
+        cdef int64_t old = load(place, IN_ORDER)
+        while old < value and not replace(place, old, value):
+            old = load(place, IN_ORDER)

@@ -1,0 +1,106 @@
+"""Finds the offset below which all queues and cursors of a log have finished. Any doubt keeps all records."""
+
+import logging
+import os
+from collections.abc import Iterable, Iterator
+from typing import TypeAlias
+
+from kstore.embedded.paths.home import expand_home
+from kstore.embedded.queues.stored_queue import MAGIC, read_queue
+from kstore.embedded.reading.cursor_file import MAX_BYTES, CursorFile
+from kstore.embedded.reading.places import check_place
+from kstore.embedded.reading.readable import READER_NAME, is_reader_file
+from kstore.embedded.reading.source import Source
+from kstore.errors import CursorError, KafkaError, QueueError
+from kstore.log.storage.directory import READER_SUFFIXES, DiskDirectory
+from kstore.rate_limited_logger import RateLimitedLogger
+
+_rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=3600)
+
+# The name of a queue or cursor, or its file: a path object, or a str with a slash.
+Reader: TypeAlias = str | os.PathLike[str]
+
+# The options of a log that deletes finished records by itself. Space returns in whole segments.
+DEFAULTS = {"segment_bytes": 16 * 1024 * 1024, "file_delete_delay_ms": 0}
+
+
+class NamedReaders:
+    """The readers that must exist before a record is deleted. It iterates over their names and absolute paths."""
+
+    def __init__(self, readers: Reader | Iterable[Reader]) -> None:
+        given = readers if isinstance(readers, Iterable) and not isinstance(readers, str) else [readers]
+        self._readers = sorted(set(map(_name_or_path, given)))
+        if not self._readers:
+            raise ValueError('delete_finished needs at least one queue or cursor, such as "mailer"')
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._readers)
+
+    def covers(self, log: Source, path: str) -> bool:
+        directory, name = os.path.split(path := os.path.realpath(path))
+        return path in self._readers or (directory in _directories(log) and is_reader_file(name))
+
+    def finished_offset(self, log: Source, *, least: int) -> int | None:
+        """An offset that no reader falls back behind, also after a power cut. None if it is below `least`."""
+        try:
+            files = self._files(log)
+            if (offset := min(_needed_offset(log, path) for path in files)) < least:
+                return None
+            for directory, name in map(os.path.split, files):
+                DiskDirectory(directory).sync_file(name)
+                DiskDirectory(directory).sync()
+            # A reader may have been created or reset during the fsyncs.
+            offset = min(offset, *(_needed_offset(log, path) for path in self._files(log)))
+        except (OSError, KafkaError, QueueError, CursorError) as error:
+            _rarely.log(log.path, logging.WARNING, "%s: finished records are kept: %s", log._topic_partition, error)
+            return None
+        return offset if offset >= least else None
+
+    def _files(self, log: Source) -> set[str]:
+        files = {reader for reader in self._readers if os.sep in reader}
+        for name in set(self._readers) - files:
+            if not any(os.path.exists(os.path.join(log.path, name + suffix)) for suffix in READER_SUFFIXES):
+                raise FileNotFoundError(f"{log.path} has no queue or cursor {name!r}")
+        return files | set(reader_files(log))
+
+
+def reader_files(log: Source) -> list[str]:
+    """The queues and cursors in the directory of the partition, and the ones of this log in the directory above."""
+    own, above = ([f"{each}/{name}" for name in os.listdir(each) if is_reader_file(name)] for each in _directories(log))
+    return sorted(own + [path for path in above if not _is_of_other_log(log, path)])
+
+
+def _directories(log: Source) -> tuple[str, str]:
+    return os.path.realpath(log.path), os.path.realpath(os.path.dirname(log.path))
+
+
+def _first_words(path: str) -> list[bytes]:
+    """The kind of the file, its format, and its log."""
+    with open(path, "rb") as file:
+        return file.read(MAX_BYTES).split(b" ")[:3]
+
+
+def _is_of_other_log(log: Source, path: str) -> bool:
+    others = set(os.listdir(os.path.dirname(path))) - {str(log._topic_partition)}
+    return os.fsdecode(_first_words(path)[-1]) in others
+
+
+def _name_or_path(reader: object) -> str:
+    if isinstance(reader, os.PathLike) or (isinstance(reader, str) and os.sep in reader):
+        return os.path.realpath(expand_home(reader, os.path.isfile))
+    if not isinstance(reader, str):
+        raise TypeError(f'delete_finished takes names or paths of readers, such as ["mailer"], not {reader!r:.80}')
+    if not READER_NAME.fullmatch(reader) or reader.endswith(READER_SUFFIXES):
+        raise ValueError(f"delete_finished: {reader!r:.250} is no name of a reader; write a file as ./{reader:.250}")
+    return reader
+
+
+def _needed_offset(log: Source, path: str) -> int:
+    if _first_words(path)[0] == MAGIC:
+        queue = read_queue(path, log)
+        queue.check_log()
+        return queue.needed_offset
+    if (place := CursorFile(path, log._topic_partition).read()) is None:
+        return 0
+    check_place(log, place)
+    return place.offset

@@ -1,0 +1,116 @@
+"""Counts the jobs of a queue, from its state and from the records that no worker has read yet."""
+
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from operator import attrgetter
+from typing import NamedTuple
+
+from kstore._native.batches.record import Record
+from kstore._native.library.encoder import NOT_BEFORE
+from kstore._native.queues.deliveries import ACKNOWLEDGED, ACQUIRED, AVAILABLE, Change
+from kstore.embedded.reading.cursor_file import Place, place_after
+from kstore.embedded.reading.isolation import Isolation
+from kstore.embedded.reading.places import check_place, stored_at
+from kstore.embedded.reading.progress import Progress
+from kstore.embedded.reading.source import Source
+from kstore.errors import OffsetOutOfRangeError
+from kstore.model import LONG_MAX
+
+
+class QueueCounts(NamedTuple):
+    waiting: int  # an upper bound if compaction or transactions have left offsets without jobs
+    running: int
+    delayed: int  # by `not_before`, or until a retry
+    failed: int
+    oldest_age_s: float | None  # since the first waiting job was appended or became due; None without one
+
+
+class DelayedJob(NamedTuple):
+    offset: int
+    not_before_ms: int
+
+
+class State(NamedTuple):
+    """A copy of a queue's state, so that the log is read without the lock."""
+
+    changes: list[Change]
+    end_offset: int
+    failed: int
+    gone_owners: Collection[int] = ()
+
+
+def not_before_ms(record: Record) -> int:
+    """0 for a record without a valid time."""
+    for name, value in reversed(record.headers):
+        if name == NOT_BEFORE and value is not None and value.isdigit():
+            return min(int(value[:20]), LONG_MAX)
+    return 0
+
+
+class Counter:
+    """It reads each record once. Threads may share it, because its one field is only replaced."""
+
+    def __init__(self, log: Source, isolation: Isolation) -> None:
+        self._log = log
+        self._isolation = isolation
+        # The range that was read, and the times in it by offset.
+        self._known: tuple[int, Place, dict[int, int]] = 0, Place(0), {}
+
+    def counts(self, state: State, now_ms: int) -> QueueCounts:
+        unread, delays = self._unread(state.end_offset, now_ms)
+        waiting: list[Change] = []
+        running, delayed = 0, len(delays)
+        for change in (each for each in state.changes if each.state != ACKNOWLEDGED):
+            if change.until_ms <= now_ms or change.owner in state.gone_owners:
+                waiting.append(change)
+            elif change.state == ACQUIRED:
+                running += len(offsets_of(change))
+            else:
+                delayed += len(offsets_of(change))
+        first = stored_at(self._log, waiting[0].first_offset) if waiting else None
+        first = first or self._first_job(unread, delays)
+        age_s = None if first is None else max(0, now_ms - max(first.timestamp, not_before_ms(first))) / 1000
+        count = sum(len(offsets_of(change)) for change in waiting) + len(unread) - len(delays)
+        return QueueCounts(count, running, delayed, state.failed, age_s)
+
+    def delayed(self, state: State, now_ms: int) -> Iterator[DelayedJob]:
+        for change in state.changes:
+            if change.state == AVAILABLE and change.until_ms > now_ms:
+                yield from (DelayedJob(offset, change.until_ms) for offset in offsets_of(change))
+        yield from map(DelayedJob._make, self._unread(state.end_offset, now_ms)[1].items())
+
+    def _first_job(self, unread: range, delays: Collection[int]) -> Record | None:
+        offset = next((each for each in unread if each not in delays), unread.stop)
+        with suppress(OffsetOutOfRangeError):
+            return next((each for each in self._read(offset, unread.stop).records() if each.offset not in delays), None)
+        return None
+
+    def _read(self, offset: int, until: int) -> Progress:
+        return Progress(self._log, offset, until, self._log._isolate(self._isolation))
+
+    def _unread(self, offset: int, now_ms: int) -> tuple[range, dict[int, int]]:
+        """The offsets of the log from `offset` on, and the times of the delayed ones."""
+        start_offset, end_offset = self._log._bounds()
+        offset = max(offset, start_offset)
+        first_offset, place, times = self._known
+        if not first_offset <= offset <= place.offset or not self._goes_on_at(place):
+            place, times = Place(offset), {}
+        times = {each: time_ms for each, time_ms in times.items() if each >= offset}
+        progress = self._read(place.offset, end_offset)
+        try:
+            for record in filter(attrgetter("headers"), progress.records()):
+                if time_ms := not_before_ms(record):
+                    times[record.offset] = time_ms
+        except OffsetOutOfRangeError:  # The records were deleted meanwhile.
+            return self._unread(offset, now_ms)
+        self._known = offset, place_after(stored_at(self._log, progress.offset - 1), progress.offset), times
+        return range(offset, progress.offset), {each: time_ms for each, time_ms in times.items() if time_ms > now_ms}
+
+    def _goes_on_at(self, place: Place) -> bool:
+        with suppress(OffsetOutOfRangeError):
+            return check_place(self._log, place) >= 0
+        return False
+
+
+def offsets_of(change: Change) -> range:
+    return range(change.first_offset, change.last_offset + 1)

@@ -1,0 +1,116 @@
+"""The second file of a queue. It has the error of each failed job, because earlier releases know no entry for it.
+
+    [17, "ValueError: no such user"]        one line of JSON for each failure; the last one of an offset counts
+
+It is changed under the lock of the queue, and never synced. An error of this file loses texts and stops no job.
+
+The file is never replaced, so each worker also keeps a shared flock on it. Workers see each other's end by locks of the
+directory, and some file systems keep those to one mount. A worker that has only the flock shows that.
+"""
+
+import fcntl
+import json
+import os
+import stat
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from time import sleep
+from zlib import crc32
+
+from kstore._native.queues.workers import Worker, open_for_lock
+from kstore._native.storage.file import FileHandle
+from kstore.embedded.reading.readable import ERRORS_SUFFIX
+from kstore.errors import QueueError
+
+MAX_TEXT_BYTES = 300
+# Lines of jobs that have left the list are removed when the file has grown by so much, and has doubled.
+SLACK_BYTES = 16 * 1024
+# The bytes of the directory below this one are the numbers of workers.
+FIRST_QUEUE_BYTE = 2**31
+# A process that ends loses its two locks one after the other.
+LOOKS, PAUSE_S = 100, 0.02
+
+
+def text_of(error: BaseException | str | None) -> str | None:
+    if isinstance(error, BaseException):
+        name, text = type(error).__name__, ""
+        with suppress(Exception):
+            text = str(error)
+        error = f"{name}: {text}" if text else name
+    if error is not None and not isinstance(error, str):
+        raise TypeError(f"error must be an exception, a str or None, not {error!r:.80}")
+    return error and error.encode(errors="replace")[:MAX_TEXT_BYTES].decode(errors="ignore")
+
+
+def copy_rights(source: str, target: str) -> None:
+    """Copies mode, group and owner, each as far as the user, its namespace and the file system allow it."""
+    status = os.stat(source)
+    with suppress(OSError):
+        os.chmod(target, stat.S_IMODE(status.st_mode))
+    for owner, group in ((-1, status.st_gid), (status.st_uid, -1)):
+        with suppress(OSError):
+            os.chown(target, owner, group)
+
+
+class ErrorFile:
+    def __init__(self, queue_path: str) -> None:
+        self._queue_path = queue_path
+        self._path = queue_path + ERRORS_SUFFIX
+        self._presence: FileHandle | None = None
+        self._largest_size = SLACK_BYTES
+
+    # --- texts ---
+
+    def read(self) -> dict[int, str | None]:
+        texts = {}
+        with suppress(OSError), open(self._path, "rb") as file:
+            for line in file:
+                with suppress(ValueError, TypeError):
+                    offset, text = json.loads(line)
+                    texts[offset] = text
+        return texts
+
+    def add(self, texts: Mapping[int, str | None], failed: Collection[int]) -> None:
+        """`failed` has the other offsets whose texts are still needed."""
+        with suppress(OSError), open(os.open(self._path, os.O_RDWR | os.O_NOFOLLOW), "r+b") as file:
+            if file.seek(0, os.SEEK_END) > (self._largest_size if failed else 0):
+                kept = _lines({offset: text for offset, text in self.read().items() if text and offset in failed})
+                file.seek(0)
+                file.truncate(file.write(kept))
+                self._largest_size = 2 * len(kept) + SLACK_BYTES
+            file.write(_lines(texts))
+
+    # --- workers ---
+
+    def meet_workers(self, worker: Worker) -> None:
+        """Raises QueueError if this worker would take the others for dead, and so repeat their jobs."""
+        byte = FIRST_QUEUE_BYTE + crc32(os.fsencode(os.path.basename(self._path)))
+        with suppress(OSError):
+            presence = self._presence = open_for_lock(self._path)
+            copy_rights(self._queue_path, self._path)
+            for _ in range(LOOKS):
+                if worker.share_byte(byte) or _is_unlocked(presence):
+                    fcntl.flock(presence.fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
+                    return
+                sleep(PAUSE_S)
+            worker.leave()
+            raise QueueError(
+                f"{self._queue_path} has workers on another mount or machine, whose locks of the directory do not show"
+                " here: let all workers use one mount of a local file system"
+            )
+
+    def close(self) -> None:
+        self._presence = None
+
+
+def _lines(texts: Mapping[int, str | None]) -> bytes:
+    """Each line begins with its newline, so that it does not continue a torn one."""
+    return "".join(f"\n{json.dumps(each)}" for each in texts.items()).encode()
+
+
+def _is_unlocked(file: FileHandle) -> bool:
+    try:
+        fcntl.flock(file.fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True

@@ -1,0 +1,245 @@
+"""The rare steps of an append to a shared log, and its flushes. `_native/library/appender.pyx` has the usual append.
+
+Always true:
+- The files end at the published end, unless the page `is_changing`.
+- A whole batch is never removed, because a read-only reader may have it.
+- A process keeps each file that it has written open until its own fsync, because Linux does not report a lost page to a
+  descriptor that is opened after the first report.
+"""
+
+import os
+from abc import abstractmethod
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.library.appender import AppenderCore, set_size
+from kstore._native.library.host import check_next_offset
+from kstore._native.library.shared_page import (
+    FLUSHED_OFFSET,
+    HAS_FAILED,
+    LEADER_EPOCH,
+    NAMED_OFFSET,
+    LogEnd,
+    SharedPage,
+)
+from kstore._native.monitor import Monitor
+from kstore.clock import Clock
+from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS
+from kstore.embedded.process.guard import Guard
+from kstore.errors import KafkaStorageError
+from kstore.log.config import LogConfig
+from kstore.log.partition.append import AppendRules
+from kstore.log.partition.rolling import check_fits_a_segment
+from kstore.log.segment.segment import Segment, roll_jitter
+from kstore.log.storage.directory import (
+    LOG_SUFFIX,
+    OFFSET_INDEX_SUFFIX,
+    TIME_INDEX_SUFFIX,
+    DiskDirectory,
+    file_name,
+    offset_of,
+)
+from kstore.log.storage.log_dir import LogDir
+from kstore.model import LONG_MAX, TopicPartition
+
+
+class SharedSegment(Segment):
+    """The active segment without its indexes, which belong to the keeper."""
+
+    def __init__(self, directory: DiskDirectory, base_offset: int, config: LogConfig, now_ms: int) -> None:
+        super().__init__(
+            directory,
+            base_offset,
+            size=0,
+            writable=True,
+            has_txn_index=False,
+            index_interval_bytes=config.index_interval_bytes,
+            max_index_bytes=config.segment_index_bytes,
+            roll_jitter_ms=roll_jitter(config),
+            now_ms=now_ms,
+        )
+        self.file = self._records = directory.open_records(self._name(LOG_SUFFIX), create=True)
+        self._segment_bytes, self._segment_ms, self._index_full = config.segment_bytes, config.max_segment_ms, False
+
+    def grow_to(self, size: int) -> None:
+        set_size(self.file, size)
+        first = next(self.file.batch_headers(), None)
+        self.size = size
+        self._set_roll_times(-1 if first is None else first.max_timestamp)
+
+
+class Appender(Guard, AppenderCore):
+    def __init__(self, root: str, topic_partition: TopicPartition, config: LogConfig, clock: Clock) -> None:
+        self.root = root
+        self.topic_partition = topic_partition
+        self.config = config
+        self.clock = clock
+        self._directory = DiskDirectory(os.path.join(root, str(topic_partition)))
+        self._log_dir = LogDir(root)
+        self._rules = AppendRules(topic_partition, config)
+        self._flush_messages = config.flush_messages
+        Guard.__init__(self, f"the shared log in {root}")
+        self._reset()
+
+    def _reset(self) -> None:
+        """Sets the fields that a forked child must not inherit."""
+        # None and -1 until this process is a member.
+        self._page: SharedPage | None = None
+        self._lock_descriptor = -1
+        # The segment of this process's last append, and all that it may have to sync, by their base offsets.
+        self._segment: SharedSegment | None = None
+        self._written: dict[int, SharedSegment] = {}
+        # The end of the log and the time at the start of its last fsync.
+        self._synced_offset = self._synced_ms = 0
+        self._syncing = Guard(self.name)
+
+    @abstractmethod
+    def join(self) -> SharedPage: ...
+
+    @property
+    def page(self) -> SharedPage:
+        assert self._page is not None
+        return self._page
+
+    # --- failures ---
+
+    def check_online(self, page: SharedPage) -> None:
+        if page[HAS_FAILED]:
+            reason = self._log_dir.failure or "a failure of the disk or damage, which one process has logged"
+            raise KafkaStorageError(f"{self.name} is offline until all processes have closed it: {reason}")
+
+    @contextmanager
+    def _reporting(self, doing: str, judge: Callable[[str, OSError], KafkaStorageError]) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            if error.errno is None:
+                raise  # It comes from a signal handler, like TimeoutError.
+            raise self._shared(judge(f"{doing} {self.topic_partition}", error)) from error
+
+    def _shared(self, error: KafkaStorageError) -> KafkaStorageError:
+        """Takes the log offline for all processes, if the error has done so for this one."""
+        self.page.raise_to(HAS_FAILED, self._log_dir.failure is not None)
+        return error
+
+    def _write_error(self, number: int) -> KafkaStorageError:
+        error = OSError(number, os.strerror(number))
+        return self._shared(self._log_dir.io_error(f"appending records to {self.topic_partition}", error))
+
+    # --- the end of the log ---
+
+    def _append_rarely(self, batch: RecordBatch, now_ms: int, expected_offset: int | None) -> None:
+        if len(self._written) > MAX_UNFLUSHED_SEGMENTS:
+            self.flush()
+        self.run_exclusive(self._append, batch, now_ms, expected_offset)
+
+    def _append(self, batch: RecordBatch, now_ms: int, expected_offset: int | None) -> None:
+        self.check()
+        page, end, size = self.page, self._settle(), batch.size_in_bytes
+        check_next_offset(self.topic_partition, end.offset, expected_offset)
+        self._rules.stamp(batch, end.offset, page[LEADER_EPOCH], now_ms)
+        with self._reporting("appending records to", self._log_dir.io_error):
+            segment = self._segment_at(end)
+            if not segment.fits(size, batch.last_offset, batch.max_timestamp, now_ms):
+                check_fits_a_segment(self.topic_partition, self.config, size)
+                segment = self._segment_at(self._roll())
+            page.begin_change()
+            segment.write(batch.memoryview(), 0, size, batch.max_timestamp)
+        page.publish(segment.base_offset, segment.size, batch.next_offset)
+        self._segment = segment
+
+    def _segment_at(self, end: LogEnd) -> SharedSegment:
+        segment = self._written.get(end.base_offset)
+        if segment is None:
+            segment = SharedSegment(self._directory, end.base_offset, self.config, self.clock.now_ms())
+            if segment.file.size_in_bytes < end.size:
+                raise self._shared(self._log_dir.fail("opening", OSError(f"{segment.file.path} has lost records")))
+            self._written[end.base_offset] = segment
+        segment.grow_to(end.size)
+        return segment
+
+    def _roll(self) -> LogEnd:
+        """Begins a new segment, unless the active one is empty. The lock is held."""
+        end = self._settle()
+        if end.size:
+            self.page.begin_change()
+            with self._reporting("rolling a segment of", self._log_dir.io_error):
+                for suffix in (LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX):
+                    self._directory.append_file(file_name(end.offset, suffix), b"", 0)
+            self.page.publish(end.offset, 0, end.offset)
+        return self.page.end
+
+    def _settle(self) -> LogEnd:
+        """Returns the end of the log, after it has ended a change that was killed or has failed. The lock is held."""
+        page = self.page
+        self.check_online(page)
+        if page.is_changing:
+            with self._reporting("repairing the end of", self._log_dir.io_error):
+                page.publish(*self._repair(page.end))
+        return page.end
+
+    def _repair(self, end: LogEnd) -> LogEnd:
+        if end.size and file_name(end.offset, LOG_SUFFIX) in self._directory.names():
+            return LogEnd(end.offset, 0, end.offset)
+        file = self._segment_at(end).file
+        set_size(file, os.fstat(file.fileno()).st_size)
+        for batch in file.check(end.size):
+            end = LogEnd(end.base_offset, end.size + batch.size_in_bytes, batch.next_offset)
+        file.truncate_to(end.size)
+        # After a power cut a torn batch must not return before later ones. A killed process may have made the cut.
+        with self._reporting("flushing", self._log_dir.sync_error):
+            file.flush()
+        return end
+
+    # --- flushes ---
+
+    def settled_end(self) -> LogEnd:
+        """An end that includes each record that a reader has seen."""
+        page = self.join()
+        self.check_online(page)
+        return self.run_exclusive(self._settle) if page.is_changing else page.end
+
+    def flush(self) -> None:
+        self.sync(self.settled_end().offset)
+
+    def sync(self, end_offset: int) -> None:
+        """Threads that wait meanwhile share the next fsync. Appends go on."""
+        if self._synced_offset < end_offset:
+            self._syncing.run_step(self._sync, end_offset)
+
+    def _sync(self, end_offset: int) -> None:
+        if self._synced_offset >= end_offset:
+            return
+        page, now_ms = self.page, self.clock.now_ms()
+        self.check_online(page)
+        end = page.end
+        written = self._written.copy()
+        with self._reporting("flushing", self._log_dir.sync_error):
+            for segment in written.values():
+                segment.file.flush()
+            for base_offset in self._unflushed_segments(end) - written.keys():
+                self._directory.sync_file(file_name(base_offset, LOG_SUFFIX))
+            if page[NAMED_OFFSET] < end.base_offset:
+                self._directory.sync()
+        self.check_online(page)
+        page.raise_to(NAMED_OFFSET, end.base_offset)
+        page.raise_to(FLUSHED_OFFSET, end.offset)
+        self._synced_offset, self._synced_ms = end.offset, now_ms
+        for base_offset in written:
+            if base_offset < end.base_offset and self._written.pop(base_offset) is self._segment:
+                self._segment = None
+
+    def _unflushed_segments(self, end: LogEnd) -> set[int]:
+        flushed_offset = self.page[FLUSHED_OFFSET]
+        if flushed_offset >= end.base_offset:
+            return {end.base_offset} if flushed_offset < end.offset else set()
+        bases = [offset_of(name) for name in self._directory.names() if name.endswith(LOG_SUFFIX)]
+        first = max((base for base in bases if base <= flushed_offset), default=0)
+        return {base for base in bases if first <= base <= end.base_offset}
+
+    def _release_sealed(self) -> None:
+        """Syncs and closes the sealed segments, because an open file keeps its space after its deletion."""
+        end = self.page.end
+        if min(self._written.copy(), default=end.base_offset) < end.base_offset:
+            self.sync(LONG_MAX)

@@ -1,0 +1,250 @@
+"""One process's part in a shared log: it joins, takes its turns as the keeper, and leaves.
+
+The first member recovers the log like an exclusive owner and fills the page. The last one closes the directory cleanly.
+A forked child is no member, and joins at its first use of the log.
+"""
+
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack, suppress
+from functools import partial
+from time import sleep
+
+from kstore._native.library.shared_page import (
+    FLUSHED_OFFSET,
+    HAS_FAILED,
+    KEPT_BASE_OFFSET,
+    KEPT_MS,
+    KEPT_SIZE,
+    LEADER_EPOCH,
+    START_OFFSET,
+    LogEnd,
+    SharedPage,
+)
+from kstore._native.monitor import Monitor
+from kstore.clock import Clock
+from kstore.embedded.compacting import check_policy
+from kstore.embedded.process.closing import close_all, take
+from kstore.embedded.process.late_logging import log_after_steps
+from kstore.embedded.process.waiting_line import RETRY_S
+from kstore.embedded.shared.appender import Appender
+from kstore.embedded.shared.keeper import Keeper, KeptLogs
+from kstore.embedded.shared.membership import KEEPER, MEMBER, TURN, Membership
+from kstore.embedded.single import check_is_single, lead_single
+from kstore.embedded.tending import MaintenanceThread
+from kstore.embedded.process.guard import Guard
+from kstore.errors import CorruptRecordError, KafkaStorageError, OffsetOutOfRangeError, UnsupportedForMessageFormatError
+from kstore.log.config import LogConfig
+from kstore.log.dirs.manager import LogManager
+from kstore.model import TopicPartition
+
+# A keeper is due after a roll, after so long, and after so many bytes without an index.
+KEEPING_MS = 60_000
+COMPACTED_KEEPING_MS = 15_000
+UNINDEXED_BYTES = 16 * 1024 * 1024
+
+Work = Callable[[Keeper], object]
+
+
+class SharedHost(Appender):
+    def __init__(
+        self,
+        root: str,
+        topic_partition: TopicPartition,
+        config: LogConfig,
+        terms: Mapping[str, str],
+        clock: Clock,
+        *,
+        background: bool,
+    ) -> None:
+        """All members must have the same `config` and the same other `terms`."""
+        self._membership = Membership(root, {**terms, **{name: str(each) for name, each in config._asdict().items()}})
+        self._background = background
+        self.before_background_work: Callable[[], object] = lambda: None
+        super().__init__(root, topic_partition, config, clock)
+
+    def _reset(self) -> None:
+        super()._reset()
+        # Its steps use the bytes TURN and KEEPER, which do not exclude the threads of one process.
+        self._duty = Guard(self.name)
+        self._kept_logs: KeptLogs | None = None
+        self._maintenance: MaintenanceThread | None = None
+
+    def forked(self) -> None:
+        self.reset_lock()
+        self._reset()
+
+    def _repeat(self, attempt: Callable[[], bool]) -> None:
+        """Repeats a step until it gets its lock. Signal handlers and green threads run in between."""
+        self.check_not_in_step()
+        while not self._duty.run_step(attempt):
+            sleep(RETRY_S)
+
+    # --- joining ---
+
+    def join(self) -> SharedPage:
+        self.check()
+        if self._page is None:
+            self._repeat(self._try_to_join)
+        return self.page
+
+    def _try_to_join(self) -> bool:
+        self.check()
+        if self._page is not None:
+            return True
+        for monitor in (self, self._duty, self._syncing):
+            log_after_steps(monitor)
+        membership = self._membership
+        try:
+            membership.open()
+            if not membership.take(TURN):
+                return False
+            page = self._recover() if membership.is_alone else membership.open_page()
+            self.check_online(page)
+            membership.take(MEMBER)
+            membership.release(TURN)
+            if self._background and self._maintenance is None:
+                self._maintenance = MaintenanceThread(self)
+            self._synced_offset, self._synced_ms = page[FLUSHED_OFFSET], self.clock.now_ms()
+            self._lock_descriptor, self._page = membership.descriptor, page
+        finally:
+            if self._page is None:
+                membership.close()
+        return True
+
+    def _recover(self) -> SharedPage:
+        check_is_single(self.root)
+        page, now_ms = self._membership.create_page(), self.clock.now_ms()
+        logs = LogManager([self.root], self.config, takes_locks=False)
+        try:
+            logs.load_all(now_ms)
+            partition = lead_single(logs, self.root, now_ms)
+            log, active = partition.log, partition.log.segments.active
+            log.prepare_append(log.latest_epoch, log.log_end_offset)
+            page[LEADER_EPOCH], page[FLUSHED_OFFSET] = log.latest_epoch, log.recovery_point
+            page.publish(active.base_offset, active.size, log.log_end_offset)
+            _note_keeping(page, page.end, now_ms)
+        finally:
+            logs.close_handles()
+        return page
+
+    # --- keeping ---
+
+    def tend(self, *, is_background: bool = False) -> None:
+        if not is_background:
+            self.keep(Keeper.tend)
+        elif self._page is not None and not self._page[HAS_FAILED]:
+            self.before_background_work()
+            self._release_sealed()
+            if not 0 <= self.clock.now_ms() - self._synced_ms < self.config.flush_ms:
+                self.flush()
+            self._duty.run_step(lambda: None if self.refusal else self._keep_if_due(Keeper.tend))
+
+    def compact(self) -> None:
+        check_policy(self.topic_partition, self.config)
+        self.keep(Keeper.compact_now, rolls=True)
+
+    def delete_before(self, offset: int, *, wait: bool = True) -> None:
+        """Without `wait` the files and the checkpoint are left to the next keeper."""
+        if offset > (end_offset := self.settled_end().offset):
+            raise OffsetOutOfRangeError(f"{self.topic_partition}: offset {offset} is above the end, {end_offset}")
+        self.page.raise_to(START_OFFSET, max(0, offset))
+        self.page[KEPT_BASE_OFFSET] = -1
+        if wait:
+            self.keep(Keeper.retain)
+
+    def keep(self, work: Work, *, rolls: bool = False) -> None:
+        """Waits for the keeper of another process, and then does the work."""
+
+        def attempt() -> bool:
+            self.check()
+            return self._try_to_keep(work, rolls=rolls)
+
+        self.join()
+        self._repeat(attempt)
+
+    def _keep_if_due(self, work: Work) -> None:
+        page, end = self.page, self.page.end
+        interval_ms = COMPACTED_KEEPING_MS if self.config.compact else KEEPING_MS
+        has_grown = end.base_offset != page[KEPT_BASE_OFFSET] or end.size - page[KEPT_SIZE] >= UNINDEXED_BYTES
+        if has_grown or abs(self.clock.now_ms() - page[KEPT_MS]) >= interval_ms:
+            self._try_to_keep(work)
+
+    def _try_to_keep(self, work: Work, *, rolls: bool = False) -> bool:
+        try:
+            if not self._membership.take(KEEPER):
+                return False
+            if self._keep_once(work, rolls=rolls):
+                self._keep_once(work, rolls=True)
+        finally:
+            self._membership.release(KEEPER)
+        return True
+
+    def _keep_once(self, work: Work, *, rolls: bool, is_last: bool = False) -> bool:
+        """True if more work is possible after a roll."""
+        page, now_ms = self.page, self.clock.now_ms()
+        start_offset = page[START_OFFSET]  # It is read first, so that it is not above the end.
+        end = self.run_exclusive(self._roll if rolls else self._settle)
+        _note_keeping(page, end, now_ms)
+        self._release_sealed()
+        self.sync(end.offset)
+        logs = self._kept_logs = KeptLogs(self.root, self.config, is_last=is_last)
+        with ExitStack() as undo, self._reporting("keeping", self._log_dir.io_error):
+            undo.callback(lambda: page.raise_to(HAS_FAILED, not logs.live_dirs))
+            try:
+                log = logs.load_up_to(self.topic_partition, end, start_offset, now_ms)
+            except (CorruptRecordError, UnsupportedForMessageFormatError) as error:
+                # The next recovery ends the log at the damage, so later appends would be lost.
+                raise self._shared(self._log_dir.fail("checking new records", OSError(str(error)))) from error
+            keeper = take(undo, lambda: Keeper(self.name, logs, log, page[LEADER_EPOCH], self.clock), Keeper.abandon)
+            keeper.index()
+            work(keeper)
+            keeper.checkpoint()
+        return log.wants_roll
+
+    # --- leaving ---
+
+    def run_to_end(self, function: Callable[[], object]) -> None:
+        again = partial(self.run_to_end, function)
+        if not self._duty.postpone(again) and not self._syncing.postpone(again):
+            super().run_to_end(function)
+
+    def close(self) -> None:
+        """Flushes the log and leaves it, even if a step fails. Raises KafkaStorageError."""
+        self.run_to_end(self._close)
+
+    def _close(self) -> None:
+        self.run_locked(self.closed)
+        if self._kept_logs is not None:
+            self._kept_logs.cleaner.stop()
+        if self._maintenance is not None:
+            self._maintenance.stop()
+        self._duty.run_step(self._leave)
+
+    def _leave(self) -> None:
+        if self._lock_descriptor >= 0:
+            close_all([lambda: self.sync(self.page.end_offset), self._do_last_work, self._drop_files])
+        self._membership.close()
+
+    def _do_last_work(self) -> None:
+        with suppress(KafkaStorageError):  # It is logged, and the records are durable without this work.
+            if self._background:
+                self._keep_if_due(Keeper.tend)
+            while not self._membership.take(TURN):
+                sleep(RETRY_S)
+            self._membership.release(MEMBER)
+            if self._membership.is_alone:
+                work = Keeper.retain if self._background else Keeper.index
+                if self._keep_once(work, rolls=False, is_last=True):
+                    self._keep_once(work, rolls=True, is_last=True)
+
+    def _drop_files(self) -> None:
+        def drop() -> None:
+            self._lock_descriptor, self._segment = -1, None
+            self._membership.close()
+
+        self.run_locked(drop)
+        self._syncing.run_locked(self._written.clear)
+
+
+def _note_keeping(page: SharedPage, end: LogEnd, now_ms: int) -> None:
+    page[KEPT_MS], page[KEPT_BASE_OFFSET], page[KEPT_SIZE] = now_ms, end.base_offset, end.size

@@ -1,0 +1,149 @@
+"""The public class of a shared log. It reads like a read-only log, and writes through its host."""
+
+import os
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack
+from typing import NoReturn
+
+from kstore._native.library.shared_page import FLUSHED_OFFSET, START_OFFSET
+from kstore._native.monitor import Monitor
+from kstore._native.system_clock import SystemClock
+from kstore.clock import Clock
+from kstore.embedded.finished import NamedReaders
+from kstore.embedded.options import OptionValue, log_config, topic_configs
+from kstore.embedded.paths.home import expand_home
+from kstore.embedded.process.closing import close_all
+from kstore.embedded.process.descriptors import limit_read_files
+from kstore.embedded.reading.arguments import offset_of
+from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
+from kstore.embedded.readonly.log import LogInFiles, Names, partitions_in
+from kstore.embedded.shared.host import SharedHost
+from kstore.embedded.single import ONLY, check_is_single
+from kstore.embedded.writable import WritableLog
+from kstore.errors import ConfigError, InvalidConfigError
+from kstore.log.config import LogConfig
+from kstore.model import LONG_MAX
+
+# Appenders know neither the reserved blocks of a segment nor the size of its indexes.
+REFUSED_OPTIONS = ("preallocate", "segment_index_bytes")
+
+
+class SharedLog(WritableLog, LogInFiles):
+    """A log that several processes append to and read. Created by `Log.open(path, shared=True)`.
+
+    It has the methods of a `Log`. A forked child may go on using it and its queues.
+    """
+
+    _survives_forks = True
+
+    def __init__(self, host: SharedHost, compression: int, level: int | None) -> None:
+        LogInFiles.__init__(self, host.root, host.topic_partition)
+        self._host = host
+        self._append_batch = host.append  # type: ignore[method-assign]  # It saves each append a call in Python.
+        self._prepare_writing(compression, level, set())
+
+    @property
+    def _config(self) -> LogConfig:
+        return self._host.config
+
+    def _clock(self) -> Clock:
+        return self._host.clock
+
+    # --- writing ---
+
+    @property
+    def flushed_offset(self) -> int:
+        """The offset below which records are durable and survive a crash of the machine."""
+        return self._host.join()[FLUSHED_OFFSET]
+
+    @property
+    def _may_wait(self) -> bool:
+        return self._config.flush_messages != LONG_MAX
+
+    def _batch_writer(self) -> tuple[Monitor, Callable[[bytearray], int]]:
+        host = self._host
+        return host, lambda data: host.append(data, host.clock.now_ms(), None)
+
+    def flush(self) -> None:
+        """Makes the earlier appends of all processes durable.
+
+        Raises KafkaStorageError if the fsync fails. The log is then offline until all processes have closed it.
+        """
+        self._host.flush()
+
+    # --- reading ---
+
+    def _start(self, names: Names) -> int:
+        page = self._host.join()
+        self._host.check_online(page)
+        return max(super()._start(names), page[START_OFFSET])
+
+    def _bounds(self) -> tuple[int, int]:
+        start_offset, page = self._start(self._names()), self._host.page
+        # A read-only worker may have taken a job that is written and not yet published.
+        return super()._bounds() if page.is_changing else (start_offset, page.end_offset)
+
+    def _truncation_watch(self, offset: int) -> TruncationWatch:
+        return OwnTruncations(self._topic_partition, [], lambda function: function())
+
+    # --- deleting records ---
+
+    def delete_before(self, offset: int) -> int:
+        """Deletes the records before `offset` like `Log.delete_before`, and does retention."""
+        self._host.delete_before(offset_of("offset", offset))
+        return self.start_offset
+
+    def _delete_in_background(self, offset: int) -> None:
+        self._host.delete_before(offset, wait=False)
+
+    def _first_segment_end(self) -> int:
+        return min(self._names().bases[1:2], default=LONG_MAX)
+
+    def truncate_to(self, offset: int) -> NoReturn:
+        """Raises ConfigError, because other processes rely on their appends."""
+        raise ConfigError("truncate_to is not possible with shared=True: open the log in one process without it")
+
+    def compact(self) -> None:
+        """Compacts the log now, like `Log.compact`. Appends go on."""
+        self._host.compact()
+
+    def _tend(self) -> None:
+        self._host.tend()
+
+    # --- the end ---
+
+    @property
+    def is_closed(self) -> bool:
+        return self._is_closed
+
+    def close(self) -> None:
+        """Writes its open batches and flushes, like `Log.close`. The last process unlocks the directory."""
+        end_reads = super().close
+        self._host.run_to_end(lambda: close_all([*self._last_writes(), end_reads, self._host.close]))
+
+
+def open_shared(
+    path: str | os.PathLike[str] | None,
+    options: Mapping[str, OptionValue],
+    readers: NamedReaders | None,
+    undo: ExitStack,
+    *,
+    clock: Clock | None,
+    background: bool,
+) -> SharedHost:
+    """Opens or creates the log. `undo` gets the call that leaves it again."""
+    if path is None:
+        raise ValueError("shared=True needs a directory, because other processes cannot find a log in memory")
+    config = log_config(topic_configs(options))
+    for name in REFUSED_OPTIONS:
+        if getattr(config, name) != getattr(LogConfig(), name):
+            raise InvalidConfigError(f"{name}: this option is not possible with shared=True")
+    root = os.path.realpath(expand_home(path))
+    check_is_single(root)
+    limit_read_files()
+    topic_partition = min(partitions_in(root) if os.path.isdir(root) else (), default=ONLY)
+    terms = {"delete_finished": str(None if readers is None else list(readers))}
+    host = SharedHost(root, topic_partition, config, terms, clock or SystemClock(), background=background)
+    undo.callback(host.close)
+    host.join()
+    return host

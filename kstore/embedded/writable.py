@@ -1,0 +1,201 @@
+"""Methods for writing, which a log with one owner and a shared log have in common."""
+
+from abc import abstractmethod
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from functools import partial
+from os import PathLike
+from time import monotonic, thread_time
+from typing import Protocol, Self
+from weakref import ref
+
+from kstore._native.batches.record import Record
+from kstore._native.compression_types import PRODUCER_COMPRESSION
+from kstore._native.library.encoder import Encoder
+from kstore._native.library.log_calls import LogCallsCore
+from kstore._native.monitor import Monitor
+from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
+from kstore.embedded.finished import NamedReaders, Reader
+from kstore.embedded.message import Data, Message
+from kstore.embedded.process.closing import Closable, Parts
+from kstore.embedded.queues.queue_source import QueueSource
+from kstore.embedded.reading.arguments import offset_of
+from kstore.errors import ClosedError, MessageTooLargeError, RecordListTooLargeError
+from kstore.log.config import LogConfig
+from kstore.log.storage.disk_space import FileSystemSize
+from kstore.model import LONG_MAX
+from kstore.times import Duration, milliseconds_of
+
+# The background work rests so many times as long as its last look for finished records has taken.
+REST_FACTOR = 50
+
+# (batch, now_ms, expected_offset) -> its first offset
+AppendBatch = Callable[[bytearray, int, int | None], int]
+
+
+class Background(Protocol):
+    before_background_work: Callable[[], object]
+
+
+class WritableLog(LogCallsCore, QueueSource, Closable):
+    """`LogCallsCore` has `append` and `log[offset]`."""
+
+    # The option `delete_finished`.
+    _readers: NamedReaders | None = None
+    _deletes_at_close = False
+    _next_look_s = 0.0
+
+    def _prepare_writing(self, compression: int, level: int | None, warnings_given: set[str]) -> None:
+        config = self._config
+        if config.target_compression != PRODUCER_COMPRESSION:
+            # Use the compression of the topic, so that the append does not recompress the batches.
+            compression, level = config.target_compression, config.compression_level
+        self._encoder = Encoder(compression, level, Message, warnings_given, self._clock())
+        self._batches = Parts(has_ended)
+
+    @property
+    @abstractmethod
+    def _config(self) -> LogConfig: ...
+
+    @abstractmethod
+    def _batch_writer(self) -> tuple[Monitor, Callable[[bytearray], int]]:
+        """The lock that an append needs, and a function that appends without a reference to this object."""
+
+    @abstractmethod
+    def _tend(self) -> None: ...
+
+    @abstractmethod
+    def delete_before(self, offset: int) -> int: ...
+
+    @abstractmethod
+    def _delete_in_background(self, offset: int) -> None:
+        """As `delete_before`. The background work that follows deletes the files."""
+
+    @abstractmethod
+    def _first_segment_end(self) -> int:
+        """LONG_MAX if the first segment is the active one."""
+
+    def _is_compacted(self) -> bool:
+        return self._config.compact
+
+    # --- appending ---
+
+    def extend(self, messages: Iterable[Data | Message | Record], *, expected_offset: int | None = None) -> range:
+        """Appends several records as one batch, all or none of them, and returns their offsets.
+
+        A message is a value, a Message, or the Record of another log. Raises as `append`; a batch may have
+        `max_message_bytes`.
+        """
+        return self._encode_all(messages, expected_offset)(self._append_batch)
+
+    def _encode_all(
+        self, messages: Iterable[Data | Message | Record], expected_offset: int | None
+    ) -> Callable[[AppendBatch], range]:
+        """Returns the second half of `extend`, which may be repeated."""
+        now_ms = self._clock().now_ms()
+        builder = self._encoder.encode_all(messages, now_ms)
+        return partial(self._extend, builder.build() if builder.count else None, builder.count, now_ms, expected_offset)
+
+    def _extend(
+        self, data: bytearray | None, count: int, now_ms: int, expected_offset: int | None, append: AppendBatch
+    ) -> range:
+        try:
+            offset = self.end_offset if data is None else append(data, now_ms, expected_offset)
+        except (MessageTooLargeError, RecordListTooLargeError) as error:
+            if count == 1:
+                raise
+            hint = f"extend() writes its {count} records as one batch; log.batch() splits them into several"
+            raise type(error)(f"{error}. {hint}") from None
+        return range(offset, offset + count)
+
+    def batch(
+        self,
+        *,
+        linger_ms: Duration = 5,
+        batch_bytes: int = BATCH_BYTES,
+        buffer_bytes: int = BUFFER_BYTES,
+    ) -> Batch:
+        """Collects many small appends, of any thread, into few large batches. A record waits at most `linger_ms`.
+
+        with log.batch() as batch:
+            pending = batch.append(b"value")
+        pending.result()    # its offset
+        """
+        self._check()
+        config, (lock, write) = self._config, self._batch_writer()
+        batch = Batch(
+            self._encoder,
+            lambda builder: write(builder.build()),
+            f"the log {self._topic_partition}",
+            lock,
+            linger_ms=milliseconds_of("linger_ms", linger_ms),
+            batch_bytes=_size_of("batch_bytes", batch_bytes),
+            buffer_bytes=_size_of("buffer_bytes", buffer_bytes),
+            largest_batch=min(config.max_message_bytes, config.segment_bytes),
+        )
+        self._add_batch(batch)
+        self._check()  # A `close` since the first check has not seen this batch.
+        return batch
+
+    def _add_batch(self, batch: Batch) -> None:
+        self._batches.add(batch)
+
+    # --- finished records ---
+
+    def delete_finished(self, *readers: Reader) -> int:
+        """Deletes the records that all queues and cursors have finished, and returns the new start offset.
+
+        These are the ones in the directory, and the `readers`: at least one name, or path of a file. If one is missing
+        or damaged, nothing is deleted.
+        """
+        named = NamedReaders([*readers, *(self._readers or ())])
+        offset = named.finished_offset(self, least=self.start_offset + 1)
+        return self.start_offset if offset is None else self.delete_before(offset)
+
+    def _delete_after(self, readers: NamedReaders | None, host: Background, background: bool) -> Self:
+        if readers is not None:
+            self._readers, self._deletes_at_close, reference = readers, background, ref(self)
+            host.before_background_work = lambda: (log := reference()) and log._free_segments(readers)
+        return self
+
+    def _free_segments(self, readers: NamedReaders) -> None:
+        """A deletion takes several fsyncs, so it waits for a whole segment unless the disk is nearly full."""
+        disk, began_s = FileSystemSize(self.path), thread_time()
+        with suppress(ClosedError):
+            least = max(self.start_offset + 1, 0 if disk.available < disk.margin else self._first_segment_end())
+            if least <= self.end_offset and monotonic() >= self._next_look_s:
+                offset = readers.finished_offset(self, least=least)
+                self._next_look_s = monotonic() + REST_FACTOR * (thread_time() - began_s)
+                if offset is not None:
+                    self._delete_in_background(offset)
+
+    def _reader_file(self, kind: str, name: str | None, path: str | PathLike[str] | None) -> str:
+        file = super()._reader_file(kind, name, path)
+        if self._readers is not None and not self._readers.covers(self, file):
+            raise ValueError(f"add {file!r} to delete_finished, or the records of this {kind} may be deleted")
+        return file
+
+    def tend(self) -> None:
+        """Does the background work that is due: flush_ms, retention, compaction, deletions, checkpoints."""
+        if self._readers is not None:
+            self.delete_finished()
+        self._tend()
+
+    def _last_writes(self) -> list[Callable[[], object]]:
+        """The first steps of `close`."""
+        return [*(batch.close for batch in self._batches), self._delete_at_close]
+
+    def _delete_at_close(self) -> None:
+        if self._readers is not None and self._deletes_at_close:
+            with suppress(ClosedError):
+                if (offset := self._readers.finished_offset(self, least=self.start_offset + 1)) is not None:
+                    self._delete_in_background(offset)
+
+
+def has_ended(batch: Batch) -> bool:
+    return batch._has_ended
+
+
+def _size_of(name: str, size: float) -> int:
+    """A size of 0 counts as 1, which makes a batch of each record."""
+    return max(1, int(min(size, LONG_MAX)) if isinstance(size, float) else offset_of(name, size))

@@ -1,0 +1,33 @@
+"""A backlog that has filled the disk can be worked off, and then frees it."""
+
+from contextlib import suppress
+
+import pytest
+
+import kstore
+from kstore.embedded.queues import queue_file
+from tests.chaos.disk import small_disk, why_no_small_disk
+from tests.embedded.logs import open_log
+
+pytestmark = pytest.mark.skipif(why_no_small_disk() is not None, reason=why_no_small_disk() or "")
+
+
+@pytest.mark.parametrize("shared", [False, True])
+@pytest.mark.parametrize("end", [kstore.Job.accept, kstore.Job.reject])
+def test_backlog_is_worked_off_after_a_restart(tmp_path, monkeypatch, caplog, shared, end):
+    caplog.set_level("CRITICAL", "kstore")  # A captured error keeps files open.
+    monkeypatch.setattr(queue_file, "SMALLEST_BYTES", 8192)
+    with small_disk(tmp_path / "disk", 1) as disk:
+        with suppress(kstore.KafkaStorageError), open_log(disk / "jobs", shared=shared) as log:
+            log.queue("mailer").close()
+            while True:
+                last = log.append(bytes(2000))
+        with open_log(disk / "jobs", shared=shared) as log, log.queue("mailer") as one, log.queue("mailer") as other:
+            for offset in range(last + 1):
+                end(job := (one if offset % 3 else other).take(timeout_s=0))
+                assert (job.offset, job.delivery_count) == (offset, 1)
+            one.discard(*other.failed())
+            assert log.delete_finished("mailer") == last + 1
+            log._clock().advance(hours=1)
+            log.tend()
+            assert log.append(bytes(500_000)) == last + 1

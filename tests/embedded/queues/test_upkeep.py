@@ -1,0 +1,174 @@
+"""Delayed jobs, counts, errors, stops, suspects, and the deletion of finished records."""
+
+import errno
+import fcntl
+import os
+import signal
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+
+import kstore
+from kstore.embedded import tending
+from kstore.embedded.queues import error_file, suspects
+from tests.embedded.logs import NOW, fill, flip, open_log, wait_for
+from tests.embedded.queues.jobs import drain
+
+HOUR = timedelta(hours=1)
+
+
+@pytest.fixture(params=[False, True], ids=["owned", "shared"])
+def shared(request):
+    return request.param
+
+
+@pytest.fixture
+def log(tmp_path, shared):
+    with open_log(tmp_path / "log", shared=shared) as log:
+        yield log
+
+
+def test_delayed_jobs_wait_for_their_time_and_stop_no_other(log):
+    log.append("later", not_before=HOUR, headers={"to": "ann"})
+    with log.batch() as batch:
+        for _ in range(9):
+            batch.append("soon", not_before=NOW + 1000)
+    log.append("now", headers={"kstore.not_before": "no time"})
+    with log.queue("jobs", max_unfinished=2) as queue:
+        assert drain(queue) == [10]
+    queue = log.queue("jobs", max_unfinished=2)
+    log._clock().advance(seconds=1)
+    assert (drain(queue), queue.delayed()) == (list(range(1, 10)), [(0, NOW + 3_600_000)])
+    log._clock().advance(hours=1)
+    assert queue.take().delivery_count == 1
+    with pytest.raises(ValueError, match="milliseconds"):
+        log.append("in seconds", not_before=NOW // 1000)
+
+
+def test_delayed_job_is_discarded_also_before_a_worker_has_read_it(log):
+    queue = log.queue("jobs")
+    log.append("now")
+    log.append("later", not_before=HOUR)
+    with pytest.raises(ValueError, match="no delayed one"):
+        queue.discard(0, 1)
+    queue.discard(*queue.delayed())
+    assert (drain(queue), queue.offset) == ([0], 2)
+
+
+def test_counts(log):
+    queue = log.queue("jobs")
+    assert queue.counts() == (0, 0, 0, 0, None)
+    fill(log, 6)
+    log.append("later", not_before=HOUR)
+    running = queue.take()
+    queue.take().reject()
+    queue.take().release(delay_s=60)
+    log._clock().advance(seconds=5)
+    assert queue.counts() == (3, 1, 2, 1, 5)
+    running.accept()
+    drain(queue)
+    assert queue.counts() == (0, 0, 2, 1, None)
+    log._clock().advance(hours=1)
+    assert queue.counts() == (2, 0, 0, 1, 3605)
+
+
+def test_failed_jobs_keep_their_errors(writer):
+    fill(writer, 4)
+    with writer.queue("jobs", max_deliveries=1) as queue:
+        with pytest.raises(ZeroDivisionError), queue.take():
+            raise ZeroDivisionError("two\nlines \udc80")
+        queue.take().reject("\N{EURO SIGN}" * 500)
+        queue.take().reject()
+        held = queue.take()
+    queue = writer.queue("jobs", max_deliveries=1)
+    errors = ["ZeroDivisionError: two\nlines ?", "\N{EURO SIGN}" * 100, None, "the worker ended while it had the job"]
+    assert [job.error for job in queue.failed()] == errors
+    for _ in range(100):
+        queue.put_back(held.offset)
+        queue.take().reject("x" * 300)
+    assert [job.error for job in queue.failed()] == [*errors[:3], "x" * 300]
+    assert os.path.getsize(queue.path + "+errors.queue") < 20_000
+
+
+def test_signal_handler_stops_a_worker_after_its_job(writer, request):
+    fill(writer, 3)
+    queue = writer.queue("jobs")
+    previous = signal.signal(signal.SIGUSR1, lambda *_: queue.stop())
+    request.addfinalizer(lambda: signal.signal(signal.SIGUSR1, previous))
+    for job in queue.follow():
+        with job:
+            signal.raise_signal(signal.SIGUSR1)
+    assert drain(writer.queue("jobs")) == [1, 2]
+
+
+def test_last_delivery_after_a_crash_runs_alone_in_its_process(writer, monkeypatch):
+    fill(writer, 4)
+    with writer.queue("jobs", max_deliveries=2) as crashing:
+        held = [crashing.take(), crashing.take()]
+    one, other = (writer.queue("jobs", max_deliveries=2) for _ in range(2))
+    with one.take() as job:
+        assert (job.offset, other.take(timeout_s=0)) == (held[0].offset, None)
+    monkeypatch.setattr(suspects, "PATIENCE_S", 0)
+    with one.take():
+        assert drain(other) == [2, 3]
+
+
+def test_queue_opens_where_rights_cannot_be_copied(writer, monkeypatch):
+    def refuse(*_):
+        raise OSError(errno.EINVAL, "not mapped")
+
+    for name in ("chown", "chmod"):
+        monkeypatch.setattr(os, name, refuse)
+    fill(writer, 1)
+    assert drain(writer.queue("jobs")) == [0]
+
+
+def test_worker_whose_lock_of_the_directory_does_not_show_is_refused(writer, monkeypatch):
+    monkeypatch.setattr(error_file, "LOOKS", 2)
+    with Path(writer.path, "jobs.queue+errors.queue").open("w") as file:
+        fcntl.flock(file, fcntl.LOCK_SH)
+        with pytest.raises(kstore.QueueError, match="another mount"):
+            writer.queue("jobs")
+
+
+def test_slowest_reader_decides_the_deletion(log, tmp_path):
+    fill(log, 10)
+    queue, inside, outside = log.queue("jobs"), log.cursor("audit"), log.cursor(path=tmp_path / "outside")
+    jobs = list(queue)
+    jobs.pop(7).reject()
+    for job in jobs:
+        job.accept()
+    assert log.delete_finished("jobs", outside.path) == log.delete_finished("audit") == 0
+    inside.reset(5)
+    outside.reset(3)
+    assert (log.delete_finished(outside.path), log.delete_finished("jobs")) == (3, 5)
+    inside.reset(10)
+    for path, position in ((inside.path, 30), (queue.path, 3), (queue.path, 900)):
+        flip(Path(path), position)
+        assert log.delete_finished("jobs") == 5
+        flip(Path(path), position)
+    assert log.delete_finished("jobs") == 7
+    queue.discard(7)
+    assert log.delete_finished("jobs") == 10
+    with pytest.raises(ValueError, match="at least one"):
+        log.delete_finished()
+
+
+def test_records_that_replace_finished_ones_are_kept(writer):
+    fill(writer, 5)
+    drain(writer.queue("jobs"))
+    writer.truncate_to(2)
+    fill(writer, 5, "other")
+    assert writer.delete_finished("jobs") == 0
+
+
+def test_background_work_and_close_delete_finished_records(tmp_path, shared, monkeypatch):
+    monkeypatch.setattr(tending, "MAINTENANCE_INTERVAL_S", 0.01)
+    with kstore.Log.open(tmp_path / "log", shared=shared, delete_finished="jobs", segment_bytes=1000) as log:
+        with pytest.raises(ValueError, match="to delete_finished"):
+            log.queue(path=tmp_path / "unnamed")
+        fill(log, 50)
+        assert len(drain(log.queue("jobs"))) == 50
+        wait_for(lambda: len(list(Path(log.path).glob("*.log*"))) == 1)
+    assert kstore.Log.open(log.path, readonly=True).start_offset == 50
