@@ -44,6 +44,8 @@ if TYPE_CHECKING:
     from kstore.embedded.readonly.store import ReadonlyStore
     from kstore.embedded.shared.log import SharedLog
     from kstore.embedded.store import LogStore
+    from kstore.embedded.reading.table import Table
+    from kstore.embedded.aio.table import AsyncTable
     from kstore.errors import (
         ClosedError,
         ConfigError,
@@ -114,6 +116,8 @@ __all__ = [
     "RecordBatch",
     "ReentrantCallError",
     "Scan",
+    "AsyncTable",
+    "Table",
     "SharedLog",
     "TopicAlreadyExistsError",
     "UnknownTopicOrPartitionError",
@@ -148,6 +152,8 @@ _MODULES = {
     "SharedLog": "kstore.embedded.shared.log",
     "QueueCounts": "kstore.embedded.queues.counting",
     "DelayedJob": "kstore.embedded.queues.counting",
+    "Table": "kstore.embedded.reading.table",
+    "AsyncTable": "kstore.embedded.aio.table",
 }
 
 

@@ -248,6 +248,10 @@ class Log(WritableLog):
         log = self._partition.log
         return self._host.do(lambda: (log.log_start_offset, log.high_watermark))
 
+    def _version(self) -> object:
+        log = self._partition.log
+        return self._is_intact(), log.log_start_offset, log.last_stable_offset, log._truncations
+
     def _fetch(self, offset: int, max_bytes: int) -> FileSlice | bytes:
         return read_with_warmup(lambda wait: self._host.read(self._partition, offset, max_bytes, wait=wait)).records
 

@@ -2,5 +2,5 @@
 
 An append to the page cache takes some microseconds and runs in the event loop, and so do reads from the page cache. A
 thread does flushes, reads from the disk, opening and closing. In dependency order: threads, waiting, iterator, cursor,
-queue, log, store.
+queue, table, log, store.
 """

@@ -33,6 +33,7 @@ from kstore.embedded.reading.scan import Scan
 from kstore.embedded.reading.sending import Sent, Slice, is_plain
 from kstore.embedded.readonly.log import LogInFiles, ReadonlyLog
 from kstore.embedded.shared.log import SharedLog
+from kstore.embedded.aio.table import AsyncTable
 from kstore.errors import DirectoryInUseError, DiskWaitError, NotCachedError
 from kstore.times import Duration, Time, seconds_of
 
@@ -133,6 +134,10 @@ class AsyncReadonlyLog:
     ) -> Scan:
         """The records for a data frame, like `Log.scan`. Build the data frame in a thread."""
         return await readers.run(self._readable.scan, offset, until, since=since, before=before, isolation=isolation)
+
+    async def table(self) -> AsyncTable:
+        """The latest value of each key, like `Log.table`."""
+        return AsyncTable(await readers.run(self._readable.table))
 
     async def wait(self, offset: int) -> None:
         """Waits for a record at `offset`. Raises ClosedError if the log is closed meanwhile."""

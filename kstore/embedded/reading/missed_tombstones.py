@@ -34,14 +34,14 @@ class MissedTombstones:
         """`is_new` says that the cursor has read nothing, or that the program has chosen its place."""
         self._stored_offset = _offset_in(self._path)
         if is_new:
-            self._known_offset = max(self._log._clean_offset(), self._removed_offset() + 1)
+            self._known_offset = max(self._log._clean_offset(), removed_offset(self._log) + 1)
         else:
             # A truncation may have lowered the end.
             self._known_offset = min(max(self._known_offset, self._stored_offset), self._log._bounds()[1])
 
     def check(self, offset: int, wait: bool) -> None:
         """To be called after the log was read from `offset` on."""
-        removed = self._removed_offset()
+        removed = removed_offset(self._log)
         if removed < max(offset, self._known_offset):
             return
         if not wait:
@@ -73,8 +73,10 @@ class MissedTombstones:
                 replace_file(self._path, b"%d\n" % wanted)
         self._stored_offset = wanted
 
-    def _removed_offset(self) -> int:
-        return _offset_in(f"{self._log.path}/{REMOVED_TOMBSTONE_FILE}")
+
+def removed_offset(log: Source) -> int:
+    """The highest offset of a tombstone that compaction has removed, or -1."""
+    return _offset_in(f"{log.path}/{REMOVED_TOMBSTONE_FILE}")
 
 
 def _offset_in(path: str) -> int:

@@ -16,6 +16,7 @@ from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.scan import Scan
 from kstore.embedded.reading.sending import Sent, Slice, send
 from kstore.embedded.reading.source import Source
+from kstore.embedded.reading.table import Table
 from kstore.errors import NoSuchRecordError, OffsetOutOfRangeError
 from kstore.log.storage.directory import READER_SUFFIXES
 from kstore.model import LONG_MAX
@@ -186,6 +187,10 @@ class ReadableLog(Source):
         Only records with a timestamp in [`since`, `before`) are taken.
         """
         return Scan([(self, offset, until)], since, before, isolation)
+
+    def table(self) -> Table:
+        """A read-only mapping from keys to their latest values, which follows the log. It reads the whole log once."""
+        return Table(self)
 
     def send_slice(self, sock: "socket.socket", offset: int, max_bytes: int) -> Sent:
         """Sends whole batches with sendfile, from the one with `offset` on: at most `max_bytes`, or one batch.

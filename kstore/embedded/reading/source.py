@@ -62,6 +62,10 @@ class Source(ABC):
     def _bounds(self) -> tuple[int, int]:
         """(start offset, end offset) of the readable records."""
 
+    @abstractmethod
+    def _version(self) -> object:
+        """A value that differs after each change of the committed records, except compaction. Raises ClosedError."""
+
     def _stable_end(self) -> int:
         """An offset below which `_committed_finder` finds the same records at any later time."""
         return self._bounds()[1]
@@ -139,7 +143,8 @@ class Source(ABC):
 
     def _record_at(self, offset: int) -> Record | None:
         """None if the offset has no record. Raises OffsetOutOfRangeError below the start, CorruptRecordError."""
-        return next(piece_of(reader.content(self._fetch(offset, 1)), offset, offset + 1), None)
+        found = self._find_record(offset) if 0 <= offset < LONG_MAX else None
+        return found or next(piece_of(reader.content(self._fetch(offset, 1)), offset, offset + 1), None)
 
     def _is_marker(self, offset: int, *, wait: bool = True) -> bool:
         """Reads only the header of the batch. Without `wait` it may raise NotCachedError."""

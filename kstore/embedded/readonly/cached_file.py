@@ -13,6 +13,19 @@ STEP_NS = 50_000_000
 COARSE_STEP_NS = 2_000_000_000
 
 
+def changed_ns(path: str) -> int:
+    """The time of the last change of a file, or 0 if it is missing."""
+    try:
+        return os.stat(path).st_ctime_ns
+    except FileNotFoundError:
+        return 0
+
+
+def is_settled(changed_ns: int) -> bool:
+    """True if the next change of a file will have another time."""
+    return time.time_ns() - changed_ns > (STEP_NS if changed_ns % 1_000_000_000 else COARSE_STEP_NS)
+
+
 class CachedFile(Generic[Content]):
     """Threads may share it."""
 
@@ -32,8 +45,7 @@ class CachedFile(Generic[Content]):
         cached = self._cached
         if cached is not None and cached[2] and cached[0] == version:
             return cached[1]
-        step_ns = STEP_NS if status.st_ctime_ns % 1_000_000_000 else COARSE_STEP_NS
-        is_settled = time.time_ns() - status.st_ctime_ns > step_ns
+        was_settled = is_settled(status.st_ctime_ns)
         content = self._load()
-        self._cached = (version, content, cached == (version, content, False)) if is_settled else None
+        self._cached = (version, content, cached == (version, content, False)) if was_settled else None
         return content

@@ -22,7 +22,8 @@ from kstore.embedded.process.wakeup import Wakeup
 from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading.isolation import FindCommitted, find_visible
 from kstore.embedded.reading.truncation_watch import ChangedBatches, TruncationWatch
-from kstore.embedded.readonly.cached_file import CachedFile
+from kstore.embedded.readonly.cached_file import CachedFile, changed_ns, is_settled
+from kstore._native.library.file_lookup import FileLookup
 from kstore.embedded.readonly.changes import changes, pauses_s
 from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
 from kstore.embedded.readonly.transaction_scan import TransactionScan
@@ -76,6 +77,7 @@ class LogInFiles(QueueSource, Closable):
         self._root = root
         self._path = os.path.join(root, partition_dir_name(topic_partition))
         self._is_closed = False
+        self._lookup: FileLookup | None = None
         self._waiting: set[Wakeup] = set()
         self._listing = CachedFile(self._path, partial(_list_segments, self._path))
         self._start_offsets = _checkpoint(os.path.join(root, LOG_START_OFFSET_CHECKPOINT))
@@ -155,6 +157,11 @@ class LogInFiles(QueueSource, Closable):
 
         return self._look(look, lambda names: names.between(LONG_MAX, LONG_MAX))
 
+    def _version(self) -> object:
+        names = self._names()
+        time_ns = changed_ns(self._paths_of(names, names.bases[-1]).log) if names.bases else 0
+        return (self._start(names), names.bases[-1:], time_ns) if is_settled(time_ns) else object()
+
     # --- compaction ---
 
     def _clean_offset(self) -> int:
@@ -197,7 +204,15 @@ class LogInFiles(QueueSource, Closable):
         return self._look(look, lambda names: names.between(offset, last_base))
 
     def _find_record(self, offset: int) -> Record | None:
+        lookup = self._lookup
+        return (None if lookup is None or self._is_closed else lookup.find(offset)) or self._search_record(offset)
+
+    def _search_record(self, offset: int) -> Record | None:
+        checkpoint = f"{self._root}/{LOG_START_OFFSET_CHECKPOINT}"
+
         def look(names: Names) -> Record | None:
+            if is_settled(time_ns := changed_ns(checkpoint)):
+                self._lookup = FileLookup(names.bases, self._paths, self._start(names), checkpoint, time_ns)
             segment = next(self._segments_from(names, offset), None)
             return None if segment is None or offset < self._start(names) else segment.find_record(offset)
 

@@ -8,6 +8,7 @@ truncated or compacted since.
 from bisect import bisect_right
 from contextlib import suppress
 
+from kstore._native.library.file_lookup import PositionsCore
 from kstore._native.library.lookup import sparse_positions
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.index import OffsetIndex
@@ -22,10 +23,11 @@ MAX_OWN_ENTRIES = 4096
 Entry = tuple[int, int]
 
 
-class Positions:
+class Positions(PositionsCore):
     """Threads may share it, because its index and its list are only replaced."""
 
-    def __init__(self, index_path: str, base_offset: int) -> None:
+    def __init__(self, path: str, index_path: str, base_offset: int) -> None:
+        super().__init__(path)
         self._index_path = index_path
         self._base_offset = base_offset
         self._reset()

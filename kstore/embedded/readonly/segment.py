@@ -25,7 +25,7 @@ class SegmentPaths:
             f"{directory}/{file_name(base_offset, kind)}{suffix}"
             for kind in (LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX)
         )
-        self.positions = Positions(offset_index, base_offset)
+        self.positions = Positions(self.log, offset_index, base_offset)
 
 
 class OpenSegment:

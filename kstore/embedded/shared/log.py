@@ -5,9 +5,10 @@ from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from typing import NoReturn
 
-from kstore._native.library.shared_page import FLUSHED_OFFSET, START_OFFSET
+from kstore._native.library.shared_page import FLUSHED_OFFSET, HAS_FAILED, START_OFFSET
 from kstore._native.monitor import Monitor
 from kstore._native.system_clock import SystemClock
+from kstore._native.batches.record import Record
 from kstore.clock import Clock
 from kstore.embedded.finished import NamedReaders
 from kstore.embedded.options import OptionValue, log_config, topic_configs
@@ -82,6 +83,13 @@ class SharedLog(WritableLog, LogInFiles):
         start_offset, page = self._start(self._names()), self._host.page
         # A read-only worker may have taken a job that is written and not yet published.
         return super()._bounds() if page.is_changing else (start_offset, page.end_offset)
+
+    def _version(self) -> object:
+        return self._start(self._names()), self._host.page.end_offset
+
+    def _find_record(self, offset: int) -> Record | None:
+        page = self._host.join()
+        return None if offset < page[START_OFFSET] or page[HAS_FAILED] else super()._find_record(offset)
 
     def _truncation_watch(self, offset: int) -> TruncationWatch:
         return OwnTruncations(self._topic_partition, [], lambda function: function())

@@ -59,7 +59,7 @@ class Program:
 
     async def _write(self, log):
         self.kept.append(log)
-        self.appended.append(await log.append("one"))
+        self.appended.append(await log.append("one", key="key"))
         async with log.batch(linger_ms=60_000) as batch:
             batch.append("two")
             self.appended.append(1)
@@ -70,6 +70,7 @@ class Program:
         for iterator in (log.read(), log.follow(0), cursor.follow()):
             assert [(await next_of(iterator)).offset for _ in range(2)] == [0, 1]
         await cursor.commit()
+        assert await next_of(await (await log.table()).items()) == (b"key", b"one")
         async with log.queue(path=f"{self.path}/jobs") as queue:
             self.kept.append(jobs := queue.follow())
             for offset in range(2):

@@ -1,0 +1,33 @@
+from abc import abstractmethod
+from collections.abc import Iterator
+from typing import TypeVar, final, overload
+
+from kstore._native.library.piece import Piece
+
+_Default = TypeVar("_Default")
+
+@final
+class KeyOffsets:
+    def __len__(self) -> int: ...
+    def offset_of(self, key: bytes) -> int: ...
+    def add(self, piece: Piece) -> None: ...
+    def remove_below(self, offset: int) -> None: ...
+
+@final
+class Selection:
+    def __init__(self, keys: KeyOffsets) -> None: ...
+    @property
+    def span(self) -> range: ...
+    def items_of(self, piece: Piece) -> Iterator[tuple[bytes, bytes]]: ...
+
+class TableCore:
+    @overload
+    def get(self, key: bytes | str) -> bytes | None: ...
+    @overload
+    def get(self, key: bytes | str, default: _Default) -> bytes | _Default: ...
+
+    # The steps that `Table` in `embedded/reading/table.py` adds:
+
+    @abstractmethod
+    def _get(self, key: bytes) -> bytes | None:
+        """Catches up with the log, and returns the value."""
