@@ -16,6 +16,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
+from copy import copy
 from functools import partial
 from pathlib import Path
 from statistics import median
@@ -73,6 +74,17 @@ def compare(benchmark: Any, label: str, records: int, rounds: Mapping[str, Round
     rates = {name: records / median(each[name] for each in seconds) / 1000 for name in rounds}
     cells = ", ".join(f"{name} {float(f'{rate:.3g}'):,g}" for name, rate in rates.items())
     benchmark.extra_info["lines"] = [f"{label}: {ratio:.2f} times {best}; thousands per second: {cells}"]
+
+
+def compare_with_each(benchmark: Any, label: str, records: int, rounds: Mapping[str, Round]) -> None:
+    """As `compare`, with the ratio of the first entry to each other one."""
+    seconds, first = interleave(benchmark, rounds), next(iter(rounds))
+    ratios = {name: median(each[name] / each[first] for each in seconds) for name in rounds if name != first}
+    rates = {name: records / median(each[name] for each in seconds) for name in rounds}
+    benchmark.extra_info.setdefault("lines", []).append(
+        f"{label}: {', '.join(f'{ratio:.2f} times {name}' for name, ratio in ratios.items())};"
+        f" per second: {', '.join(f'{name} {rate:,.0f}' for name, rate in rates.items())}"
+    )
 
 
 def write_round(path: Path, name: str, write: Callable[[Any], object], *, durable: bool = False) -> float:
@@ -159,6 +171,16 @@ def test_get(benchmark: Any, written: Written) -> None:
     keys, total = keys_of(numbers), LOOK_UPS * size.value_bytes
     rounds = {name: partial(read_round, partial(engine.get, numbers, keys), total) for name, engine in engines.items()}
     compare(benchmark, f"one record by its number, {size}", LOOK_UPS, rounds)
+
+
+def test_get_readonly(benchmark: Any, written: Written) -> None:
+    writer: Any = written.engines["kstore"]
+    reader = copy(writer)
+    reader.log = kstore.Log.open(writer.log.path, readonly=True)
+    numbers = random.Random(1).choices(range(written.size.records), k=LOOK_UPS)
+    engines, total = {"the writer": writer, "read-only": reader}, LOOK_UPS * written.size.value_bytes
+    rounds = {name: partial(read_round, partial(engine.get, numbers, ()), total) for name, engine in engines.items()}
+    compare_with_each(benchmark, f"one record by its number, {written.size}", LOOK_UPS, rounds)
 
 
 def commit_each(log: kstore.Log) -> float:

@@ -32,6 +32,8 @@ if TYPE_CHECKING:
     from kstore.embedded.aio.log import AsyncBatch, AsyncLog, AsyncReadonlyLog
     from kstore.embedded.aio.queue import AsyncJob, AsyncQueue
     from kstore.embedded.aio.store import AsyncLogStore, AsyncReadonlyStore
+    from kstore.embedded.aio.table import AsyncTable
+    from kstore.embedded.backups.backup import BackupResult, backup
     from kstore.embedded.batch import Batch, Pending
     from kstore.embedded.broker import Broker
     from kstore.embedded.log import Log
@@ -39,14 +41,14 @@ if TYPE_CHECKING:
     from kstore.embedded.queues.counting import DelayedJob, QueueCounts
     from kstore.embedded.queues.queue import FailedJob, Job, Queue
     from kstore.embedded.reading.cursor import Cursor
-    from kstore.embedded.reading.scan import Scan
+    from kstore.embedded.reading.views.scan import Scan
+    from kstore.embedded.reading.views.table import Table
     from kstore.embedded.readonly.log import ReadonlyLog
     from kstore.embedded.readonly.store import ReadonlyStore
     from kstore.embedded.shared.log import SharedLog
     from kstore.embedded.store import LogStore
-    from kstore.embedded.reading.table import Table
-    from kstore.embedded.aio.table import AsyncTable
     from kstore.errors import (
+        BackupError,
         ClosedError,
         ConfigError,
         CorruptRecordError,
@@ -80,6 +82,9 @@ __all__ = [
     "AsyncQueue",
     "AsyncReadonlyLog",
     "AsyncReadonlyStore",
+    "AsyncTable",
+    "BackupError",
+    "BackupResult",
     "Batch",
     "Broker",
     "ClosedError",
@@ -116,11 +121,11 @@ __all__ = [
     "RecordBatch",
     "ReentrantCallError",
     "Scan",
-    "AsyncTable",
-    "Table",
     "SharedLog",
+    "Table",
     "TopicAlreadyExistsError",
     "UnknownTopicOrPartitionError",
+    "backup",
 ]
 
 # Public name -> the module that defines it. All others are in kstore.errors.
@@ -133,9 +138,12 @@ _MODULES = {
     "AsyncQueue": "kstore.embedded.aio.queue",
     "AsyncReadonlyLog": "kstore.embedded.aio.log",
     "AsyncReadonlyStore": "kstore.embedded.aio.store",
+    "AsyncTable": "kstore.embedded.aio.table",
+    "BackupResult": "kstore.embedded.backups.backup",
     "Batch": "kstore.embedded.batch",
     "Broker": "kstore.embedded.broker",
     "Cursor": "kstore.embedded.reading.cursor",
+    "DelayedJob": "kstore.embedded.queues.counting",
     "FailedJob": "kstore.embedded.queues.queue",
     "Job": "kstore.embedded.queues.queue",
     "Log": "kstore.embedded.log",
@@ -144,16 +152,15 @@ _MODULES = {
     "Message": "kstore.embedded.message",
     "Pending": "kstore.embedded.batch",
     "Queue": "kstore.embedded.queues.queue",
+    "QueueCounts": "kstore.embedded.queues.counting",
     "ReadonlyLog": "kstore.embedded.readonly.log",
     "ReadonlyStore": "kstore.embedded.readonly.store",
     "Record": "kstore._native.batches.record",
     "RecordBatch": "kstore._native.batches.batch",
-    "Scan": "kstore.embedded.reading.scan",
+    "Scan": "kstore.embedded.reading.views.scan",
     "SharedLog": "kstore.embedded.shared.log",
-    "QueueCounts": "kstore.embedded.queues.counting",
-    "DelayedJob": "kstore.embedded.queues.counting",
-    "Table": "kstore.embedded.reading.table",
-    "AsyncTable": "kstore.embedded.aio.table",
+    "Table": "kstore.embedded.reading.views.table",
+    "backup": "kstore.embedded.backups.backup",
 }
 
 

@@ -124,6 +124,10 @@ class QueueError(KstoreError):
     """A queue cannot go on without skipping jobs, or its file is not that of a queue. The message says what helps."""
 
 
+class BackupError(KstoreError):
+    """A backup is refused or has failed, and the previous one is as it was. The message says why."""
+
+
 class JobLostError(KstoreError):
     """The worker no longer holds the job, so another one may do it too."""
 

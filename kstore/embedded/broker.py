@@ -19,7 +19,7 @@ from kstore.embedded.paths.home import expand_home
 from kstore.embedded.paths.memory_directory import discard, memory_directory, remove_with
 from kstore.embedded.process.closing import Closable, close_all, open_or_undo, take
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
-from kstore.embedded.reading.scan import Offsets, Scan, topic_ranges
+from kstore.embedded.reading.views.scan import Offsets, Scan, topic_ranges
 from kstore.embedded.standalone import config_of, find_topic
 from kstore.protocol.schema import Message
 from kstore.server.app import App

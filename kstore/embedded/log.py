@@ -20,12 +20,12 @@ from kstore._native.signals import uninterrupted
 from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
 from kstore.embedded.batch import Batch
-from kstore.embedded.finished import DEFAULTS, NamedReaders, Reader
 from kstore.embedded.host import Host, LocalHost, has_too_many_rolled, read_with_warmup
 from kstore.embedded.options import OptionValue, codec
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.process.closing import Parts, close_all
 from kstore.embedded.process.waiting_line import open_when_free
+from kstore.embedded.queues.finished import DEFAULTS, NamedReaders, Reader
 from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading import reader
 from kstore.embedded.reading.arguments import offset_of

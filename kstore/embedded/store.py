@@ -25,7 +25,7 @@ from kstore.embedded.paths.memory_directory import discard, memory_directory, re
 from kstore.embedded.process.closing import Closable, close_all, open_or_undo, take
 from kstore.embedded.process.descriptors import limit_read_files
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
-from kstore.embedded.reading.scan import Offsets, Scan, topic_ranges
+from kstore.embedded.reading.views.scan import Offsets, Scan, topic_ranges
 from kstore.embedded.standalone import config_of, find_topic
 from kstore.errors import KstoreError
 from kstore.log.dirs.background_work import Work

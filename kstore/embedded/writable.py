@@ -15,9 +15,9 @@ from kstore._native.library.encoder import Encoder
 from kstore._native.library.log_calls import LogCallsCore
 from kstore._native.monitor import Monitor
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
-from kstore.embedded.finished import NamedReaders, Reader
 from kstore.embedded.message import Data, Message
 from kstore.embedded.process.closing import Closable, Parts
+from kstore.embedded.queues.finished import NamedReaders, Reader
 from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading.arguments import offset_of
 from kstore.errors import ClosedError, MessageTooLargeError, RecordListTooLargeError

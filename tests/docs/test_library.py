@@ -13,12 +13,12 @@ import pytest
 import kstore
 
 ROOT = Path(__file__).parents[2]
-LIBRARY = ROOT / "docs" / "library.md"
+LIBRARY = "".join((ROOT / "docs" / name).read_text() for name in ("library.md", "library-details.md"))
 QUEUES = ROOT / "docs" / "queues.md"
 SECTION = re.compile(r"^## (.+?)\n(.*?)(?=^## |\Z)", re.MULTILINE | re.DOTALL)
 BLOCK = re.compile(r"^```(python|text)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
-SECTIONS = {title: BLOCK.findall(body) for title, body in SECTION.findall(LIBRARY.read_text() + QUEUES.read_text())}
+SECTIONS = {title: BLOCK.findall(body) for title, body in SECTION.findall(LIBRARY + QUEUES.read_text())}
 
 
 @pytest.mark.parametrize("title", [title for title, blocks in SECTIONS.items() if blocks])
@@ -37,14 +37,14 @@ def test_the_examples_print_what_is_shown(title: str, tmp_path: Path, monkeypatc
 
 
 def test_every_name_of_the_library_stands_in_its_reference() -> None:
-    text = LIBRARY.read_text()
+    text = LIBRARY
     told = {"AsyncBatch", "Batch", "Record", "RecordBatch"}  # what calls give; told of where they are made
     assert [name for name in kstore.__all__ if name not in text and name not in told] == []
 
 
-@pytest.mark.parametrize("name", ["Log", "LogStore", "ReadonlyLog", "Broker"])
+@pytest.mark.parametrize("name", ["Log", "SharedLog", "LogStore", "ReadonlyLog", "Broker"])
 def test_every_method_is_mentioned(name: str) -> None:
-    text = LIBRARY.read_text()
+    text = LIBRARY
     public = [each for each in dir(getattr(kstore, name)) if not each.startswith("_")]
     obvious = {"is_closed", "partition", "path", "size_in_bytes", "topic", "clock"}
     assert [each for each in public if each not in text and each not in obvious] == []

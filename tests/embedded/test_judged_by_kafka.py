@@ -7,6 +7,7 @@ import pyarrow
 import pytest
 
 import kstore
+from kstore.log.dirs.dir_lock import is_locked_by_kafka
 from kstore.log.storage.directory import TRUNCATION_MARK
 from tests.fix_broker import Client, batch, records_in
 from tests.fix_kafka import StartKafka
@@ -96,3 +97,23 @@ def test_kafkas_tool_reads_every_file_of_a_log(version: str, tmp_path: Path, req
             log.extend(kstore.Message(b"%d" % i * j, key=b"k", headers=[("h", None)]) for j in range(1, 20))
         path = Path(log.path)
     tools.assert_partition_is_sound(path)
+
+
+@pytest.mark.slow
+def test_kafka_opens_a_backup_of_itself_and_of_a_log_that_was_shared(tmp_path: Path, start_kafka: StartKafka) -> None:
+    with kstore.Log.open(tmp_path / "data", shared=True) as log, log.queue("mailer") as queue:
+        log.extend(["one", "two"])
+        queue.take().reject("an error")
+    kstore.LogStore.open(tmp_path / "data").close()
+    with kstore.Broker(tmp_path / "data"):
+        kstore.backup(tmp_path / "data", tmp_path / "first")
+    values = [b"one", b"two"]
+    for source, target in (("first", "second"), ("second", "third")):
+        kafka = start_kafka(KAFKA_4, tmp_path / source)
+        with Client(kafka.port) as client:
+            assert [value for *_, value in served(client, "log")] == values
+            produce(client, "log", b"from kafka", partition=0)
+            values.append(b"from kafka")
+        kstore.backup(tmp_path / source, tmp_path / target)
+        assert is_locked_by_kafka(str(tmp_path / source))
+        kafka.stop()

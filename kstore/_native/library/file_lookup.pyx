@@ -6,7 +6,7 @@ Positions are only hints: a record counts if its batch has the right offsets and
 
 cimport cython
 from libc.stdint cimport INT32_MAX, INT64_MAX, int64_t
-from posix.fcntl cimport O_CLOEXEC, O_NOFOLLOW, O_RDONLY, open as open_file
+from posix.fcntl cimport O_CLOEXEC, O_RDONLY, open as open_file
 from posix.stat cimport stat, struct_stat
 
 from kstore._native.library.lookup cimport RecordFinder, Search
@@ -18,6 +18,9 @@ from bisect import bisect_right
 from itertools import count
 
 from kstore.errors import KstoreError
+
+cdef extern from "<fcntl.h>":
+    enum: O_NOFOLLOW
 
 cdef enum:
     # Behind the last known position a search ends after so many bytes. The caller then notes more positions.

@@ -26,7 +26,7 @@ class TableCore:
     @overload
     def get(self, key: bytes | str, default: _Default) -> bytes | _Default: ...
 
-    # The steps that `Table` in `embedded/reading/table.py` adds:
+    # The steps that `Table` in `embedded/reading/views/table.py` adds:
 
     @abstractmethod
     def _get(self, key: bytes) -> bytes | None:

@@ -1,4 +1,4 @@
-"""The offset of the last record of each key, for `embedded/reading/table.py`.
+"""The offset of the last record of each key, for `embedded/reading/views/table.py`.
 
     slot   [ hash of the key: 16 | offset + 1: 8 ]          0 in the last field: a free slot
 

@@ -5,7 +5,7 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport INT32_MAX, int64_t, uint8_t, uint64_t
 from libc.stdlib cimport calloc, free
 
-from kstore._native.library.piece cimport Piece, new_piece
+from kstore._native.library.piece cimport Piece, lone_record, new_piece
 from kstore._native.libkstore cimport (
     KS_BATCH_BASE_OFFSET,
     KS_BATCH_HEADER_SIZE,
@@ -98,9 +98,13 @@ cdef object record_in(FileHandle handle, str path, const Search *search, ks_walk
     if status != 1 or found.base_offset > offset:
         return None
     cdef int64_t start = found.position - walk.window_start
+    cdef bint is_read = start >= 0 and start + found.size <= walk.window_size
     cdef Piece piece
+    record = lone_record(walk.window + start, found.size, offset) if is_read else None
+    if record is not None:
+        return record
     try:
-        if start >= 0 and start + found.size <= walk.window_size:
+        if is_read:
             piece = new_piece(PyBytes_FromStringAndSize(<char *>walk.window + start, found.size), offset, offset + 1)
         else:
             piece = new_piece(read_bytes(handle, path, found.position, found.size), offset, offset + 1)

@@ -1,10 +1,11 @@
-from libc.stdint cimport int64_t
+from libc.stdint cimport int64_t, uint8_t
 
 from kstore._native.batches.batch cimport RecordBatch
-from kstore._native.batches.record cimport RecordIterator
+from kstore._native.batches.record cimport Record, RecordIterator
 from kstore._native.libkstore cimport ks_record
 
 cdef Piece new_piece(bytes buffer, int64_t offset, int64_t until)
+cdef Record lone_record(const uint8_t *batch, int64_t size, int64_t offset)
 
 
 cdef class Piece:

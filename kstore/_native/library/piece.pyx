@@ -4,23 +4,31 @@ The CRC of a batch is checked before its records are decoded. Damage raises Corr
 """
 
 cimport cython
-from cpython.bytes cimport PyBytes_AS_STRING
-from libc.stdint cimport INT64_MAX, INT64_MIN, int32_t, int64_t, uint8_t
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from libc.stdint cimport INT64_MAX, INT64_MIN, int32_t, int64_t, uint8_t, uint32_t
 
 from kstore._native.batches.batch cimport RecordBatch, has_valid_crc
-from kstore._native.batches.record cimport RecordIterator, placed
+from kstore._native.batches.record cimport Record, RecordIterator, placed
 from kstore._native.libkstore cimport (
     KS_BATCH_ATTRIBUTES,
     KS_BATCH_BASE_OFFSET,
+    KS_BATCH_BASE_TIMESTAMP,
+    KS_BATCH_COUNT,
+    KS_BATCH_CRC,
     KS_BATCH_HEADER_SIZE,
+    KS_BATCH_LAST_OFFSET_DELTA,
     KS_CONTROL,
+    KS_CRC_PACKAGE_SIZE,
     KS_ETRUNCATED,
     KS_TRANSACTIONAL,
     ks_batch_last_offset,
     ks_batch_size,
+    ks_crc32c,
     ks_load16,
+    ks_load32,
     ks_load64,
     ks_record,
+    ks_record_read,
 )
 
 from kstore.errors import CorruptRecordError, KafkaError
@@ -40,6 +48,49 @@ cdef Piece new_piece(bytes buffer, int64_t offset, int64_t until):
 def piece_of(bytes buffer not None, int64_t offset, int64_t until):
     """The offsets [offset, until) of a buffer that begins with a batch. Its last batch may be incomplete."""
     return new_piece(buffer, offset, until)
+
+
+cdef Record lone_record(const uint8_t *batch, int64_t size, int64_t offset):
+    """The record of a plain single append with this offset, without the objects for a batch and its iteration.
+
+    None for all other batches and for any fault, which a Piece then judges.
+    """
+    cdef ks_record raw
+    if not 0 < size < KS_CRC_PACKAGE_SIZE or ks_load64(batch + KS_BATCH_BASE_OFFSET) != offset:
+        return None
+    cdef const uint8_t *checked = batch + KS_BATCH_ATTRIBUTES
+    if ks_load16(checked) or ks_load32(batch + KS_BATCH_LAST_OFFSET_DELTA) or ks_load32(batch + KS_BATCH_COUNT) != 1:
+        return None
+    if ks_record_read(batch + KS_BATCH_HEADER_SIZE, batch + size, &raw) != batch + size:
+        return None
+    if raw.header_count or raw.offset_delta or raw.timestamp_delta or raw.value_size < 0:
+        return None
+    if ks_crc32c(0, checked, size - KS_BATCH_ATTRIBUTES) != <uint32_t>ks_load32(batch + KS_BATCH_CRC):
+        return None
+    cdef Record record = Record.__new__(Record)
+    record.offset, record.timestamp = offset, ks_load64(batch + KS_BATCH_BASE_TIMESTAMP)
+    if raw.key_size >= 0:
+        record.key = PyBytes_FromStringAndSize(<char *>raw.key, raw.key_size)
+    record.value = PyBytes_FromStringAndSize(<char *>raw.value, raw.value_size)
+    record.headers = ()
+    return record
+
+
+cdef inline Record next_lone_record(Piece piece):
+    """Takes the next batch if it is a `lone_record`."""
+    if piece.is_in_batch and not piece.records.has_ended():
+        return None
+    if piece.on_batch is not None or not piece.first_offset <= piece.next_offset < piece.until:
+        return None
+    cdef const uint8_t *batch = <uint8_t *>PyBytes_AS_STRING(piece.buffer) + piece.position
+    cdef int64_t size = ks_batch_size(batch, PyBytes_GET_SIZE(piece.buffer) - piece.position)
+    cdef Record record = lone_record(batch, size, piece.next_offset)
+    if record is None or not piece.since_ms <= record.timestamp <= piece.last_ms:
+        return None
+    piece.position += size
+    piece.next_offset += 1
+    piece.is_in_batch = False
+    return record
 
 
 cdef object order_error(int64_t base_offset, int64_t last_offset, Py_ssize_t position):
@@ -127,6 +178,9 @@ cdef class Piece:
         cdef ks_record raw
         if self.failure is not None:
             raise self.failure
+        record = next_lone_record(self)
+        if record is not None:
+            return record
         try:
             if self.step(&raw):
                 return self.records.record_of(&raw)

@@ -38,6 +38,18 @@ kstore log export data/orders-0 --from -1000 -o last.csv          the last 1000 
 kstore log export data --topic orders --from 2026-05-01 | jq .value
 """
 
+BACKUP_EXAMPLES = """
+kstore log backup /var/lib/kstore /backup/kstore                  again later: copies only what has changed
+kstore log backup /disk1/kafka /disk2/kafka /backup/kafka         a broker with two directories
+kstore log backup jobs /backup/jobs && restic backup /backup/jobs
+"""
+
+QUEUES_EXAMPLES = """
+kstore log queues jobs                          the queues in a directory
+kstore log queues jobs --failed                 their failed jobs, with the errors
+kstore log queues jobs --file mailer.queue      a queue that was opened with path=
+"""
+
 
 def add_commands(commands: Commands) -> None:
     group = add_group(commands, "log", "read log directories of kstore and of Kafka, without a broker")
@@ -81,6 +93,8 @@ def add_commands(commands: Commands) -> None:
     add_json(verify)
     add_repair(group)
     add_export(group)
+    add_backup(group)
+    add_queues(group)
 
 
 def add_repair(group: Commands) -> None:
@@ -128,6 +142,36 @@ def add_export(group: Commands) -> None:
     export.add_argument("-o", "--output", metavar="FILE", help="instead of standard output; its suffix is the format")
     export.add_argument("--format", choices=("parquet", "csv", "jsonl"), help="on standard output jsonl by default")
     add_decoding(export)
+
+
+def add_backup(group: Commands) -> None:
+    backup = add_command(
+        group,
+        "backup",
+        run_backup,
+        summary="copy a running log, store or standalone broker",
+        description="Copies records, cursors, queues and groups into an ordinary log directory, without a stop.",
+        examples=BACKUP_EXAMPLES,
+    )
+    backup.add_argument("sources", nargs="+", metavar="SRC", help="a log directory; for a broker all that it has")
+    backup.add_argument("target", metavar="DST", help="a new or empty directory, or the previous backup")
+    backup.add_argument("--quiet", action="store_true", help="print no progress and no summary")
+    add_json(backup)
+
+
+def add_queues(group: Commands) -> None:
+    queues = add_command(
+        group,
+        "queues",
+        run_queues,
+        summary="count the jobs of the library's queues",
+        description="Shows waiting, running, delayed and failed jobs. Changes nothing, and works beside workers.",
+        examples=QUEUES_EXAMPLES,
+    )
+    queues.add_argument("path", metavar="DIR", help="a log directory, or a partition's directory")
+    queues.add_argument("--file", action="append", default=[], help="a queue's file elsewhere; may be repeated")
+    queues.add_argument("--failed", action="store_true", help="list the failed jobs instead")
+    add_json(queues)
 
 
 def offset_range(text: str) -> tuple[int, int]:
@@ -196,3 +240,22 @@ def run_export(options: argparse.Namespace) -> int:
 
     export(options)
     return 0
+
+
+def run_backup(options: argparse.Namespace) -> int:
+    from kstore.cli.logs.backup import back_up
+
+    back_up(options.sources, options.target, as_json=options.json, quiet=options.quiet)
+    return 0
+
+
+def run_queues(options: argparse.Namespace) -> int:
+    from kstore.cli.logs.queues import show_queues
+
+    try:
+        is_sound = show_queues(options.path, options.file, failed=options.failed, as_json=options.json)
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        raise UsageError(f"{error.filename or options.path}: {error.strerror or error}") from error
+    return 0 if is_sound else FAILED

@@ -16,7 +16,7 @@ from kstore.cli.terminal.places import BEGINNING, END, Bounds, RequestedOffset
 from kstore.cli.terminal.progress import Progress
 from kstore.cli.values.options import Decoding, should_decode
 from kstore.embedded.paths.directories import has_segments
-from kstore.embedded.reading.scan import Scan
+from kstore.embedded.reading.views.scan import Scan
 from kstore.embedded.readonly.log import ReadonlyLog, open_readonly, partitions_in
 from kstore.errors import KstoreError
 

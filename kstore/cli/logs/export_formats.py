@@ -11,7 +11,7 @@ from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import encode_json, terminal_text, timestamp_text
 from kstore.cli.values.decoder import PARTS, Content
 from kstore.cli.values.json_lines import DETAIL_FIELDS, Decode, details_of, export_line, header_rows
-from kstore.embedded.reading.scan import Scan
+from kstore.embedded.reading.views.scan import Scan
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:

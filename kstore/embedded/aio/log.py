@@ -20,20 +20,20 @@ from kstore.clock import Clock
 from kstore.embedded.aio.cursor import AsyncCursor
 from kstore.embedded.aio.iterator import LogIterator
 from kstore.embedded.aio.queue import AsyncQueue
+from kstore.embedded.aio.table import AsyncTable
 from kstore.embedded.aio.threads import LONGEST_TURN_S, Opening, closers, openers, readers, tenders, writers
 from kstore.embedded.aio.waiting import Signal, wait_in_files, wait_in_log
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
-from kstore.embedded.finished import Reader
 from kstore.embedded.log import Log
 from kstore.embedded.message import Data, Headers, Message
 from kstore.embedded.process.waiting_line import pauses_in_line
+from kstore.embedded.queues.finished import Reader
 from kstore.embedded.reading.arguments import limit_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
-from kstore.embedded.reading.scan import Scan
 from kstore.embedded.reading.sending import Sent, Slice, is_plain
+from kstore.embedded.reading.views.scan import Scan
 from kstore.embedded.readonly.log import LogInFiles, ReadonlyLog
 from kstore.embedded.shared.log import SharedLog
-from kstore.embedded.aio.table import AsyncTable
 from kstore.errors import DirectoryInUseError, DiskWaitError, NotCachedError
 from kstore.times import Duration, Time, seconds_of
 

@@ -9,7 +9,7 @@ from kstore.clock import Clock
 from kstore.embedded.aio.log import AsyncLog, AsyncReadonlyLog
 from kstore.embedded.aio.threads import Opening, closers, openers, readers, tenders, writers
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
-from kstore.embedded.reading.scan import Offsets, Scan
+from kstore.embedded.reading.views.scan import Offsets, Scan
 from kstore.embedded.readonly.store import ReadonlyStore
 from kstore.embedded.store import LogStore
 from kstore.times import Time

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 
 from kstore.embedded.aio.iterator import LogIterator
 from kstore.embedded.aio.threads import readers
-from kstore.embedded.reading.table import Table
+from kstore.embedded.reading.views.table import Table
 
 
 class AsyncTable:

@@ -42,9 +42,8 @@ def text_of(error: BaseException | str | None) -> str | None:
     return error and error.encode(errors="replace")[:MAX_TEXT_BYTES].decode(errors="ignore")
 
 
-def copy_rights(source: str, target: str) -> None:
-    """Copies mode, group and owner, each as far as the user, its namespace and the file system allow it."""
-    status = os.stat(source)
+def set_rights(target: str, status: os.stat_result) -> None:
+    """Sets mode, group and owner, each as far as the user, its namespace and the file system allow it."""
     with suppress(OSError):
         os.chmod(target, stat.S_IMODE(status.st_mode))
     for owner, group in ((-1, status.st_gid), (status.st_uid, -1)):
@@ -87,7 +86,7 @@ class ErrorFile:
         byte = FIRST_QUEUE_BYTE + crc32(os.fsencode(os.path.basename(self._path)))
         with suppress(OSError):
             presence = self._presence = open_for_lock(self._path)
-            copy_rights(self._queue_path, self._path)
+            set_rights(self._path, os.stat(self._queue_path))
             for _ in range(LOOKS):
                 if worker.share_byte(byte) or _is_unlocked(presence):
                     fcntl.flock(presence.fd, fcntl.LOCK_SH | fcntl.LOCK_NB)

@@ -23,7 +23,7 @@ from kstore._native.queues.deliveries import ACKNOWLEDGED, ACQUIRED, AVAILABLE, 
 from kstore._native.queues.journal import ENTRY_SIZE, encode_entries, last_record
 from kstore._native.queues.workers import Worker
 from kstore.embedded.process.guard import Guard
-from kstore.embedded.queues.error_file import ErrorFile, copy_rights
+from kstore.embedded.queues.error_file import ErrorFile, set_rights
 from kstore.embedded.queues.stored_queue import MAGIC, StoredQueue
 from kstore.embedded.reading.cursor_file import Place
 from kstore.embedded.reading.places import is_replaced
@@ -147,7 +147,7 @@ class QueueFile(Guard, StoredQueue):
         """Keeps the rights of the file, because its workers may be different users."""
         try:
             write_and_close(open_temporary(self.path), content, sync=True)
-            copy_rights(self.path, self.path + ".tmp")
+            set_rights(self.path + ".tmp", os.stat(self.path))
             install_temporary(self.path)
         except OSError:
             with suppress(OSError):

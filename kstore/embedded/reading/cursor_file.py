@@ -34,6 +34,16 @@ def place_after(record: Record | None, offset: int) -> Place:
     return Place(offset) if record is None else Place(offset, record.offset, checksum_of(record))
 
 
+def parse_place(content: bytes, path: str, name: str) -> Place:
+    """Raises CursorError unless the content is that of a cursor of the log with this name."""
+    line = LINE.fullmatch(content)
+    if line is None or crc32(line[1]) != int(line[6], 16):
+        raise CursorError(f"{path} is damaged or is no cursor file: delete it to read the log from its start")
+    if line[2] != name.encode():
+        raise CursorError(f"{path} is a cursor of {line[2].decode()}, not of {name}: choose another file")
+    return Place(int(line[3]), int(line[4]), int(line[5], 16))
+
+
 class CursorFile:
     """The file is open only during a call, so any number of cursors stay within the limit of open files."""
 
@@ -53,13 +63,8 @@ class CursorFile:
             return None
         if not content:
             return None
-        line = LINE.fullmatch(content)
-        if line is None or crc32(line[1]) != int(line[6], 16):
-            raise CursorError(f"{path} is damaged or is no cursor file: delete it to read the log from its start")
-        if line[2] != self._name.encode():
-            raise CursorError(f"{path} is a cursor of {line[2].decode()}, not of {self._name}: choose another file")
-        self._known = content
-        return Place(int(line[3]), int(line[4]), int(line[5], 16))
+        place, self._known = parse_place(content, path, self._name), content
+        return place
 
     def write(self, place: Place, flush: bool, wait: bool) -> None:
         """Raises CursorError instead of overwriting another file, OSError, and without `wait` NotCachedError."""

@@ -13,10 +13,10 @@ from kstore.embedded.reading.cursor import Cursor
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
 from kstore.embedded.reading.missed_tombstones import KNOWN_SUFFIX
 from kstore.embedded.reading.progress import Progress
-from kstore.embedded.reading.scan import Scan
 from kstore.embedded.reading.sending import Sent, Slice, send
 from kstore.embedded.reading.source import Source
-from kstore.embedded.reading.table import Table
+from kstore.embedded.reading.views.scan import Scan
+from kstore.embedded.reading.views.table import Table
 from kstore.errors import NoSuchRecordError, OffsetOutOfRangeError
 from kstore.log.storage.directory import READER_SUFFIXES
 from kstore.model import LONG_MAX

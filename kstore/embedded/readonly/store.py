@@ -8,7 +8,7 @@ from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.embedded.paths.directories import refuse_partition
 from kstore.embedded.process.closing import Closable
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
-from kstore.embedded.reading.scan import Offsets, Scan, topic_ranges
+from kstore.embedded.reading.views.scan import Offsets, Scan, topic_ranges
 from kstore.embedded.readonly.log import ReadonlyLog, has_partition, partitions_in
 from kstore.errors import ClosedError, UnknownTopicOrPartitionError
 from kstore.model import TopicPartition

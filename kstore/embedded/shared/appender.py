@@ -9,7 +9,7 @@ Always true:
 
 import os
 from abc import abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 
 from kstore._native.batches.batch import RecordBatch
@@ -23,7 +23,6 @@ from kstore._native.library.shared_page import (
     LogEnd,
     SharedPage,
 )
-from kstore._native.monitor import Monitor
 from kstore.clock import Clock
 from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS
 from kstore.embedded.process.guard import Guard
@@ -226,9 +225,14 @@ class Appender(Guard, AppenderCore):
         page.raise_to(NAMED_OFFSET, end.base_offset)
         page.raise_to(FLUSHED_OFFSET, end.offset)
         self._synced_offset, self._synced_ms = end.offset, now_ms
-        for base_offset in written:
-            if base_offset < end.base_offset and self._written.pop(base_offset) is self._segment:
-                self._segment = None
+        self._close_segments(before=end.base_offset, among=written)
+
+    def _close_segments(self, *, before: int, among: Mapping[int, SharedSegment]) -> None:
+        for base_offset, segment in among.items():
+            if base_offset < before:
+                if self._written.pop(base_offset) is self._segment:
+                    self._segment = None
+                segment.file.release()  # The traceback of a failed append may still have the segment.
 
     def _unflushed_segments(self, end: LogEnd) -> set[int]:
         flushed_offset = self.page[FLUSHED_OFFSET]

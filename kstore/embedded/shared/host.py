@@ -20,10 +20,10 @@ from kstore._native.library.shared_page import (
     LogEnd,
     SharedPage,
 )
-from kstore._native.monitor import Monitor
 from kstore.clock import Clock
 from kstore.embedded.compacting import check_policy
 from kstore.embedded.process.closing import close_all, take
+from kstore.embedded.process.guard import Guard
 from kstore.embedded.process.late_logging import log_after_steps
 from kstore.embedded.process.waiting_line import RETRY_S
 from kstore.embedded.shared.appender import Appender
@@ -31,11 +31,10 @@ from kstore.embedded.shared.keeper import Keeper, KeptLogs
 from kstore.embedded.shared.membership import KEEPER, MEMBER, TURN, Membership
 from kstore.embedded.single import check_is_single, lead_single
 from kstore.embedded.tending import MaintenanceThread
-from kstore.embedded.process.guard import Guard
 from kstore.errors import CorruptRecordError, KafkaStorageError, OffsetOutOfRangeError, UnsupportedForMessageFormatError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
-from kstore.model import TopicPartition
+from kstore.model import LONG_MAX, TopicPartition
 
 # A keeper is due after a roll, after so long, and after so many bytes without an index.
 KEEPING_MS = 60_000
@@ -103,7 +102,8 @@ class SharedHost(Appender):
             membership.take(MEMBER)
             membership.release(TURN)
             if self._background and self._maintenance is None:
-                self._maintenance = MaintenanceThread(self)
+                with suppress(RuntimeError):  # No thread starts at the exit. `close` does overdue work.
+                    self._maintenance = MaintenanceThread(self)
             self._synced_offset, self._synced_ms = page[FLUSHED_OFFSET], self.clock.now_ms()
             self._lock_descriptor, self._page = membership.descriptor, page
         finally:
@@ -243,7 +243,7 @@ class SharedHost(Appender):
             self._membership.close()
 
         self.run_locked(drop)
-        self._syncing.run_locked(self._written.clear)
+        self._syncing.run_locked(lambda: self._close_segments(before=LONG_MAX, among=self._written.copy()))
 
 
 def _note_keeping(page: SharedPage, end: LogEnd, now_ms: int) -> None:

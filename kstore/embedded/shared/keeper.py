@@ -115,6 +115,15 @@ class KeptLogs(LogManager):
         deleted_head.note(log, now_ms)
         return cast("KeptLog", log)
 
+    def close(self, now_ms: int, *, unlinks: bool = False) -> list[str]:
+        logs = list(self.logs.values())
+        try:
+            return super().close(now_ms, unlinks=unlinks)
+        finally:  # A full disk ends the closing of a log at its first segment.
+            for log in logs:
+                for segment in log.segments:
+                    segment.drop_handles()
+
     def _close_dir(self, log_dir: LogDir, *, is_clean: bool) -> None:
         is_done = self._is_last and not any(cast("KeptLog", log).wants_roll for log in self.logs.values())
         super()._close_dir(log_dir, is_clean=is_clean and is_done)

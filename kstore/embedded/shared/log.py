@@ -5,16 +5,16 @@ from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from typing import NoReturn
 
+from kstore._native.batches.record import Record
 from kstore._native.library.shared_page import FLUSHED_OFFSET, HAS_FAILED, START_OFFSET
 from kstore._native.monitor import Monitor
 from kstore._native.system_clock import SystemClock
-from kstore._native.batches.record import Record
 from kstore.clock import Clock
-from kstore.embedded.finished import NamedReaders
 from kstore.embedded.options import OptionValue, log_config, topic_configs
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.process.closing import close_all
 from kstore.embedded.process.descriptors import limit_read_files
+from kstore.embedded.queues.finished import NamedReaders
 from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
 from kstore.embedded.readonly.log import LogInFiles, Names, partitions_in

@@ -20,7 +20,7 @@ from weakref import WeakSet
 from kstore._native.library.shared_page import PAGE_BYTES, SharedPage
 from kstore._native.monitor import Monitor
 from kstore.errors import ConfigError, InvalidConfigError
-from kstore.log.dirs.dir_lock import LOCK_FILE, holder_of, in_use, is_byte_locked, try_lock
+from kstore.log.dirs.dir_lock import LOCK_FILE, holder_of, in_use, locked_range, try_lock
 from kstore.log.storage.checkpoint_file import fsync_directory, read_file
 from kstore.log.storage.log_dir import SHARED_FILE
 
@@ -71,7 +71,7 @@ class Membership:
 
     @property
     def is_alone(self) -> bool:
-        return not is_byte_locked(self.descriptor, MEMBER)
+        return locked_range(self.descriptor, MEMBER, 1) is None
 
     def create_page(self) -> SharedPage:
         """Overwrites the file, which needs no new block on a full disk."""

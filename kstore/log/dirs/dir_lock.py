@@ -65,10 +65,11 @@ def try_lock(descriptor: int, kind: int, start: int = 0, length: int = 0) -> boo
     return True
 
 
-def is_byte_locked(descriptor: int, byte: int) -> bool:
-    """True if another open file has a lock on the byte. Raises OSError."""
-    kind, *_ = FLOCK.unpack(fcntl.fcntl(descriptor, fcntl.F_OFD_GETLK, _flock(fcntl.F_WRLCK, byte, 1)))
-    return bool(kind != fcntl.F_UNLCK)
+def locked_range(descriptor: int, start: int, length: int) -> tuple[int, int] | None:
+    """Start and length of a lock that another open file has in a range. Length 0 has no end. Raises OSError."""
+    found = fcntl.fcntl(descriptor, fcntl.F_OFD_GETLK, _flock(fcntl.F_WRLCK, start, length))
+    kind, _, start, length, _ = FLOCK.unpack(found)
+    return None if kind == fcntl.F_UNLCK else (start, length)
 
 
 def holder_of(descriptor: int) -> int | None:
@@ -109,6 +110,15 @@ def _is_locked(path: str) -> bool:
         return lock_on(descriptor)[0] != fcntl.F_UNLCK
     finally:
         os.close(descriptor)
+
+
+def is_locked_by_kafka(directory: str) -> bool:
+    """Java locks the whole file, and a broker or store of kstore only a part. Raises OSError."""
+    path = os.path.join(os.path.realpath(directory), LOCK_FILE)
+    if path in _held or not is_locked(directory):
+        return False
+    with open(path, "rb") as file:
+        return locked_range(file.fileno(), 0, 1) == (0, 0)
 
 
 def locks_of_this_thread() -> "set[DirLock]":

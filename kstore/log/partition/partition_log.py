@@ -361,7 +361,7 @@ class PartitionLog(LogState):
             if segment.is_time_confirmed is False and segment.checked_ms is None:
                 self.suspect(segment.base_offset)
         self._note_future_segments(future_segments(facts[verdict.segments :], now_ms), now_ms)
-        if not verdict.segments:
+        if not verdict.segments or self.log_dir.keeps_segments:
             return 0
         logger.info(
             "%s: deleting %d segments up to offset %d: %d below log start, %d by retention.bytes, %d by retention.ms",

@@ -358,10 +358,12 @@ class SegmentFiles(SegmentCore):
 
     def close_handles(self) -> None:
         """Writes index entries that are only in memory, and closes the files."""
-        self._close_indexes()
-        if self._records is not None:
-            self._records.close()
-            self._records = None
+        try:
+            self._close_indexes()
+        finally:  # On a full disk an open file would keep its space after its deletion.
+            if self._records is not None:
+                self._records.close()
+                self._records = None
 
     def drop_handles(self) -> None:
         """Drops the references to the files. They are closed when no slice of them is being sent."""

@@ -37,6 +37,9 @@ INCARNATION_FILE = ".kstore_incarnation"
 KEEP_FILE = ".kstore_keep"
 # See `embedded.shared.membership`.
 SHARED_FILE = ".kstore_shared"
+# See `server.backends.standalone.cuts` and `embedded.backups.target`.
+CUT_FILE = ".kstore_cut"
+BACKUP_FILE = ".kstore_backup"
 # See `server.hangs.probe`.
 PULSE_FILE = ".kstore_pulse"
 # See `server.healing.progress`.
@@ -106,6 +109,7 @@ class LogDir(LogDirCore):
         "has_flush_interval",
         "has_lost_batches",
         "is_in_cluster",
+        "keeps_segments",
         "may_have_lost_pages",
         "needs_descriptors",
         "partition_dirs_created",
@@ -133,6 +137,8 @@ class LogDir(LogDirCore):
         self.unflushed_partitions: list[TopicPartition] = []
         self.files_to_unlink: list[DeletedFiles] = []
         self.has_flush_interval = False
+        # True while a backup opens the segments. None is replaced or deleted then.
+        self.keeps_segments = False
         self.needs_descriptors = False
         self.space = DiskSpace(path)
         self.writeback: Writeback | None = None

@@ -1,5 +1,6 @@
 """A backlog that has filled the disk can be worked off, and then frees it."""
 
+import gc
 from contextlib import suppress
 
 import pytest
@@ -14,7 +15,9 @@ pytestmark = pytest.mark.skipif(why_no_small_disk() is not None, reason=why_no_s
 
 @pytest.mark.parametrize("shared", [False, True])
 @pytest.mark.parametrize("end", [kstore.Job.accept, kstore.Job.reject])
-def test_backlog_is_worked_off_after_a_restart(tmp_path, monkeypatch, caplog, shared, end):
+def test_backlog_is_worked_off_after_a_restart(tmp_path, monkeypatch, caplog, request, shared, end):
+    gc.disable()  # No file may stay open until a collection.
+    request.addfinalizer(gc.enable)
     caplog.set_level("CRITICAL", "kstore")  # A captured error keeps files open.
     monkeypatch.setattr(queue_file, "SMALLEST_BYTES", 8192)
     with small_disk(tmp_path / "disk", 1) as disk:

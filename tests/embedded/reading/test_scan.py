@@ -10,7 +10,7 @@ import pyarrow as pa
 import pytest
 
 import kstore
-from kstore.embedded.reading import arrow
+from kstore.embedded.reading.views import arrow
 from tests.embedded.logs import NOW, compacted_log, fill, first_segment, flip, offsets, open_log
 from tests.embedded.reading.test_isolation import Transactions
 
@@ -168,7 +168,7 @@ def test_batches_of_a_stream_are_bounded(tmp_path):
 def test_missing_pyarrow_names_the_extra(writer, monkeypatch):
     monkeypatch.setitem(sys.modules, "pyarrow", None)
     monkeypatch.delitem(sys.modules, arrow.__name__)
-    monkeypatch.delattr("kstore.embedded.reading.arrow")
+    monkeypatch.delattr("kstore.embedded.reading.views.arrow")
     with pytest.raises(ImportError, match=r"pip install 'kstore\[arrow\]'"):
         writer.scan().to_reader()
 

@@ -5,7 +5,6 @@ import random
 import pytest
 
 import kstore
-from kstore.embedded.readonly import cached_file
 from tests.embedded.logs import open_log
 from tests.marks import amount
 

@@ -34,7 +34,15 @@ from kstore.log.storage.directory import (
     parse_partition_dir_name,
 )
 from kstore.log.storage.disk_space import PROBE_FILE, RESERVE_FILE
-from kstore.log.storage.log_dir import INCARNATION_FILE, KEEP_FILE, PULSE_FILE, SCRUB_FILE, SHARED_FILE
+from kstore.log.storage.log_dir import (
+    BACKUP_FILE,
+    CUT_FILE,
+    INCARNATION_FILE,
+    KEEP_FILE,
+    PULSE_FILE,
+    SCRUB_FILE,
+    SHARED_FILE,
+)
 from kstore.log.storage.lost_pages import FAILED_FILE
 from kstore.model import TopicPartition, uuid_to_text
 
@@ -51,6 +59,8 @@ KNOWN_ROOT_FILES = {
     KEEP_FILE,
     RESERVE_FILE,
     SHARED_FILE,
+    CUT_FILE,
+    BACKUP_FILE,
     PULSE_FILE,
     SCRUB_FILE,
     FAILED_FILE,

@@ -84,6 +84,8 @@ class Rewrite:
             segment.txn_index.extend([txn for txn in aborted if txn.last_offset >= segment.base_offset])
             aborted = [txn for txn in aborted if txn.last_offset < segment.base_offset]
             self._make_durable(segment, modified_ms)
+        while self._log.log_dir.keeps_segments:
+            yield WAIT
         if len(self.new) > 1:
             self.sync_names()
         for segment in reversed(self.new):

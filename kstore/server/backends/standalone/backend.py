@@ -24,6 +24,7 @@ from kstore.protocol.messages.metadata_records import FeatureLevelRecord, Produc
 from kstore.protocol.schema import Message
 from kstore.server.apis import APIS, Apis
 from kstore.server.backends.standalone.access_stores import MetadataAcls, MetadataUsers
+from kstore.server.backends.standalone.cuts import CutService
 from kstore.server.backends.standalone.keep_mark import set_keep_mark
 from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_check
 from kstore.server.backends.standalone.metadata_snapshot import write_snapshot
@@ -46,6 +47,7 @@ from kstore.server.quotas.client_quotas import ClientQuotas
 
 log = logging.getLogger(__name__)
 
+CUT_CHECK_MS = 500
 METADATA_CHECK_MS = 1000
 
 
@@ -67,6 +69,8 @@ class StandaloneBackend(MetadataBackend):
     async def open(self, logs: LogManager, undo: ExitStack) -> ClusterImage:
         self.metadata = open_metadata(self._context.config, logs, now_ms=self._context.clock.now_ms())
         undo.callback(self.metadata.close_handles)
+        self._cuts = CutService(logs, self.metadata.log_dir)
+        undo.callback(self._cuts.close)
         return self.metadata.image
 
     def stray_check(self) -> IsStray:
@@ -101,6 +105,7 @@ class StandaloneBackend(MetadataBackend):
         accept_connections()
 
     def close(self) -> list[str]:
+        self._cuts.close()
         try:
             self.metadata.close(now_ms=self._context.clock.now_ms())
         except (KstoreError, OSError) as error:
@@ -111,7 +116,14 @@ class StandaloneBackend(MetadataBackend):
     # --- events ---
 
     def periodic_tasks(self) -> Iterable[Periodic]:
-        return [(METADATA_CHECK_MS, self.tend_metadata)]
+        return [(METADATA_CHECK_MS, self.tend_metadata), (CUT_CHECK_MS, self.answer_backups)]
+
+    async def answer_backups(self) -> None:
+        if self._cuts.poll(self._context.clock.monotonic_ms()):
+            try:
+                await self._context.loop.run_in_executor(None, self._cuts.write)
+            finally:
+                self._cuts.on_written()
 
     async def tend_metadata(self) -> None:
         """Reports a failed metadata log, and writes a snapshot if enough has been written since the last one."""

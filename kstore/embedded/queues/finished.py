@@ -74,7 +74,7 @@ def _directories(log: Source) -> tuple[str, str]:
     return os.path.realpath(log.path), os.path.realpath(os.path.dirname(log.path))
 
 
-def _first_words(path: str) -> list[bytes]:
+def first_words(path: str) -> list[bytes]:
     """The kind of the file, its format, and its log."""
     with open(path, "rb") as file:
         return file.read(MAX_BYTES).split(b" ")[:3]
@@ -82,7 +82,7 @@ def _first_words(path: str) -> list[bytes]:
 
 def _is_of_other_log(log: Source, path: str) -> bool:
     others = set(os.listdir(os.path.dirname(path))) - {str(log._topic_partition)}
-    return os.fsdecode(_first_words(path)[-1]) in others
+    return os.fsdecode(first_words(path)[-1]) in others
 
 
 def _name_or_path(reader: object) -> str:
@@ -96,7 +96,7 @@ def _name_or_path(reader: object) -> str:
 
 
 def _needed_offset(log: Source, path: str) -> int:
-    if _first_words(path)[0] == MAGIC:
+    if first_words(path)[0] == MAGIC:
         queue = read_queue(path, log)
         queue.check_log()
         return queue.needed_offset

@@ -99,7 +99,10 @@ class Table(TableCore, Mapping[bytes, bytes]):
             offset, until, hold = log._held_range(self._end_offset, None, is_stable=True)
             if self._watch.check(offset) or self._may_have_missed_tombstones():
                 return False
-            watch, progress = log._truncation_watch(until), Progress(log, offset, until, self._find_committed, hold=hold)
+            watch, progress = (
+                log._truncation_watch(until),
+                Progress(log, offset, until, self._find_committed, hold=hold),
+            )
             try:
                 for piece in progress.pieces():
                     self._keys.add(piece)

@@ -66,7 +66,7 @@ class Scan:
 
     def to_reader(self) -> "pa.RecordBatchReader":
         """A new stream of Arrow batches. It raises kstore's own errors, such as CorruptRecordError."""
-        from kstore.embedded.reading import arrow
+        from kstore.embedded.reading.views import arrow
 
         return arrow.reader_of(self._pieces())
 

@@ -1,0 +1,122 @@
+"""Four processes append records of 100 B to one log, beside sqlite3 and lmdb: `make bench ONLY=shared`.
+
+The rounds are paired as in `bench_peers`. The time is the elapsed one, from the first append of any process to the last
+one. The test of the disk space shows that a queue's directory does not grow with its finished jobs.
+"""
+
+import multiprocessing
+import os
+import shutil
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, suppress
+from datetime import timedelta
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import kstore
+from benchmarks.bench_peers import compare_with_each, seconds_of
+from benchmarks.writers import WRITERS, create
+from tests.judge.gunicorn import Gunicorn, gunicorn
+
+PROCESSES = 4
+CLIENTS = 8
+REQUESTS = 1000
+JOBS = 5000
+VALUE = os.urandom(100)
+
+
+def append_round(path: Path, name: str, durable: bool, count: int) -> float:
+    context = multiprocessing.get_context("fork")
+    barrier, times = context.Barrier(PROCESSES, timeout=120), context.SimpleQueue()
+
+    def write() -> None:
+        with closing(WRITERS[name](path, durable)) as (append, _):
+            append(VALUE)
+            barrier.wait()
+            began = time.perf_counter()
+            for _ in range(count):
+                append(VALUE)
+            times.put((began, time.perf_counter()))
+            barrier.wait()
+
+    create(name, path)
+    writers = [context.Process(target=write) for _ in range(PROCESSES)]
+    for writer in writers:
+        writer.start()
+    for writer in writers:
+        writer.join()
+        assert writer.exitcode == 0
+    shutil.rmtree(path)
+    starts, ends = zip(*(times.get() for _ in writers), strict=True)
+    return float(max(ends) - min(starts))
+
+
+@pytest.mark.parametrize(("durable", "count"), [(False, 4000), (True, 400)])
+def test_append(benchmark: Any, tmp_path: Path, durable: bool, count: int) -> None:
+    rounds = {name: partial(append_round, tmp_path / "data", name, durable, count) for name in WRITERS}
+    compare_with_each(benchmark, f"four processes, each append synced: {durable}", PROCESSES * count, rounds)
+
+
+def request_round(server: Gunicorn) -> float:
+    def send(_: int) -> None:
+        for _ in range(REQUESTS // CLIENTS):
+            server.request(VALUE)
+
+    with ThreadPoolExecutor(CLIENTS) as clients:
+        return seconds_of(lambda: list(clients.map(send, range(CLIENTS))), time.perf_counter)
+
+
+def test_web_application(benchmark: Any, tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        rounds = {}
+        for name in ("kstore", "sqlite3"):
+            create(name, tmp_path / name)
+            application = f"benchmarks.writers:web_application({name!r}, {str(tmp_path / name)!r})"
+            rounds[name] = partial(request_round, stack.enter_context(gunicorn(application, environment={})))
+        compare_with_each(benchmark, "requests to gunicorn with four workers", REQUESTS, rounds)
+
+
+def job_round(log: kstore.SharedLog, queue: kstore.Queue) -> float:
+    def work() -> None:
+        for job in queue:
+            job.accept()
+
+    log.extend([VALUE] * JOBS)
+    return seconds_of(work)
+
+
+def test_jobs_beside_delayed_ones(benchmark: Any, tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        rounds = {}
+        for delayed in (100_000, 0):
+            log = stack.enter_context(kstore.Log.open(tmp_path / str(delayed), shared=True))
+            for number in range(delayed):
+                log.append(VALUE, not_before=timedelta(days=1, seconds=number))
+            rounds[f"beside {delayed:,} delayed"] = partial(job_round, log, log.queue("jobs"))
+        compare_with_each(benchmark, "jobs", JOBS, rounds)
+
+
+def bytes_in(directory: Path) -> int:
+    size = 0
+    for file in directory.rglob("*"):
+        with suppress(FileNotFoundError):
+            size += 512 * file.stat().st_blocks
+    return size
+
+
+@pytest.mark.timeout(3600)
+def test_disk_space_of_ten_million_jobs(benchmark: Any, tmp_path: Path) -> None:
+    def peak_of_a_million() -> int:
+        peak = 0
+        for _ in range(1_000_000 // JOBS):
+            job_round(log, queue)
+            peak = max(peak, bytes_in(tmp_path))
+        return peak
+
+    with kstore.Log.open(tmp_path, shared=True, delete_finished="jobs") as log, log.queue("jobs") as queue:
+        peaks = benchmark.pedantic(lambda: [peak_of_a_million() for _ in range(10)], rounds=1)
+    benchmark.extra_info["lines"] = [f"most MB on the disk in each million jobs: {[round(n / 1e6) for n in peaks]}"]

@@ -1,0 +1,4 @@
+"""Backups of directories in use.
+
+In dependency order: pins, broker_cut, source, segment_copy, target, building, backup.
+"""

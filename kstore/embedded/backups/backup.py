@@ -1,0 +1,101 @@
+"""`kstore.backup`: pin the source, build a directory from it, and put that in the place of the previous backup."""
+
+import os
+from collections.abc import Sequence
+from time import monotonic, sleep
+from typing import NamedTuple
+
+from kstore.cluster.metadata_log.metadata_load import read_image
+from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
+from kstore.embedded.backups.building import Building, OnProgress
+from kstore.embedded.backups.pins import PATIENCE_S, PAUSE_S, ChangedError, Pins
+from kstore.embedded.backups.source import Content, Source
+from kstore.embedded.backups.target import Manifest, Target
+from kstore.embedded.paths.home import expand_home
+from kstore.embedded.process.descriptors import limit_read_files
+from kstore.embedded.reading.places import stored_at
+from kstore.embedded.readonly.log import ReadonlyLog, partitions_in
+from kstore.errors import BackupError, KafkaError
+from kstore.model import TopicPartition
+
+Path = str | os.PathLike[str]
+
+
+class BackupResult(NamedTuple):
+    partitions: int
+    copied_bytes: int
+    unchanged_bytes: int  # of the segments that the previous backup had already
+
+
+def backup(source: Path | Sequence[Path], target: Path, *, on_progress: OnProgress | None = None) -> BackupResult:
+    """Copies the directory of a log, a store or a standalone broker, which may be running, and writes nothing into it.
+
+    `source` is a list for a broker with several directories. `target` is new, empty, or the previous backup.
+    `on_progress` gets the bytes that are copied, and their total. Raises BackupError, OSError.
+    """
+    given = [source] if isinstance(source, str | os.PathLike) else source
+    roots, path = sorted({os.path.realpath(expand_home(each)) for each in given}), os.path.realpath(expand_home(target))
+    if not roots:
+        raise ValueError("source must have at least one directory")
+    for root in roots:
+        if os.path.commonpath([root, path]) in (root, path):
+            raise BackupError(f"the source {root} and the target {path} must lie outside of each other")
+    limit_read_files()
+    found = Source(roots)
+    place = Target(path, ",".join(roots) + (f" of cluster {found.owner.cluster_id}" if found.owner else ""))
+    with place.locked():
+        try:
+            if (previous := place.previous()) is not None and found.owner is None:
+                _check_same_logs(roots[0], path)
+            return _repeat(found, place, previous, on_progress or (lambda *_: None))
+        except KafkaError as error:
+            raise BackupError(f"the backup of {roots[0]} has failed: {error}") from error
+
+
+def _repeat(source: Source, target: Target, previous: Manifest | None, on_progress: OnProgress) -> BackupResult:
+    deadlines: dict[float, float] = {}
+    while True:
+        try:
+            return _attempt(source, target, previous, on_progress)
+        except (ChangedError, FileNotFoundError) as error:
+            patience_s = error.patience_s if isinstance(error, ChangedError) else PATIENCE_S
+            if (now_s := monotonic()) > deadlines.setdefault(patience_s, now_s + patience_s):
+                raise BackupError(str(error)) from None
+        target.clear()
+        sleep(PAUSE_S)
+
+
+def _attempt(source: Source, target: Target, previous: Manifest | None, on_progress: OnProgress) -> BackupResult:
+    with Pins() as pins:
+        content = source.pin(pins)
+        building = Building(content, target, {} if previous is None else previous.segments, on_progress)
+        for log in content.logs:
+            building.add(log)
+            if log.name == METADATA_PARTITION:
+                _check_complete(source, content, f"{target.new}/{log.name}")
+    building.finish()
+    target.install(building.segments)
+    count = sum(log.name != METADATA_PARTITION for log in content.logs)
+    return BackupResult(count, building.copied_bytes, building.linked_bytes)
+
+
+def _check_complete(source: Source, content: Content, metadata_directory: str) -> None:
+    assert source.owner is not None
+    names = {log.name for log in content.logs}
+    for topic, image in read_image(metadata_directory).topics.items():
+        for number, partition in image.partitions.items():
+            name = TopicPartition(topic, number)
+            if tuple(partition.replicas) != (source.owner.node_id,):
+                raise BackupError(f"{name} has replicas on other brokers: a cluster gives no consistent backup")
+            if name not in names:  # It may be a new one.
+                raise ChangedError(f"{name} is not in {', '.join(source.roots)}: name all of log.dirs", patience_s=3)
+
+
+def _check_same_logs(root: str, target: str) -> None:
+    """A log without a store has no id. A new one in the same directory must not replace the backup of the old one."""
+    for name in partitions_in(target):
+        old, new = ReadonlyLog(target, name), ReadonlyLog(root, name)
+        landmarks = [*old.read(limit=1), stored_at(old, old.end_offset - 1)]
+        verdicts = [found == each for each in landmarks if each and (found := stored_at(new, each.offset))]
+        if not (any(verdicts) if verdicts else new.end_offset >= old.end_offset):
+            raise BackupError(f"{target} is a backup of another source: {new.path} does not continue its records")

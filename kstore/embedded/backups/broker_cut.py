@@ -1,0 +1,55 @@
+"""Asks a running broker for cuts. `server/backends/standalone/cuts.py` has the protocol."""
+
+import fcntl
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from time import monotonic, sleep
+
+from kstore.embedded.backups.pins import PATIENCE_S, PAUSE_S, ChangedError
+from kstore.errors import BackupError
+from kstore.log.dirs.dir_lock import is_locked, locked_range, try_lock
+from kstore.log.dirs.meta_properties import META_PROPERTIES
+from kstore.server.backends.standalone.cuts import ANSWERING_BYTE, Cut, read_cut
+
+
+class CutClient:
+    def __init__(self, directory: str, descriptor: int) -> None:
+        self._directory = directory
+        self._descriptor = descriptor
+        self._start, self._length = ANSWERING_BYTE + 1 + int.from_bytes(os.urandom(7)), 0
+
+    @property
+    def has_broker(self) -> bool:
+        return is_locked(self._directory) and locked_range(self._descriptor, ANSWERING_BYTE, 1) is not None
+
+    def take(self) -> Cut:
+        self._length += 1
+        request, deadline = (self._start, self._length), monotonic() + PATIENCE_S
+        try_lock(self._descriptor, fcntl.F_RDLCK, *request)
+        while (cut := read_cut(self._directory)) is None or cut.request != request:
+            if not self.has_broker:
+                raise ChangedError(f"the broker on {self._directory} has stopped")
+            if monotonic() > deadline:
+                raise BackupError(f"the broker on {self._directory} has not answered for {PATIENCE_S:.0f} s")
+            sleep(PAUSE_S)
+        return cut
+
+    def confirm(self, cut: Cut) -> None:
+        """Raises ChangedError unless the broker has kept the segments since the cut."""
+        if not self.has_broker or read_cut(self._directory) != cut:
+            raise ChangedError(f"the broker on {self._directory} has withdrawn its cut")
+
+
+@contextmanager
+def broker_of(directory: str | None) -> Iterator[CutClient | None]:
+    """None if no broker answers in the directory of the metadata log. The end of the block ends its hold."""
+    if directory is None:
+        yield None
+        return
+    with open(os.path.join(directory, META_PROPERTIES), "rb") as file:
+        client = CutClient(directory, file.fileno())
+        try:
+            yield client if client.has_broker else None
+        finally:
+            try_lock(file.fileno(), fcntl.F_UNLCK)

@@ -1,0 +1,149 @@
+"""Builds a log directory from pinned logs. The engine's recovery makes its indexes, so no damaged one is copied."""
+
+import os
+import shutil
+from collections.abc import Callable, Mapping
+from itertools import pairwise, takewhile
+from pathlib import Path
+
+from kstore._native.system_clock import SystemClock
+from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
+from kstore.embedded.backups.pins import Pin
+from kstore.embedded.backups.segment_copy import copy_segment
+from kstore.embedded.backups.source import Content, SourceLog
+from kstore.embedded.backups.target import Target
+from kstore.embedded.queues.error_file import set_rights
+from kstore.errors import BackupError
+from kstore.log.config import LogConfig
+from kstore.log.dirs.checkpoints import Checkpoints
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.storage.checkpoint_file import LEADER_EPOCH_CHECKPOINT
+from kstore.log.storage.directory import (
+    INDEX_SUFFIXES,
+    LOG_SUFFIX,
+    OFFSET_INDEX_SUFFIX,
+    SNAPSHOT_SUFFIX,
+    TIME_INDEX_SUFFIX,
+    DiskDirectory,
+    file_name,
+)
+from kstore.log.storage.log_dir import CHECKPOINTS, LogDir
+from kstore.model import LONG_MAX, TopicPartition
+
+# The policy of a log is unknown here. With this one recovery takes no gap for a loss, and the copy has checked them.
+CONFIG = LogConfig(cleanup_policy=("compact",))
+
+# (bytes that are copied, bytes to copy)
+OnProgress = Callable[[int, int], object]
+
+
+class Building:
+    """Its methods raise BackupError, KafkaError and OSError."""
+
+    def __init__(self, content: Content, target: Target, previous: Mapping[str, str], on_progress: OnProgress) -> None:
+        """`previous` has the versions of the sealed segments in the previous backup."""
+        self._content = content
+        self._target = target
+        self._on_progress = on_progress
+        self._log_dir = LogDir(target.new)
+        self._logs: dict[TopicPartition, PartitionLog] = {}
+        self.segments = {_name_of(log, pin): pin.version for log in content.logs for pin in log.pins[:-1]}
+        self._unchanged = {name for name, version in self.segments.items() if previous.get(name) == version}
+        sizes = {_name_of(log, pin): pin.status.st_size for log in content.logs for pin in log.pins}
+        self.linked_bytes = sum(sizes[name] for name in self._unchanged)
+        self._total_bytes, self.copied_bytes = sum(sizes.values()) - self.linked_bytes, 0
+
+    def add(self, log: SourceLog) -> None:
+        directory = f"{self._target.new}/{log.name}"
+        os.makedirs(directory)
+        _write_files(directory, log.small_files)
+        for pin, following in zip(log.pins, [*log.pins[1:], None], strict=True):
+            if (name := _name_of(log, pin)) in self._unchanged:
+                self._reuse(name)
+            else:
+                copy_segment(log, pin, following, f"{self._target.new}/{name}", self._advance)
+        self._recover(log, directory, self._reuse_indexes(log))
+        _complete(directory, os.stat(log.root), log.pins[0].status)
+
+    def finish(self) -> None:
+        """It leaves no mark of a clean shutdown, so that a restore begins a new leader epoch."""
+        self._logs.pop(METADATA_PARTITION, None)
+        for name in CHECKPOINTS:
+            Checkpoints(self._logs).write(self._log_dir, name)
+        _write_files(self._target.new, self._content.small_files)
+        first = self._content.logs[0]
+        _complete(self._target.new, os.stat(first.root), first.pins[0].status)
+
+    def _advance(self, size: int) -> None:
+        self.copied_bytes += size
+        self._on_progress(self.copied_bytes, self._total_bytes)
+
+    def _reuse(self, name: str, *, may_change: bool = False) -> None:
+        """Takes a file from the previous backup. A link would let a change reach that one."""
+        old, new = Path(self._target.path, name), Path(self._target.new, name)
+        new.unlink(missing_ok=True)
+        try:
+            (shutil.copy2 if may_change else os.link)(old, new)
+        except OSError:  # The file system may have no links.
+            shutil.copy2(old, new)
+
+    def _reuse_indexes(self, log: SourceLog) -> int:
+        """Returns the offset from which they have to be built: that of the first segment that has changed."""
+        count = len(list(takewhile(lambda pin: _name_of(log, pin) in self._unchanged, log.pins)))
+        names = [LEADER_EPOCH_CHECKPOINT] if count else []
+        for pin, following in pairwise(log.pins[: count + 1]):
+            names += [file_name(pin.base_offset, suffix) for suffix in INDEX_SUFFIXES]
+            names.append(file_name(following.base_offset, SNAPSHOT_SUFFIX))
+        # Recovery completes the indexes of the segment before its start.
+        last = file_name(log.pins[count - 1].base_offset, ".")
+        for name in names:
+            if os.path.exists(f"{self._target.path}/{log.name}/{name}"):
+                self._reuse(f"{log.name}/{name}", may_change=name.startswith(last))
+        for pin in log.pins[count:]:
+            for suffix in (OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX):
+                Path(self._target.new, str(log.name), file_name(pin.base_offset, suffix)).touch()
+        return log.pins[count].base_offset if count else 0
+
+    def _recover(self, source: SourceLog, directory: str, recovery_point: int) -> None:
+        now_ms = SystemClock().now_ms()
+        log = self._logs[source.name] = PartitionLog.open(
+            directory,
+            source.name,
+            CONFIG,
+            log_dir=self._log_dir,
+            log_start_offset=source.start_offset,
+            recovery_point=recovery_point,
+            clean_shutdown=False,
+            now_ms=now_ms,
+            producer_id_expiration_ms=LONG_MAX // 2,
+        )
+        try:
+            if self._log_dir.has_lost_batches:
+                raise BackupError(f"{source.path} is damaged. `kstore log verify` says more")
+            log.update_high_watermark(log.log_end_offset)
+            log.first_dirty_offset = min(source.clean_offset, log.segments.active.base_offset)
+            if (job := log.begin_close()) is not None:
+                job.run()
+                log.complete_flush(job, now_ms=now_ms)
+        finally:
+            log.close()
+
+
+def _name_of(log: SourceLog, pin: Pin) -> str:
+    return f"{log.name}/{file_name(pin.base_offset, LOG_SUFFIX)}"
+
+
+def _write_files(directory: str, files: Mapping[str, bytes]) -> None:
+    for name, content in files.items():
+        Path(directory, name).write_bytes(content)
+
+
+def _complete(path: str, of_directory: os.stat_result, of_files: os.stat_result) -> None:
+    """Gives a directory and its new files the rights of the source, and makes them durable."""
+    directory = DiskDirectory(path)
+    for name in directory.names():
+        if os.stat(f"{path}/{name}").st_nlink == 1:
+            set_rights(f"{path}/{name}", of_files)
+            directory.sync_file(name)
+    set_rights(path, of_directory)
+    directory.sync()

@@ -1,0 +1,89 @@
+"""Pins the segments of a log that another process changes: an open file outlives retention and compaction."""
+
+import os
+import resource
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from io import FileIO
+from time import monotonic, sleep
+from typing import NamedTuple
+from zlib import crc32
+
+from kstore.errors import BackupError
+from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, SWAP_SUFFIX, offset_of
+
+PATIENCE_S = 30.0
+PAUSE_S = 0.01
+TAIL_BYTES = 4096
+
+
+class ChangedError(BackupError):
+    """The source has changed, or seems to have. The backup begins again, for `patience_s` after the first one."""
+
+    def __init__(self, text: str, patience_s: float = PATIENCE_S) -> None:
+        super().__init__(text)
+        self.patience_s = patience_s
+
+
+class Pin(NamedTuple):
+    """A segment up to the size that it had. `file` is None if the process could not spare a descriptor."""
+
+    path: str
+    status: os.stat_result
+    tail_crc: int
+    # Equal versions mean equal content. Name and mtime would not do, because compaction keeps them.
+    version: str
+    file: FileIO | None
+
+    @property
+    def base_offset(self) -> int:
+        return offset_of(os.path.basename(self.path))
+
+    @contextmanager
+    def opened(self) -> Iterator[int]:
+        """Its descriptor. Raises ChangedError at the end if the segment was replaced or truncated."""
+        name = self.path if os.path.exists(self.path) else self.path + DELETED_SUFFIX
+        with self.file or FileIO(name) as file:
+            yield file.fileno()
+            is_same = os.path.samestat(os.fstat(file.fileno()), self.status)
+            if not is_same or _tail_crc(file, self.status) != self.tail_crc:
+                raise ChangedError(f"{self.path} was truncated or replaced during the backup")
+
+
+def _tail_crc(file: FileIO, status: os.stat_result) -> int:
+    size = min(status.st_size, TAIL_BYTES)
+    return crc32(os.pread(file.fileno(), size, status.st_size - size))
+
+
+def list_segments(directory: str) -> list[tuple[str, int]]:
+    """Their names and inodes in order, at a time at which none is being replaced."""
+    deadline = monotonic() + PATIENCE_S
+    while True:
+        with os.scandir(directory) as entries:
+            found = sorted((entry.name, entry.inode()) for entry in entries if offset_of(entry.name) >= 0)
+        if not any(name.endswith(LOG_SUFFIX + SWAP_SUFFIX) for name, _ in found):
+            return [each for each in found if each[0].endswith(LOG_SUFFIX)]
+        if monotonic() > deadline:
+            raise BackupError(f"{directory} has a compaction that a crash has interrupted: open it for writing once")
+        sleep(PAUSE_S)
+
+
+class Pins(ExitStack):
+    """The open files of one backup. It leaves half of the descriptors to the program."""
+
+    def pin(self, directory: str) -> list[Pin]:
+        """The segments as they were at one moment. Raises ChangedError, FileNotFoundError."""
+        listed = list_segments(directory)
+        pins = [self._pin(f"{directory}/{name}") for name, _ in listed]
+        if not pins or list_segments(directory)[: len(listed)] != listed:
+            raise ChangedError(f"the segments of {directory} are missing or keep changing")
+        return pins
+
+    def _pin(self, path: str) -> Pin:
+        file = self.enter_context(FileIO(path))
+        status = os.fstat(file.fileno())
+        tail_crc = _tail_crc(file, status)
+        if file.fileno() > resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2:
+            file.close()
+        version = f"{status.st_ino} {status.st_size} {status.st_ctime_ns} {tail_crc}"
+        return Pin(path, status, tail_crc, version, None if file.closed else file)

@@ -1,0 +1,223 @@
+"""Fixes the content of a backup, while the source goes on. The order lets readers repeat records, and skip none:
+
+1. the starts of the logs
+2. cursors and queues, and then the logs of groups, whose places are therefore at or above those starts
+3. the other logs, which therefore end at or above those places
+4. the metadata log, which therefore knows all their producers and epochs
+
+No order keeps transactions whole. That needs a cut of the broker, or a transaction log that has not changed meanwhile.
+"""
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
+from kstore.cluster.metadata_log.quorum_state import QUORUM_STATE
+from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC
+from kstore.embedded.backups.broker_cut import CutClient, broker_of
+from kstore.embedded.backups.pins import ChangedError, Pin, Pins, list_segments
+from kstore.embedded.paths.directories import has_segments
+from kstore.embedded.queues.finished import first_words
+from kstore.embedded.queues.stored_queue import MAGIC, read_queue
+from kstore.embedded.reading.cursor_file import parse_place
+from kstore.embedded.reading.readable import is_reader_file
+from kstore.embedded.readonly.log import ReadonlyLog, partitions_in
+from kstore.errors import BackupError, CursorError, QueueError
+from kstore.log.dirs.dir_lock import is_locked_by_kafka
+from kstore.log.dirs.load_dirs import CLEAN_SHUTDOWN_FILE
+from kstore.log.dirs.meta_properties import META_PROPERTIES, read_meta_properties
+from kstore.log.partition.gaps import removed_segments
+from kstore.log.storage.checkpoint_file import (
+    CLEANER_OFFSET_CHECKPOINT,
+    LEADER_EPOCH_CHECKPOINT,
+    LOG_START_OFFSET_CHECKPOINT,
+    RECOVERY_POINT_CHECKPOINT,
+    read_file,
+    read_offsets,
+)
+from kstore.log.storage.directory import (
+    PARTITION_METADATA,
+    READER_SUFFIXES,
+    REMOVED_TOMBSTONE_FILE,
+    SNAPSHOT_SUFFIX,
+    file_name,
+    offset_of,
+    parse_partition_dir_name,
+)
+from kstore.log.storage.log_dir import KEEP_FILE
+from kstore.model import TopicPartition
+
+ROOT_FILES = (META_PROPERTIES, "bootstrap.checkpoint", KEEP_FILE)
+PARTITION_FILES = (PARTITION_METADATA, LEADER_EPOCH_CHECKPOINT, REMOVED_TOMBSTONE_FILE, QUORUM_STATE)
+METADATA_SNAPSHOT_SUFFIX = ".checkpoint"
+
+
+@dataclass
+class SourceLog:
+    name: TopicPartition
+    root: str
+    first_segment: tuple[str, int]
+    start_offset: int
+    clean_offset: int
+    # The log is damaged if it ends before this offset.
+    least_end_offset: int
+    is_closed: bool
+    # The copy ends here. None: at the last whole batch.
+    end_offset: int | None = None
+    pins: list[Pin] = field(default_factory=list)
+    small_files: dict[str, bytes] = field(default_factory=dict)
+
+    @property
+    def path(self) -> str:
+        return f"{self.root}/{self.name}"
+
+
+@dataclass
+class Content:
+    logs: list[SourceLog]
+    small_files: dict[str, bytes]
+
+
+class Source:
+    """The log directories of one log, store or standalone broker."""
+
+    def __init__(self, roots: Sequence[str]) -> None:
+        """Raises BackupError, OSError."""
+        self.roots = roots
+        for root in filter(has_segments, roots):
+            raise BackupError(f"{root} is one partition: back up its log directory, {os.path.dirname(root)}")
+        owners = [read_meta_properties(root) for root in roots]
+        self.owner = owners[0]
+        if len({owner and (owner.cluster_id, owner.node_id) for owner in owners}) > 1 or (roots[1:] and not self.owner):
+            raise BackupError(f"{', '.join(roots)} are not the directories of one broker")
+        homes = [root for root in roots if self.owner and os.path.isdir(f"{root}/{METADATA_PARTITION}")]
+        self._metadata_root = homes[0] if homes else None
+        if self.owner is not None and not homes:
+            raise BackupError(
+                f"{roots[0]} has no metadata log. For a standalone broker name all of log.dirs and metadata.log.dir. A"
+                " broker of a cluster has only a part of the data, so it gives no consistent backup"
+            )
+        if not homes and not partitions_in(roots[0]):
+            raise BackupError(f"{roots[0]} has no log")
+
+    def pin(self, pins: Pins) -> Content:
+        """Raises ChangedError, BackupError, OSError."""
+        topic_ids = self._topic_ids()
+        if len({name for _, name in topic_ids}) < len(topic_ids):
+            raise ChangedError("a partition lies in two directories", patience_s=1)
+        with broker_of(self._metadata_root) as broker:
+            content = self._pin_alone(pins) if broker is None else self._pin_cut(pins, broker)
+        if (root := self._metadata_root) is not None:
+            content.logs[:0] = _pin_logs(_find_logs(root, [METADATA_PARTITION]), pins)
+            content.small_files |= _read_files(root, ROOT_FILES)
+        if self._topic_ids() != topic_ids:
+            raise ChangedError("partitions keep being created, moved or deleted")
+        return content
+
+    def _topic_ids(self) -> dict[tuple[str, TopicPartition], bytes | None]:
+        found = ((root, name) for root in self.roots for name in partitions_in(root))
+        return {(root, name): read_file(f"{root}/{name}/{PARTITION_METADATA}") for root, name in found}
+
+    def _find_readers(self) -> Content:
+        content = Content([log for root in self.roots for log in _find_logs(root, partitions_in(root))], {})
+        content.logs.sort(key=lambda log: log.name.topic not in (GROUPS_TOPIC, SHARE_GROUPS_TOPIC))
+        for root in self.roots:
+            content.small_files |= _read_readers(root)
+        for log in content.logs:
+            log.small_files = _read_readers(log.path)
+        return content
+
+    def _pin_cut(self, pins: Pins, broker: CutClient) -> Content:
+        first = broker.take()
+        content = self._find_readers()
+        cut = broker.take() if content.small_files or any(log.small_files for log in content.logs) else first
+        for log in content.logs:
+            if (name := str(log.name)) not in first.start_offsets or name not in cut.end_offsets:
+                raise ChangedError(f"the partition {name} is offline", patience_s=3)
+            log.start_offset = first.start_offsets[name]
+            log.end_offset = log.least_end_offset = cut.end_offsets[name]
+        _pin_logs(content.logs, pins)
+        broker.confirm(cut)
+        return content
+
+    def _pin_alone(self, pins: Pins) -> Content:
+        ends = self._transaction_log_ends()
+        if any(ends.values()) and any(map(is_locked_by_kafka, self.roots)):
+            raise BackupError(
+                f"Kafka runs on {self.roots[0]} and has had transactions. It cannot name one moment in all partitions,"
+                " so a copy could have half of a transaction: stop Kafka, or take a snapshot of the file system"
+            )
+        content = self._find_readers()
+        _pin_logs(content.logs, pins)
+        starts = {root: read_offsets(f"{root}/{LOG_START_OFFSET_CHECKPOINT}") for root in self.roots}
+        for log in content.logs:
+            has_moved = starts[log.root].get(log.name, 0) > log.start_offset
+            if has_moved and log.first_segment not in list_segments(log.path):
+                raise ChangedError(f"the first records of {log.path} keep being deleted")
+        if self._transaction_log_ends() != ends:
+            text = f"the broker on {self.roots[0]} writes transactions and gives no cut: upgrade it, or stop it"
+            raise ChangedError(text, patience_s=1)
+        return content
+
+    def _transaction_log_ends(self) -> dict[TopicPartition, int]:
+        found = ((root, name) for root in self.roots for name in partitions_in(root))
+        return {name: ReadonlyLog(root, name).end_offset for root, name in found if name.topic == TRANSACTIONS_TOPIC}
+
+
+def _find_logs(root: str, names: Sequence[TopicPartition]) -> list[SourceLog]:
+    checkpoints = LOG_START_OFFSET_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT
+    starts, cleaned, flushed = (read_offsets(f"{root}/{name}") for name in checkpoints)
+    is_closed, logs = os.path.exists(f"{root}/{CLEAN_SHUTDOWN_FILE}"), []
+    for name in names:
+        if not (segments := list_segments(f"{root}/{name}")):
+            raise ChangedError(f"{root}/{name} has no segment", patience_s=3)
+        for base_offset in removed_segments(os.listdir(f"{root}/{name}"), starts.get(name, 0)):
+            raise ChangedError(f"{root}/{name} has lost the segment at offset {base_offset}", patience_s=1)
+        start = max(starts.get(name, 0), offset_of(segments[0][0]))
+        logs.append(SourceLog(name, root, segments[0], start, cleaned.get(name, -1), flushed.get(name, 0), is_closed))
+    return logs
+
+
+def _pin_logs(logs: list[SourceLog], pins: Pins) -> list[SourceLog]:
+    for log in logs:
+        if log.name == METADATA_PARTITION:  # Its snapshots come first, so that none is ahead of the records.
+            snapshots = [name for name in os.listdir(log.path) if name.endswith(METADATA_SNAPSHOT_SUFFIX)]
+            log.small_files |= {name: Path(log.path, name).read_bytes() for name in snapshots}
+        found = pins.pin(log.path)
+        if (base_offset := found[0].base_offset) > log.start_offset:
+            raise ChangedError(f"the first records of {log.path} keep being deleted")
+        log.pins = [pin for pin in found if log.end_offset is None or pin.base_offset <= log.end_offset]
+        # The first producer snapshot knows the producers whose records are deleted.
+        log.small_files |= _read_files(log.path, [*PARTITION_FILES, file_name(base_offset, SNAPSHOT_SUFFIX)])
+    return logs
+
+
+def _read_files(directory: str, names: Sequence[str]) -> Mapping[str, bytes]:
+    return {name: content for name in names if (content := read_file(f"{directory}/{name}")) is not None}
+
+
+def _read_readers(directory: str) -> dict[str, bytes]:
+    """The cursors and queues, also the ones that `path=` has given another ending."""
+    with os.scandir(directory) as entries:
+        files = [entry for entry in entries if entry.is_file()]
+    others = (each for each in files if offset_of(each.name) < 0 and each.name[0] != "." and each.name[-4:] != ".tmp")
+    readers = {each for each in others if first_words(each.path)[0].startswith(b"kstore-")}
+    readers |= {each for each in files if is_reader_file(each.name)}
+    try:
+        found = {each.name: _read_reader(each.path) for each in readers}
+    except (QueueError, CursorError) as error:  # A read may have met a write.
+        raise ChangedError(str(error), patience_s=1) from error
+    second_files = [each.name for each in files if each.name.endswith(READER_SUFFIXES) and each not in readers]
+    return {**found, **_read_files(directory, second_files)}
+
+
+def _read_reader(path: str) -> bytes:
+    words = first_words(path)
+    name = parse_partition_dir_name(os.fsdecode(words[-1])) or TopicPartition("", 0)
+    if words[0] == MAGIC:
+        return read_queue(path, ReadonlyLog(os.path.dirname(path), name)).content
+    if content := Path(path).read_bytes():
+        parse_place(content, path, str(name))
+    return content

@@ -1,0 +1,117 @@
+"""The directory of a backup. A new backup is built beside it, and takes its place in one step.
+
+DST/.kstore_backup         the manifest
+.DST.kstore-backup/new     the next backup. The directory above it is locked during a run
+.DST.kstore-backup/old     the previous one, between two renames on a file system that cannot exchange them
+"""
+
+import ctypes
+import errno
+import fcntl
+import json
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from kstore.errors import BackupError
+from kstore.log.dirs.dir_lock import LOCK_FILE, is_locked
+from kstore.log.storage.checkpoint_file import fsync_directory, replace_file
+from kstore.log.storage.log_dir import BACKUP_FILE
+
+AT_FDCWD, RENAME_EXCHANGE = -100, 2
+
+
+class Manifest(NamedTuple):
+    source: str
+    # By their paths in the backup: the `Pin.version` of each sealed segment, and size and mtime of each file.
+    segments: dict[str, str]
+    files: dict[str, str]
+
+
+class Target:
+    """Its methods raise BackupError and OSError."""
+
+    def __init__(self, path: str, source: str) -> None:
+        self.path = path
+        self._source = source
+        self._parent, name = os.path.split(path)
+        self._work = f"{self._parent}/.{name}.kstore-backup"
+        self.new, self._old = f"{self._work}/new", f"{self._work}/old"
+
+    @contextmanager
+    def locked(self) -> Iterator[None]:
+        if os.path.ismount(self.path):
+            raise BackupError(f"{self.path} is a mount point, which cannot be replaced: name a directory in it")
+        os.makedirs(self._work, 0o700, exist_ok=True)
+        with ExitStack() as stack:
+            stack.callback(os.close, descriptor := os.open(self._work, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW))
+            if not self._try_lock(descriptor):
+                raise BackupError(f"another backup is writing {self.path}")
+            stack.callback(os.rmdir, self._work)
+            stack.callback(self.clear)
+            self.clear()
+            yield
+
+    def _try_lock(self, descriptor: int) -> bool:
+        with suppress(BlockingIOError, FileNotFoundError):
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return os.path.samestat(os.fstat(descriptor), os.stat(self._work))
+        return False
+
+    def clear(self) -> None:
+        """Removes the rest of an attempt, also of one that was killed."""
+        if os.path.exists(self._old) and not os.path.exists(self.path):
+            os.rename(self._old, self.path)
+        for path in filter(os.path.exists, (self.new, self._old)):
+            shutil.rmtree(path)
+
+    def previous(self) -> Manifest | None:
+        """None for a missing or empty directory. It raises if a new backup would destroy anything else."""
+        if not os.path.exists(self.path) or not os.listdir(self.path):
+            return None
+        try:
+            manifest = Manifest(**json.loads(Path(self.path, BACKUP_FILE).read_bytes()))
+        except (FileNotFoundError, ValueError, TypeError):
+            raise BackupError(f"{self.path} has other files and is no backup: name a new or empty directory") from None
+        if manifest.source != self._source:
+            raise BackupError(f"{self.path} is a backup of another source: {manifest.source}, not {self._source}")
+        if is_locked(self.path):
+            raise BackupError(f"{self.path} is in use: name a new directory")
+        if changed := _list_files(self.path).items() ^ manifest.files.items():
+            raise BackupError(f"{self.path} was written to since its backup ({min(changed)[0]}): name a new directory")
+        return manifest
+
+    def install(self, segments: dict[str, str]) -> None:
+        """The files in `new` are durable already."""
+        manifest = Manifest(self._source, segments, _list_files(self.new))
+        replace_file(f"{self.new}/{BACKUP_FILE}", json.dumps(manifest._asdict()).encode())
+        if self.previous() is None:
+            os.rename(self.new, self.path)
+        elif not _exchange(self.new, self.path):
+            os.rename(self.path, self._old)
+            os.rename(self.new, self.path)
+        fsync_directory(self._parent)
+
+
+def _list_files(directory: str) -> dict[str, str]:
+    found = {}
+    for path in Path(directory).rglob("*"):
+        if (name := str(path.relative_to(directory))) not in (BACKUP_FILE, LOCK_FILE):
+            status = path.lstat()
+            found[name] = "" if path.is_dir() else f"{status.st_size} {status.st_mtime_ns}"
+    return found
+
+
+def _exchange(one: str, other: str) -> bool:
+    """False if the C library or the file system cannot do it."""
+    rename = getattr(ctypes.CDLL(None, use_errno=True), "renameat2", None)
+    if rename is None:
+        return False
+    if rename(AT_FDCWD, os.fsencode(one), AT_FDCWD, os.fsencode(other), RENAME_EXCHANGE) == 0:
+        return True
+    if (number := ctypes.get_errno()) not in (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP):
+        raise OSError(number, os.strerror(number), other)
+    return False

@@ -1,0 +1,185 @@
+"""A backup has the records of its source, and a run that fails leaves the previous one."""
+
+import errno
+import fcntl
+import os
+import shutil
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+import kstore
+from kstore.embedded.backups import target as target_module
+from kstore.embedded.paths.memory_directory import discard, memory_directory
+from kstore.log.dirs.dir_lock import try_lock
+from tests.embedded.host_program import Lines
+from tests.embedded.logs import fill, first_segment, flip, offsets, open_log
+from tests.embedded.queues.jobs import drain
+from tests.marks import amount
+
+
+@pytest.fixture
+def root():
+    yield Path(path := memory_directory())
+    discard(path)
+
+
+@pytest.fixture
+def log(root):
+    with open_log(root / "source", segment_bytes=800) as log:
+        fill(log, 35)
+        yield log
+
+
+def back_up(root, **options):
+    return kstore.backup(root / "source", root / "backup", **options)
+
+
+def saved(root):
+    return list(kstore.Log.open(root / "backup", readonly=True))
+
+
+@pytest.mark.parametrize("can_exchange", [True, False])
+def test_second_run_copies_only_changes_and_readers_go_on(root, log, monkeypatch, can_exchange):
+    if not can_exchange:
+        monkeypatch.setattr(target_module, "_exchange", lambda *_: False)
+    back_up(root)
+    sealed = sorted(Path(log.path).glob("*.log"))[:-1]
+    drain(log.queue(path=root / "source" / "jobs"))
+    log.cursor("audit").reset(28)
+    log.delete_before(3)
+    fill(log, 20)
+    assert back_up(root).unchanged_bytes == sum(file.stat().st_size for file in sealed)
+    assert sorted(os.listdir(root)) == ["backup", "source"]
+    with open_log(root / "backup") as restored:
+        assert list(restored) == list(log)
+        assert offsets(restored.cursor("audit")) == list(range(28, 55))
+        assert drain(restored.queue(path=root / "backup" / "jobs")) == list(range(35, 55))
+
+
+def test_compaction_during_and_between_runs(root):
+    with open_log(root / "source", segment_bytes=300, cleanup_policy="compact") as log:
+        for _ in range(3):
+            for key in "abcabdefgh":
+                log.append(str(log.end_offset), key=key)
+            before = list(log)
+            back_up(root, on_progress=lambda *_: log.compact())
+            assert saved(root) == before
+
+
+def test_truncation_during_a_run_starts_it_again(root, log):
+    def truncate(*_):
+        if log[5].value.startswith(b"value"):
+            log.truncate_to(5)
+            fill(log, 30, "other")
+
+    back_up(root, on_progress=truncate)
+    assert saved(root) == list(log)
+
+
+def last_segment(log):
+    return max(Path(log.path).glob("*.log"))
+
+
+DAMAGE = {
+    "value": lambda log: flip(first_segment(log), 70),
+    "offset": lambda log: flip(first_segment(log), 75 + 6),
+    "shortened": lambda log: os.truncate(first_segment(log), 150),
+    "length in the active segment": lambda log: flip(last_segment(log), 9),
+    "length of the last batch": lambda log: flip(last_segment(log), 4 * 76 + 9),
+    "last value": lambda log: flip(last_segment(log), 4 * 76 + 70),
+}
+SLOW_DAMAGE = {
+    "removed": lambda log: first_segment(log).unlink(),
+    "queue": lambda log: flip(Path(log.queue("jobs").path), 900),
+}
+
+
+@pytest.mark.parametrize("name", [*DAMAGE, *(pytest.param(name, marks=pytest.mark.slow) for name in SLOW_DAMAGE)])
+def test_damage_fails_the_run(root, log, name):
+    back_up(root)
+    before = list(log)
+    (DAMAGE | SLOW_DAMAGE)[name](log)
+    with pytest.raises(kstore.BackupError):
+        back_up(root)
+    assert saved(root) == before
+
+
+@pytest.mark.parametrize("size", [7, 70])
+def test_torn_end_is_left_out(root, log, size):
+    with last_segment(log).open("ab") as file:
+        file.write(((35).to_bytes(8) + first_segment(log).read_bytes()[8:])[:size])
+    back_up(root)
+    assert offsets(saved(root)) == list(range(35))
+
+
+def refuse_space():
+    raise OSError(errno.ENOSPC, "no space")
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+@pytest.mark.parametrize("disturb", [partial(os._exit, 9), refuse_space], ids=["kill", "full disk"])
+def test_run_that_ends_at_any_line_leaves_a_whole_backup(root, log, disturb):
+    back_up(root)
+    with (lines := Lines(0, disturb)).counted():
+        back_up(root)
+    for number in range(lines.count + 500, 0, -lines.count // amount(5, long=150)):
+        before = saved(root)
+        fill(log, 1)
+        if (child := os.fork()) == 0:
+            try:
+                with Lines(number, disturb).counted():
+                    back_up(root)
+            finally:
+                os._exit(0)
+        os.waitpid(child, 0)
+        assert saved(root) in (before, list(log))
+        back_up(root)
+
+
+def test_target_with_other_data_is_refused(root, log):
+    back_up(root)
+    log.close()
+    shutil.move(root / "source", root / "moved")
+    with open_log(root / "source") as new:
+        fill(new, 40, "other")
+    for source, target, reason in [
+        ("moved", "backup", "another source"),
+        ("source", "backup", "does not continue"),
+        ("source", "moved", "other files"),
+        ("source", "source/inside", "outside of each other"),
+        ("source/log-0", "new", "one partition"),
+    ]:
+        with pytest.raises(kstore.BackupError, match=reason):
+            kstore.backup(root / source, root / target)
+    with open_log(root / "backup") as restored:
+        restored.append("only here")
+    with pytest.raises(kstore.BackupError, match="written to"):
+        back_up(root)
+
+
+def test_transactions_are_refused_under_the_lock_of_kafka_but_not_in_a_store(root):
+    with kstore.LogStore.open(root / "source") as store:
+        store.create("__transaction_state")
+        store.log("__transaction_state").append("state", key="id")
+        assert back_up(root).partitions == 1
+    with (root / "source" / ".lock").open("w") as file:
+        assert try_lock(file.fileno(), fcntl.F_WRLCK)
+        with pytest.raises(kstore.BackupError, match="half of a transaction"):
+            back_up(root)
+
+
+@pytest.mark.slow
+def test_directories_of_one_broker_become_one(root):
+    with kstore.LogStore.open(root / "source") as store:
+        store.create("orders", partitions=2)
+        store.log("orders", 1).append("moved")
+    (root / "second").mkdir()
+    shutil.move(root / "source" / "orders-1", root / "second")
+    shutil.copy(root / "source" / "meta.properties", root / "second")
+    with pytest.raises(kstore.BackupError, match="orders-1 is not in"):
+        back_up(root)
+    kstore.backup([root / "source", root / "second"], root / "backup")
+    with kstore.LogStore.open(root / "backup") as store:
+        assert offsets(store.log("orders", 1)) == [0]
