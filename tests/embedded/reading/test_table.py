@@ -5,7 +5,8 @@ import random
 import pytest
 
 import kstore
-from tests.embedded.logs import open_log
+from kstore.embedded.readonly.cached_file import changed_ns, is_settled
+from tests.embedded.logs import open_log, wait_for
 from tests.marks import amount
 
 OPTIONS = {"cleanup_policy": "compact", "segment_bytes": 3000, "delete_retention_ms": 0}
@@ -66,7 +67,21 @@ def test_remembered_positions_give_no_removed_record(tmp_path):
         for key in "abccd":
             log.append(key, key=key)
         for offset, remove in ((4, lambda: log.truncate_to(4)), (2, log.compact), (0, lambda: log.delete_before(1))):
-            assert [reader[offset] for _ in range(3)] == [log[offset]] * 3
+            wait_for(lambda: all(is_settled(changed_ns(each)) for each in (tmp_path, *tmp_path.rglob("*"))))
+            assert [reader[offset] for _ in range(600)] == [log[offset]] * 600
             remove()
             with pytest.raises(kstore.NoSuchRecordError):
                 reader[offset]
+
+
+def test_error_while_it_begins_again_loses_no_key(writer, monkeypatch):
+    def refuse():
+        raise OSError
+
+    writer.append("admin", key="ann")
+    table = writer.table()
+    with monkeypatch.context() as patch:
+        patch.setattr(writer, "_bounds", refuse)
+        with pytest.raises(OSError, match=r"^$"):
+            table._begin_again()
+    assert table == {b"ann": b"admin"}

@@ -12,6 +12,9 @@ from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.source import Source
 from kstore.errors import CorruptRecordError, OffsetOutOfRangeError
 
+# The end offset during a change. No log has it, so after an error the next call begins again.
+LOST = -1
+
 
 class Table(TableCore, Mapping[bytes, bytes]):
     """A read-only mapping from keys to their latest committed values. Created by `Log.table`. Threads may share it.
@@ -75,12 +78,13 @@ class Table(TableCore, Mapping[bytes, bytes]):
     # --- following the log ---
 
     def _begin_again(self) -> None:
-        self._version = None
+        self._version, self._end_offset = None, LOST
         self._keys = KeyOffsets()
         self._find_committed = self._log._committed_finder()
         # `_keys` has the records between these offsets.
-        self._start_offset = self._end_offset = self._log._bounds()[0]
-        self._watch = self._log._truncation_watch(self._end_offset)
+        self._start_offset = self._log._bounds()[0]
+        self._watch = self._log._truncation_watch(self._start_offset)
+        self._end_offset = self._start_offset
 
     def _catch_up(self) -> KeyOffsets:
         version = self._log._version()
@@ -94,23 +98,19 @@ class Table(TableCore, Mapping[bytes, bytes]):
 
     def _read_on(self) -> bool:
         """False if the log does not continue the records that were read."""
-        log = self._log
+        log, had_keys = self._log, bool(self._keys)
         try:
             offset, until, hold = log._held_range(self._end_offset, None, is_stable=True)
-            if self._watch.check(offset) or self._may_have_missed_tombstones():
+            if self._watch.check(offset):
                 return False
-            watch, progress = (
-                log._truncation_watch(until),
-                Progress(log, offset, until, self._find_committed, hold=hold),
-            )
-            try:
-                for piece in progress.pieces():
-                    self._keys.add(piece)
-            except BaseException:
-                self._end_offset = -1  # The keys are ahead of the offset, so the next call begins again.
-                raise
+            self._end_offset, watch = LOST, log._truncation_watch(until)
+            progress = Progress(log, offset, until, self._find_committed, hold=hold)
+            for piece in progress.pieces():
+                self._keys.add(piece)
             watch.check(until)
         except OffsetOutOfRangeError:
+            return False
+        if had_keys and self._may_have_missed_tombstones(offset):
             return False
         self._end_offset, self._watch = progress.offset, watch
         if (start_offset := log._bounds()[0]) > self._start_offset:
@@ -118,8 +118,10 @@ class Table(TableCore, Mapping[bytes, bytes]):
             self._start_offset = start_offset
         return True
 
-    def _may_have_missed_tombstones(self) -> bool:
-        return bool(self._keys) and max(self._log._clean_offset() - 1, removed_offset(self._log)) >= self._end_offset
+    def _may_have_missed_tombstones(self, offset: int) -> bool:
+        """Kafka does not note the tombstones that it removes."""
+        log = self._log
+        return removed_offset(log) >= offset or (log._may_be_kafkas and log._clean_offset() > offset)
 
 
 class _Items(ItemsView[bytes, bytes]):
