@@ -12,8 +12,10 @@ class FileLookup:
         self,
         bases: list[int],
         paths_of: Callable[[int, str], object],
+        is_settled: Callable[[int], bool],
         start_offset: int,
         checkpoint: str,
-        changed_ns: int,
+        checkpoint_ns: int,
     ) -> None: ...
+    def release(self) -> None: ...
     def find(self, offset: int) -> Record | None: ...

@@ -1,22 +1,25 @@
 """Finds single records in the files of another process, without a listing of their directory.
 
-A segment is opened by its name for each record, so a deleted or replaced one is never read, and no file stays open.
+A deleted or replaced segment is never read: a file is opened by its name, or has the ctime that it had then. Files stay
+open only in a burst of look-ups, and only for a moment, because they would keep the space of deleted segments.
 Positions are only hints: a record counts if its batch has the right offsets and CRC.
 """
 
 cimport cython
 from libc.stdint cimport INT32_MAX, INT64_MAX, int64_t
 from posix.fcntl cimport O_CLOEXEC, O_RDONLY, open as open_file
-from posix.stat cimport stat, struct_stat
+from posix.stat cimport fstat, stat, struct_stat
 
 from kstore._native.library.lookup cimport RecordFinder, Search
 from kstore._native.storage.file cimport FileHandle
 from kstore._native.storage.index cimport OffsetIndex
 
 import os
+import threading
 from bisect import bisect_right
 from itertools import count
 
+from kstore._native.signals import uninterrupted
 from kstore.errors import KstoreError
 
 cdef extern from "<fcntl.h>":
@@ -25,11 +28,18 @@ cdef extern from "<fcntl.h>":
 cdef enum:
     # Behind the last known position a search ends after so many bytes. The caller then notes more positions.
     TAIL_BYTES = 32 * 1024
+    # A burst begins after so many look-ups in one log. The process then keeps so many files open, for KEPT_S.
+    BURST = 256
+    MOST_KEPT = 32
+
+KEPT_S = 0.5
 
 # All read-only logs of a process share these, so that their memory does not grow with them.
 cdef RecordFinder finder = RecordFinder()
 cdef dict index_blocks = {}
 cdef object versions = count(1)
+# A FileLookup for each file that it has kept.
+cdef list keepers = []
 
 
 cdef class PositionsCore:
@@ -74,35 +84,121 @@ cdef class PositionsCore:
         return 0
 
 
+cdef inline int64_t changed_ns(int result, const struct_stat *status) noexcept nogil:
+    """The ctime that a call of stat has found, or 0."""
+    return 0 if result else <int64_t>status.st_ctim.tv_sec * 1_000_000_000 + status.st_ctim.tv_nsec
+
+
+@cython.final
+cdef class OpenFile:
+    """A segment with its `positions`, or a directory. Its descriptor is -1 if it could not be opened."""
+
+    cdef FileHandle handle
+    cdef PositionsCore positions
+    cdef int64_t kept_ns
+
+    def __cinit__(self, const char *path, PositionsCore positions):
+        self.handle, self.positions = FileHandle.__new__(FileHandle), positions
+        with nogil:
+            self.handle.fd = open_file(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
+
+    cdef int64_t read_ns(self) noexcept:
+        cdef struct_stat status
+        with nogil:
+            return changed_ns(fstat(self.handle.fd, &status), &status)
+
+
 @cython.final
 cdef class FileLookup:
-    """It holds while the checkpoint with the log's start keeps its ctime, which is 0 for a missing file."""
+    """It holds while the checkpoint with the log's start keeps its ctime, which is 0 for a missing file.
+
+    `is_settled` tells whether the next change of a file will give it another ctime.
+    """
 
     cdef list bases
     cdef object paths_of
+    cdef object is_settled
     cdef int64_t start_offset
     cdef bytes checkpoint
-    cdef int64_t changed_ns
+    cdef int64_t checkpoint_ns
+    cdef int64_t looks
+    # The kept segments by their base offsets, and at None the log directory.
+    cdef dict kept
 
-    def __cinit__(self, list bases not None, paths_of, int64_t start_offset, str checkpoint, int64_t changed_ns):
-        self.bases, self.paths_of, self.start_offset = bases, paths_of, start_offset
-        self.checkpoint, self.changed_ns = os.fsencode(checkpoint), changed_ns
+    def __cinit__(self, list bases not None, paths_of, is_settled, start_offset, checkpoint, checkpoint_ns):
+        self.bases, self.paths_of, self.is_settled, self.start_offset = bases, paths_of, is_settled, start_offset
+        self.checkpoint, self.checkpoint_ns, self.kept = os.fsencode(checkpoint), checkpoint_ns, {}
 
-    def find(self, int64_t offset):
+    def find(self, offset):
         """The record with this offset. None says nothing about the reason."""
         cdef Py_ssize_t number = bisect_right(self.bases, offset)
-        if offset < self.start_offset or not number:
+        if <int64_t>offset < self.start_offset or not number or not self.has_same_start():
             return None
-        cdef PositionsCore positions = <PositionsCore?>self.paths_of(self.bases[number - 1], "").positions
-        cdef FileHandle handle = FileHandle.__new__(FileHandle)
+        cdef OpenFile segment = self.segment_at(self.bases[number - 1])
+        return segment.positions.find(segment.handle, offset) if segment.handle.fd >= 0 else None
+
+    def release(self):
+        """Closes the files."""
+        self.looks = 0
+        self.kept.clear()
+
+    cdef bint has_same_start(self) except -1:
+        """A new checkpoint changes the log directory, and so does the deletion of the partition."""
         cdef const char *checkpoint = self.checkpoint
-        cdef const char *path = positions.encoded_path
+        cdef struct_stat status
+        cdef int64_t found_ns
+        cdef OpenFile root = self.kept.get(None)
+        if root is not None and root.read_ns() == root.kept_ns:
+            return True
+        self.kept.clear()
+        self.looks += 1
+        root = None if self.looks % BURST else OpenFile(os.path.dirname(self.checkpoint), None)
+        cdef bint may_keep = root is not None and self.note_time(root)
         with nogil:
-            if changed_ns(checkpoint) == self.changed_ns:
-                handle.fd = open_file(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
-        return positions.find(handle, offset) if handle.fd >= 0 else None
+            found_ns = changed_ns(stat(checkpoint, &status), &status)
+        if may_keep and found_ns == self.checkpoint_ns:
+            self.keep(None, root)
+        return found_ns == self.checkpoint_ns
+
+    cdef OpenFile segment_at(self, base_offset):
+        cdef OpenFile segment = self.kept.get(base_offset)
+        if segment is not None and segment.read_ns() == segment.kept_ns:
+            return segment
+        cdef PositionsCore positions = <PositionsCore?>self.paths_of(base_offset, "").positions
+        segment = OpenFile(positions.encoded_path, positions)
+        if self.kept and self.note_time(segment):
+            # The name is checked after the time, because the file may have been deleted since its opening.
+            if OpenFile(positions.encoded_path, None).read_ns() == segment.kept_ns:
+                self.keep(base_offset, segment)
+        return segment
+
+    cdef bint note_time(self, OpenFile file) except -1:
+        """True if the file may be kept."""
+        file.kept_ns = file.read_ns() if len(keepers) < MOST_KEPT else 0
+        return file.kept_ns != 0 and self.is_settled(file.kept_ns)
+
+    cdef int keep(self, key, OpenFile file) except -1:
+        keepers.append(self)
+        self.kept[key] = file
+        if len(keepers) == 1:
+            try:
+                uninterrupted(_release_later)
+            except BaseException as error:
+                _release_all()
+                if not isinstance(error, RuntimeError):  # That means only that no thread can be started.
+                    raise
+        return 0
 
 
-cdef int64_t changed_ns(const char *path) noexcept nogil:
-    cdef struct_stat status
-    return 0 if stat(path, &status) else <int64_t>status.st_ctim.tv_sec * 1_000_000_000 + status.st_ctim.tv_nsec
+def _release_later():
+    timer = threading.Timer(KEPT_S, _release_all)
+    timer.name, timer.daemon = "kstore-files", True
+    timer.start()
+
+
+def _release_all():
+    while keepers:
+        keepers.pop().release()
+
+
+os.register_at_fork(after_in_child=_release_all)

@@ -9,6 +9,7 @@ import os
 import time
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from functools import lru_cache, partial
 from typing import NamedTuple, TypeVar
 
@@ -96,6 +97,7 @@ class LogInFiles(QueueSource, Closable):
         """Ends the iterators of `follow`, and the holds of unfinished reads."""
         self._is_closed = True
         self._holds.clear()
+        self._replace_lookup(None)
         for woken in list(self._waiting):
             woken.set()
 
@@ -159,8 +161,11 @@ class LogInFiles(QueueSource, Closable):
 
     def _version(self) -> object:
         names = self._names()
-        time_ns = changed_ns(self._paths_of(names, names.bases[-1]).log) if names.bases else 0
-        return (self._start(names), names.bases[-1:], time_ns) if is_settled(time_ns) else object()
+        with suppress(IndexError, FileNotFoundError):
+            status = os.stat(self._paths_of(names, names.bases[-1]).log)
+            if is_settled(status.st_ctime_ns):
+                return self._start(names), names.bases[-1], status.st_ctime_ns, status.st_size
+        return object()
 
     # --- compaction ---
 
@@ -207,12 +212,19 @@ class LogInFiles(QueueSource, Closable):
         lookup = self._lookup
         return (None if lookup is None or self._is_closed else lookup.find(offset)) or self._search_record(offset)
 
+    def _replace_lookup(self, lookup: FileLookup | None) -> None:
+        old, self._lookup = self._lookup, lookup
+        if old is not None:
+            old.release()
+
     def _search_record(self, offset: int) -> Record | None:
         checkpoint = f"{self._root}/{LOG_START_OFFSET_CHECKPOINT}"
 
         def look(names: Names) -> Record | None:
             if is_settled(time_ns := changed_ns(checkpoint)):
-                self._lookup = FileLookup(names.bases, self._paths, self._start(names), checkpoint, time_ns)
+                self._replace_lookup(
+                    FileLookup(names.bases, self._paths, is_settled, self._start(names), checkpoint, time_ns)
+                )
             segment = next(self._segments_from(names, offset), None)
             return None if segment is None or offset < self._start(names) else segment.find_record(offset)
 
@@ -261,6 +273,8 @@ class LogInFiles(QueueSource, Closable):
 
 class ReadonlyLog(LogInFiles):
     """A log that another process may be writing. Created by `ReadonlyStore.log` and `Log.open(..., readonly=True)`."""
+
+    _may_be_kafkas = True
 
     def _reader_directory(self, kind: str) -> str:
         raise ValueError(

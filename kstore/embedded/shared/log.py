@@ -80,9 +80,9 @@ class SharedLog(WritableLog, LogInFiles):
         return max(super()._start(names), page[START_OFFSET])
 
     def _bounds(self) -> tuple[int, int]:
-        start_offset, page = self._start(self._names()), self._host.page
+        start_offset, end_offset = self._start(self._names()), self._host.page.settled_offset()
         # A read-only worker may have taken a job that is written and not yet published.
-        return super()._bounds() if page.is_changing else (start_offset, page.end_offset)
+        return super()._bounds() if end_offset < 0 else (start_offset, end_offset)
 
     def _version(self) -> object:
         return self._start(self._names()), self._host.page.end_offset
@@ -98,6 +98,7 @@ class SharedLog(WritableLog, LogInFiles):
 
     def delete_before(self, offset: int) -> int:
         """Deletes the records before `offset` like `Log.delete_before`, and does retention."""
+        self._replace_lookup(None)  # Its open files would keep their space.
         self._host.delete_before(offset_of("offset", offset))
         return self.start_offset
 
@@ -113,9 +114,11 @@ class SharedLog(WritableLog, LogInFiles):
 
     def compact(self) -> None:
         """Compacts the log now, like `Log.compact`. Appends go on."""
+        self._replace_lookup(None)
         self._host.compact()
 
     def _tend(self) -> None:
+        self._replace_lookup(None)
         self._host.tend()
 
     # --- the end ---
