@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from os import PathLike
+from pathlib import Path
 from time import monotonic, thread_time
 from typing import Protocol, Self
 from weakref import ref
@@ -171,8 +172,11 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
 
     def _reader_file(self, kind: str, name: str | None, path: str | PathLike[str] | None) -> str:
         file = super()._reader_file(kind, name, path)
-        if self._readers is not None and not self._readers.covers(self, file):
-            raise ValueError(f"add {file!r} to delete_finished, or the records of this {kind} may be deleted")
+        if self._readers is not None:
+            if not self._readers.covers(self, file):
+                raise ValueError(f"add {file!r} to delete_finished, or the records of this {kind} may be deleted")
+            with suppress(FileExistsError):  # An empty file keeps all records until the first commit.
+                Path(file).touch(0o644, exist_ok=False)
         return file
 
     def tend(self) -> None:

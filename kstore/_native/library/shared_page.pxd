@@ -23,10 +23,11 @@ cpdef enum:
     NAMED_OFFSET
     # 1 after a failure of the disk.
     HAS_FAILED
-    # The marks of the last keeper, which sets them freely: its time, and the end that it has seen.
+    # The marks of the last keeper, which sets them freely: its time, and the end and the start that it has seen.
     KEPT_MS
     KEPT_BASE_OFFSET
     KEPT_SIZE
+    KEPT_START_OFFSET
     MARKS
 
 

@@ -22,6 +22,10 @@ cdef extern from * nogil:
     void fence "__atomic_thread_fence"(int order)
     bint replace "__sync_bool_compare_and_swap"(int64_t *place, int64_t old, int64_t new)
 
+cdef enum:
+    # About ten microseconds.
+    LOOKS = 10_000
+
 PAGE_BYTES = sizeof(Fields)
 LogEnd = namedtuple("LogEnd", ["base_offset", "size", "offset"])
 
@@ -78,6 +82,14 @@ cdef class SharedPage:
     @property
     def is_changing(self):
         return load(&self.fields.is_changing, IN_ORDER) != 0
+
+    def settled_offset(self):
+        """The end offset after the change that is under way. -1 if that takes longer than a usual append."""
+        cdef int64_t _, version = load(&self.fields.version, IN_ORDER)
+        for _ in range(LOOKS):
+            if not load(&self.fields.is_changing, IN_ORDER) or load(&self.fields.version, IN_ORDER) != version:
+                return self.read_end().offset
+        return -1
 
     def begin_change(self):
         """Only for the process with the lock of the appenders, like `publish`."""

@@ -51,3 +51,7 @@ class JournalCore(Monitor):
     @abstractmethod
     def compact_in_place(self) -> None:
         """Calls `overwrite` with the state, because the disk has no room for more entries."""
+
+    @abstractmethod
+    def forked(self) -> None:
+        """Sets `refusal` in a child of the process that has opened the file."""

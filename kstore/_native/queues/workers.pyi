@@ -1,5 +1,6 @@
 from kstore._native.storage.file import FileHandle
 
+def worker_of(owner: int) -> int: ...
 def open_for_lock(path: str) -> FileHandle: ...
 
 class Lease:

@@ -21,6 +21,10 @@ cdef extern from "<fcntl.h>":
     enum: F_OFD_GETLK, F_OFD_SETLK
 
 
+cpdef int64_t worker_of(int64_t owner) noexcept:
+    return owner >> 32
+
+
 def open_for_lock(str path not None):
     """Opens or creates a file, which is closed with the last reference to the result. Raises OSError."""
     cdef int access = os.O_RDWR if os.access(path, os.W_OK) or not os.path.exists(path) else os.O_RDONLY
@@ -83,10 +87,10 @@ cdef class Worker:
     def gone(self, set owners not None):
         """The owners whose workers have ended."""
         cdef set alive = {self.number}
-        for number in {owner >> 32 for owner in owners} - alive:
+        for number in {worker_of(owner) for owner in owners} - alive:
             if self.lock_byte(<FileHandle?>self.handle, F_OFD_GETLK, F_WRLCK, number) != F_UNLCK:
                 alive.add(number)
-        return [owner for owner in owners if owner >> 32 not in alive]
+        return [owner for owner in owners if worker_of(owner) not in alive]
 
     cdef int lock_byte(self, FileHandle handle, int command, short kind, int64_t number) except -1:
         cdef flock request

@@ -13,7 +13,7 @@ from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.queues.counting import Counter, State
 from kstore.embedded.queues.error_file import ErrorFile
 from kstore.embedded.queues.finished import first_words, reader_files
-from kstore.embedded.queues.stored_queue import read_queue
+from kstore.embedded.queues.stored_queue import MAGIC, read_queue
 from kstore.embedded.reading.isolation import READ_UNCOMMITTED
 from kstore.embedded.readonly.log import ReadonlyLog, open_readonly, partitions_in
 from kstore.errors import KstoreError
@@ -43,12 +43,17 @@ def _find_queues(path: str, files: list[str]) -> dict[str, ReadonlyLog]:
     found = [open_readonly(path)] if has_segments(path) else map(partial(ReadonlyLog, path), partitions_in(path))
     if not (logs := {os.path.basename(log.path): log for log in found}):
         raise UsageError(f"{path} has no log")
-    queues = {file: log for log in logs.values() for file in reader_files(log) if file.endswith(".queue")}
+    queues = {file: log for log in logs.values() for file in reader_files(log) if _is_queue(file)}
     for file in files:
         if (name := os.fsdecode(first_words(file)[-1])) not in logs:
             raise UsageError(f"{file} is no queue of a log in {path}")
         queues[os.path.realpath(file)] = logs[name]
     return queues
+
+
+def _is_queue(file: str) -> bool:
+    kind = first_words(file)[0]
+    return kind == MAGIC or (bool(kind) and file.endswith(".queue"))
 
 
 def _counts(file: str, log: ReadonlyLog) -> Iterator[Row]:

@@ -21,7 +21,7 @@ from kstore.embedded.aio.cursor import AsyncCursor
 from kstore.embedded.aio.iterator import LogIterator
 from kstore.embedded.aio.queue import AsyncQueue
 from kstore.embedded.aio.table import AsyncTable
-from kstore.embedded.aio.threads import LONGEST_TURN_S, Opening, closers, openers, readers, tenders, writers
+from kstore.embedded.aio.threads import LONGEST_TURN_S, Opening, Threads, closers, openers, readers, tenders, writers
 from kstore.embedded.aio.waiting import Signal, wait_in_files, wait_in_log
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
 from kstore.embedded.log import Log
@@ -52,6 +52,7 @@ class AsyncReadonlyLog:
 
     def __init__(self, log: "Log | SharedLog | ReadonlyLog") -> None:
         self._readable = log
+        self._writers = Threads(writers.pool)
 
     @property
     def path(self) -> str:
@@ -175,7 +176,7 @@ class AsyncReadonlyLog:
         return await readers.run(self._readable._fetch, offset, max_bytes)
 
     async def close(self) -> None:
-        await closers.run_to_end(self._readable.close)
+        await self._writers.close_after(self._readable.close)
 
     async def __aenter__(self) -> Self:
         self._readable.__enter__()
@@ -279,7 +280,7 @@ class AsyncLog(AsyncReadonlyLog):
     async def _write(self, write: Callable[[], Result], try_write: Callable[[], Result] | None = None) -> Result:
         """`try_write` raises DiskWaitError where `write` would wait for another process."""
         if self._log._may_wait:
-            return await writers.run(write)
+            return await self._writers.run(write)
         if self._held_up or self._needs_flush():
             return await self._write_in_order(write, try_write)
         try:
@@ -303,10 +304,10 @@ class AsyncLog(AsyncReadonlyLog):
         try:
             async with self._in_order:
                 if isinstance(self._log, Log) and self._needs_flush():
-                    await writers.run(self._log._flush_rolled)
+                    await self._writers.run(self._log._flush_rolled)
                 with suppress(DiskWaitError):
                     return (try_write or write)()
-                return await writers.run(write)
+                return await self._writers.run(write)
         finally:
             self._held_up -= 1
 
@@ -322,14 +323,14 @@ class AsyncLog(AsyncReadonlyLog):
     async def flush(self) -> None:
         """Makes all earlier appends durable, like `Log.flush`."""
         if isinstance(self._log, SharedLog):  # The fsync of another process may not report this one's lost pages.
-            await writers.run(self._log.flush)
+            await self._writers.run(self._log.flush)
             return
         log, end_offset = self._log, self._log.end_offset
         while log.flushed_offset < end_offset <= log.end_offset:
             running = self._flushing
             # A finished flush stays in `_flushing` until the next turn of the loop, so check `done()`.
             if running is None or running.done():
-                running = self._flushing = asyncio.ensure_future(writers.run(log.flush))
+                running = self._flushing = asyncio.ensure_future(self._writers.run(log.flush))
                 running.add_done_callback(self._flushed)
             # Shield the shared flush, so that the cancellation of one task does not cancel it for the others.
             await asyncio.shield(running)
@@ -344,7 +345,7 @@ class AsyncLog(AsyncReadonlyLog):
 
     async def truncate_to(self, offset: int) -> int:
         """Removes the records from `offset` on, like `Log.truncate_to`."""
-        return await writers.run(self._log.truncate_to, offset)
+        return await self._writers.run(self._log.truncate_to, offset)
 
     async def compact(self) -> None:
         """Compacts the log now, like `Log.compact`."""

@@ -8,7 +8,7 @@ from time import monotonic
 from types import TracebackType
 from typing import Self
 
-from kstore.embedded.aio.threads import Threads, closers, readers
+from kstore.embedded.aio.threads import Pool, Threads, readers
 from kstore.embedded.aio.waiting import deadline_after
 from kstore.embedded.queues.counting import DelayedJob, QueueCounts
 from kstore.embedded.queues.queue import POLL_S, FailedJob, Job, JobRecord, Queue
@@ -78,7 +78,7 @@ class AsyncQueue:
         self._wait_for_offset = wait_for_offset
         self.path = queue.path
         # Takes have a thread of their own, so that idle tasks do not delay a renewal.
-        self._taker, self._threads = Threads("take", 1), Threads("queue", CALLING_THREADS)
+        self._taker, self._threads = Threads(Pool("take", 1)), Threads(Pool("queue", CALLING_THREADS))
 
     def __repr__(self) -> str:
         return f"<AsyncQueue of {self._queue!r}>"
@@ -151,7 +151,7 @@ class AsyncQueue:
 
     async def close(self) -> None:
         """The jobs that have not ended return to the queue."""
-        await closers.run_to_end(self._queue.close)
+        await self._threads.close_after(self._queue.close)
 
     async def __aenter__(self) -> Self:
         await self._threads.run_to_end(self._queue._open)

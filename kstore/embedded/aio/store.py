@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Literal, Self, overload
 
 from kstore.clock import Clock
 from kstore.embedded.aio.log import AsyncLog, AsyncReadonlyLog
-from kstore.embedded.aio.threads import Opening, closers, openers, readers, tenders, writers
+from kstore.embedded.aio.threads import Opening, Threads, openers, readers, tenders, writers
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.views.scan import Offsets, Scan
 from kstore.embedded.readonly.store import ReadonlyStore
@@ -25,6 +25,7 @@ class AsyncReadonlyStore:
 
     def __init__(self, store: LogStore | ReadonlyStore) -> None:
         self._readable = store
+        self._writers = Threads(writers.pool)
         self.path = store.path
 
     def __repr__(self) -> str:
@@ -69,7 +70,7 @@ class AsyncReadonlyStore:
         )
 
     async def close(self) -> None:
-        await closers.run_to_end(self._readable.close)
+        await self._writers.close_after(self._readable.close)
 
     async def __aenter__(self) -> Self:
         self._readable.__enter__()
@@ -124,25 +125,27 @@ class AsyncLogStore(AsyncReadonlyStore):
         self, topic: str, *, partitions: int = 1, exist_ok: bool = False, **options: "Unpack[LogOptions]"
     ) -> None:
         """Creates a topic, like `LogStore.create`."""
-        await writers.run(self._store.create, topic, partitions=partitions, exist_ok=exist_ok, **options)
+        await self._writers.run(self._store.create, topic, partitions=partitions, exist_ok=exist_ok, **options)
 
     async def configure(self, topic: str, **options: "Unpack[LogOptions]") -> None:
         """Changes options of a topic, like `LogStore.configure`."""
-        await writers.run(self._store.configure, topic, **options)
+        await self._writers.run(self._store.configure, topic, **options)
 
     async def grow(self, topic: str, partitions: int) -> None:
         """Gives a topic more partitions."""
-        await writers.run(self._store.grow, topic, partitions)
+        await self._writers.run(self._store.grow, topic, partitions)
 
     async def delete(self, topic: str) -> None:
         """Deletes a topic, like `LogStore.delete`."""
-        await writers.run(self._store.delete, topic)
+        await self._writers.run(self._store.delete, topic)
 
     def log(
         self, topic: str, partition: int = 0, *, compression: str = "none", compression_level: int | None = None
     ) -> AsyncLog:
         """The log of one partition, like `LogStore.log`."""
-        return AsyncLog(self._store.log(topic, partition, compression=compression, compression_level=compression_level))
+        log = AsyncLog(self._store.log(topic, partition, compression=compression, compression_level=compression_level))
+        log._writers = self._writers  # The close of the store waits for its appends.
+        return log
 
     def partition_for(self, topic: str, key: bytes | str) -> int:
         """The partition to which Kafka's producers send a record with this key."""
@@ -150,7 +153,7 @@ class AsyncLogStore(AsyncReadonlyStore):
 
     async def flush(self) -> None:
         """Makes all earlier appends to all logs durable."""
-        await writers.run(self._store.flush)
+        await self._writers.run(self._store.flush)
 
     async def tend(self) -> None:
         """Does the background work that is due."""

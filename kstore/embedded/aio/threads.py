@@ -7,7 +7,7 @@ close or a renewal does not wait behind the calls that wait for it.
 import asyncio
 import os
 from collections.abc import Callable, Coroutine, Generator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
@@ -22,17 +22,37 @@ Arguments = ParamSpec("Arguments")
 LONGEST_TURN_S = 0.001
 
 
-class Threads:
+class Pool:
     """Up to `count` threads, which start when they are needed and end with this object."""
 
     def __init__(self, name: str, count: int) -> None:
         self._new_pool = partial(ThreadPoolExecutor, count, f"kstore-{name}")
         self._pid, self._pool = os.getpid(), self._new_pool()
 
-    def start(self, function: Callable[[], Result]) -> "asyncio.Future[Result]":
+    def submit(self, function: Callable[[], Result]) -> Future[Result]:
         if self._pid != os.getpid():  # A forked child has none of the threads.
             self._pool, self._pid = self._new_pool(), os.getpid()
-        return asyncio.get_running_loop().run_in_executor(self._pool, function)
+        return self._pool.submit(function)
+
+
+class Threads:
+    """The calls of one owner in a pool."""
+
+    def __init__(self, pool: Pool) -> None:
+        self.pool = pool
+        # Each with the process that runs it.
+        self._unfinished: dict[Future[Any], int] = {}
+
+    def start(self, function: Callable[[], Result]) -> "asyncio.Future[Result]":
+        call = self.pool.submit(function)
+        self._unfinished[call] = os.getpid()
+        call.add_done_callback(self._unfinished.pop)
+        return asyncio.wrap_future(call)
+
+    async def close_after(self, close: Callable[[], object]) -> None:
+        """Calls `close` when the earlier calls have ended, even if the caller is cancelled."""
+        earlier = [call for call, pid in self._unfinished.copy().items() if pid == os.getpid()]
+        await closers.run_to_end(lambda: (wait(earlier), close()))
 
     async def run(
         self, function: Callable[Arguments, Result], /, *arguments: Arguments.args, **options: Arguments.kwargs
@@ -60,11 +80,11 @@ class Threads:
         return running.result()
 
 
-readers = Threads("read", 16)
-writers = Threads("write", 32)
-tenders = Threads("tend", 8)
-openers = Threads("open", 8)
-closers = Threads("close", 32)
+readers = Threads(Pool("read", 16))
+writers = Threads(Pool("write", 32))
+tenders = Threads(Pool("tend", 8))
+openers = Threads(Pool("open", 8))
+closers = Threads(Pool("close", 32))
 
 
 class Closable(Protocol):

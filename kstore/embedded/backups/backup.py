@@ -53,6 +53,7 @@ def backup(source: Path | Sequence[Path], target: Path, *, on_progress: OnProgre
 
 
 def _repeat(source: Source, target: Target, previous: Manifest | None, on_progress: OnProgress) -> BackupResult:
+    # Errors of one patience share a deadline, so that a passing change does not use up the second look at damage.
     deadlines: dict[float, float] = {}
     while True:
         try:

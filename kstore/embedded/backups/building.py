@@ -12,7 +12,7 @@ from kstore.embedded.backups.pins import Pin
 from kstore.embedded.backups.segment_copy import copy_segment
 from kstore.embedded.backups.source import Content, SourceLog
 from kstore.embedded.backups.target import Target
-from kstore.embedded.queues.error_file import set_rights
+from kstore.embedded.paths.rights import set_rights
 from kstore.errors import BackupError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.checkpoints import Checkpoints
@@ -47,7 +47,11 @@ class Building:
         self._on_progress = on_progress
         self._log_dir = LogDir(target.new)
         self._logs: dict[TopicPartition, PartitionLog] = {}
-        self.segments = {_name_of(log, pin): pin.version for log in content.logs for pin in log.pins[:-1]}
+        self.segments = {
+            _name_of(log, pin): f"{pin.version} {following.base_offset}"
+            for log in content.logs
+            for pin, following in pairwise(log.pins)
+        }
         self._unchanged = {name for name, version in self.segments.items() if previous.get(name) == version}
         sizes = {_name_of(log, pin): pin.status.st_size for log in content.logs for pin in log.pins}
         self.linked_bytes = sum(sizes[name] for name in self._unchanged)

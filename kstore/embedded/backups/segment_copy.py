@@ -7,7 +7,6 @@ from collections.abc import Callable
 
 from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, RecordBatch
 from kstore._native.storage.file_records import FileRecords
-from kstore._native.storage.scan import BatchHeader
 from kstore.embedded.backups.pins import ChangedError, Pin
 from kstore.embedded.backups.source import SourceLog
 from kstore.errors import KafkaError
@@ -40,11 +39,10 @@ def copy_segment(log: SourceLog, pin: Pin, following: Pin | None, path: str, adv
 
 def _check(log: SourceLog, pin: Pin, following: Pin | None, records: FileRecords) -> int:
     """Returns the size of the batches that belong into the backup."""
-    last: BatchHeader | None = None
     next_offset, size = pin.base_offset, 0
 
     def check_seam(offset: int) -> None:
-        if offset < next_offset or (offset > log.start_offset and _is_uncompacted(records, last)):
+        if offset < next_offset or (offset > max(log.start_offset, log.clean_offset) and not _may_be_compacted(pin)):
             raise damage(pin, f"offset {offset} follows offset {next_offset - 1}, at position {size}")
 
     for batch in records.check():
@@ -52,7 +50,7 @@ def _check(log: SourceLog, pin: Pin, following: Pin | None, records: FileRecords
             break
         if batch.base_offset != next_offset:
             check_seam(batch.base_offset)
-        last, next_offset, size = batch, batch.next_offset, size + batch.size_in_bytes
+        next_offset, size = batch.next_offset, size + batch.size_in_bytes
     may_be_torn = following is None and not log.is_closed
     if size < records.size_in_bytes and next_offset != log.end_offset and not (may_be_torn and _is_torn(records, size)):
         raise damage(pin, f"there is no valid batch at position {size}")
@@ -63,10 +61,9 @@ def _check(log: SourceLog, pin: Pin, following: Pin | None, records: FileRecords
     return size
 
 
-def _is_uncompacted(records: FileRecords, header: BatchHeader | None) -> bool:
-    """True if no compaction explains a gap after this batch, because it would have removed records without a key."""
-    batch = None if header is None else records.read_batch(header.position)
-    return batch is not None and any(record.key is None for record in batch.records())
+def _may_be_compacted(pin: Pin) -> bool:
+    """The cleaner's checkpoint lags, but kstore and Kafka set the mtime of a new segment in whole milliseconds."""
+    return pin.status.st_mtime_ns % 1_000_000 == 0
 
 
 def _is_torn(records: FileRecords, position: int) -> bool:

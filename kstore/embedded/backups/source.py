@@ -19,10 +19,9 @@ from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TRANSAC
 from kstore.embedded.backups.broker_cut import CutClient, broker_of
 from kstore.embedded.backups.pins import ChangedError, Pin, Pins, list_segments
 from kstore.embedded.paths.directories import has_segments
-from kstore.embedded.queues.finished import first_words
+from kstore.embedded.queues.finished import first_words, readers_in
 from kstore.embedded.queues.stored_queue import MAGIC, read_queue
 from kstore.embedded.reading.cursor_file import parse_place
-from kstore.embedded.reading.readable import is_reader_file
 from kstore.embedded.readonly.log import ReadonlyLog, partitions_in
 from kstore.errors import BackupError, CursorError, QueueError
 from kstore.log.dirs.dir_lock import is_locked_by_kafka
@@ -199,17 +198,11 @@ def _read_files(directory: str, names: Sequence[str]) -> Mapping[str, bytes]:
 
 
 def _read_readers(directory: str) -> dict[str, bytes]:
-    """The cursors and queues, also the ones that `path=` has given another ending."""
-    with os.scandir(directory) as entries:
-        files = [entry for entry in entries if entry.is_file()]
-    others = (each for each in files if offset_of(each.name) < 0 and each.name[0] != "." and each.name[-4:] != ".tmp")
-    readers = {each for each in others if first_words(each.path)[0].startswith(b"kstore-")}
-    readers |= {each for each in files if is_reader_file(each.name)}
     try:
-        found = {each.name: _read_reader(each.path) for each in readers}
+        found = {os.path.basename(path): _read_reader(path) for path in readers_in(directory)}
     except (QueueError, CursorError) as error:  # A read may have met a write.
         raise ChangedError(str(error), patience_s=1) from error
-    second_files = [each.name for each in files if each.name.endswith(READER_SUFFIXES) and each not in readers]
+    second_files = [name for name in os.listdir(directory) if name.endswith(READER_SUFFIXES) and name not in found]
     return {**found, **_read_files(directory, second_files)}
 
 

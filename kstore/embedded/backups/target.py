@@ -7,7 +7,6 @@ DST/.kstore_backup         the manifest
 
 import ctypes
 import errno
-import fcntl
 import json
 import os
 import shutil
@@ -16,6 +15,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from kstore.embedded.process.locks import try_flock
 from kstore.errors import BackupError
 from kstore.log.dirs.dir_lock import LOCK_FILE, is_locked
 from kstore.log.storage.checkpoint_file import fsync_directory, replace_file
@@ -26,7 +26,7 @@ AT_FDCWD, RENAME_EXCHANGE = -100, 2
 
 class Manifest(NamedTuple):
     source: str
-    # By their paths in the backup: the `Pin.version` of each sealed segment, and size and mtime of each file.
+    # By their paths in the backup: the version and end of each sealed segment, and size and mtime of each file.
     segments: dict[str, str]
     files: dict[str, str]
 
@@ -56,9 +56,8 @@ class Target:
             yield
 
     def _try_lock(self, descriptor: int) -> bool:
-        with suppress(BlockingIOError, FileNotFoundError):
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            return os.path.samestat(os.fstat(descriptor), os.stat(self._work))
+        with suppress(FileNotFoundError):
+            return try_flock(descriptor) and os.path.samestat(os.fstat(descriptor), os.stat(self._work))
         return False
 
     def clear(self) -> None:

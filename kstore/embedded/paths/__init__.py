@@ -1,1 +1,4 @@
-"""The directory of a log, a store or a broker. In dependency order: directories, home, memory_directory."""
+"""The directory of a log, a store or a broker.
+
+In dependency order: directories, home, memory_directory, rights.
+"""

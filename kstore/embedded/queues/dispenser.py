@@ -54,10 +54,10 @@ class Dispenser:
     def take(self) -> Delivery | None:
         """The available job with the lowest offset. Raises QueueError."""
         file, now_ms = self._file, self._now_ms()
+        if file.worker.abandoned or monotonic() >= self._next_sweep_s:
+            self._sweep(now_ms)  # first, so that a crash does not look like an expired lock
         if expired := file.deliveries.expire(now_ms):
             self._store_ends(expired, EXPIRED)
-        if file.worker.abandoned or monotonic() >= self._next_sweep_s:
-            self._sweep(now_ms)
         try:
             return self._deliver(now_ms) or (self._deliver(now_ms) if self._sweep(now_ms) else None)
         except OffsetOutOfRangeError as error:
@@ -162,8 +162,8 @@ class Dispenser:
 
     def _refresh(self) -> None:
         self._check_truncation()
-        self._store_ends(self._file.deliveries.expire(self._now_ms()), EXPIRED)
         self._sweep(self._now_ms())
+        self._store_ends(self._file.deliveries.expire(self._now_ms()), EXPIRED)
 
     def state(self) -> State:
         self._refresh()

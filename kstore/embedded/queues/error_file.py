@@ -11,14 +11,14 @@ directory, and some file systems keep those to one mount. A worker that has only
 import fcntl
 import json
 import os
-import stat
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from time import sleep
 from zlib import crc32
 
 from kstore._native.queues.workers import Worker, open_for_lock
 from kstore._native.storage.file import FileHandle
+from kstore.embedded.paths.rights import set_rights
+from kstore.embedded.process.locks import becomes_true, try_flock
 from kstore.embedded.reading.readable import ERRORS_SUFFIX
 from kstore.errors import QueueError
 
@@ -27,8 +27,6 @@ MAX_TEXT_BYTES = 300
 SLACK_BYTES = 16 * 1024
 # The bytes of the directory below this one are the numbers of workers.
 FIRST_QUEUE_BYTE = 2**31
-# A process that ends loses its two locks one after the other.
-LOOKS, PAUSE_S = 100, 0.02
 
 
 def text_of(error: BaseException | str | None) -> str | None:
@@ -40,15 +38,6 @@ def text_of(error: BaseException | str | None) -> str | None:
     if error is not None and not isinstance(error, str):
         raise TypeError(f"error must be an exception, a str or None, not {error!r:.80}")
     return error and error.encode(errors="replace")[:MAX_TEXT_BYTES].decode(errors="ignore")
-
-
-def set_rights(target: str, status: os.stat_result) -> None:
-    """Sets mode, group and owner, each as far as the user, its namespace and the file system allow it."""
-    with suppress(OSError):
-        os.chmod(target, stat.S_IMODE(status.st_mode))
-    for owner, group in ((-1, status.st_gid), (status.st_uid, -1)):
-        with suppress(OSError):
-            os.chown(target, owner, group)
 
 
 class ErrorFile:
@@ -87,11 +76,9 @@ class ErrorFile:
         with suppress(OSError):
             presence = self._presence = open_for_lock(self._path)
             set_rights(self._path, os.stat(self._queue_path))
-            for _ in range(LOOKS):
-                if worker.share_byte(byte) or _is_unlocked(presence):
-                    fcntl.flock(presence.fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
-                    return
-                sleep(PAUSE_S)
+            if becomes_true(lambda: worker.share_byte(byte) or try_flock(presence.fd)):
+                fcntl.flock(presence.fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
+                return
             worker.leave()
             raise QueueError(
                 f"{self._queue_path} has workers on another mount or machine, whose locks of the directory do not show"
@@ -105,11 +92,3 @@ class ErrorFile:
 def _lines(texts: Mapping[int, str | None]) -> bytes:
     """Each line begins with its newline, so that it does not continue a torn one."""
     return "".join(f"\n{json.dumps(each)}" for each in texts.items()).encode()
-
-
-def _is_unlocked(file: FileHandle) -> bool:
-    try:
-        fcntl.flock(file.fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    return True

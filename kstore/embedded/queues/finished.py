@@ -3,6 +3,7 @@
 import logging
 import os
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from typing import TypeAlias
 
 from kstore.embedded.paths.home import expand_home
@@ -12,7 +13,8 @@ from kstore.embedded.reading.places import check_place
 from kstore.embedded.reading.readable import READER_NAME, is_reader_file
 from kstore.embedded.reading.source import Source
 from kstore.errors import CursorError, KafkaError, QueueError
-from kstore.log.storage.directory import READER_SUFFIXES, DiskDirectory
+from kstore.log.dirs.dir_lock import LOCK_FILE
+from kstore.log.storage.directory import READER_SUFFIXES, DiskDirectory, offset_of
 from kstore.rate_limited_logger import RateLimitedLogger
 
 _rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=3600)
@@ -66,8 +68,23 @@ class NamedReaders:
 
 def reader_files(log: Source) -> list[str]:
     """The queues and cursors in the directory of the partition, and the ones of this log in the directory above."""
-    own, above = ([f"{each}/{name}" for name in os.listdir(each) if is_reader_file(name)] for each in _directories(log))
+    own, above = map(readers_in, _directories(log))
     return sorted(own + [path for path in above if not _is_of_other_log(log, path)])
+
+
+def readers_in(directory: str) -> list[str]:
+    """The paths of its queues and cursors, also the ones that `path=` has given another ending."""
+    with os.scandir(directory) as entries:
+        return [each.path for each in entries if each.is_file() and (is_reader_file(each.name) or _is_reader(each))]
+
+
+def _is_reader(file: os.DirEntry[str]) -> bool:
+    # To open and close `.lock` would end a lock of this process.
+    if offset_of(file.name) >= 0 or file.name == LOCK_FILE or file.name.endswith(".tmp"):
+        return False
+    with suppress(FileNotFoundError, PermissionError):
+        return first_words(file.path)[0] in (MAGIC, b"kstore-cursor")
+    return False
 
 
 def _directories(log: Source) -> tuple[str, str]:

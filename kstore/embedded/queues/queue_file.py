@@ -14,16 +14,17 @@ import logging
 import os
 import stat
 import threading
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import NamedTuple
 from zlib import crc32
 
 from kstore._native.queues.deliveries import ACKNOWLEDGED, ACQUIRED, AVAILABLE, Change, Deliveries, merged
 from kstore._native.queues.journal import ENTRY_SIZE, encode_entries, last_record
 from kstore._native.queues.workers import Worker
+from kstore.embedded.paths.rights import set_rights
 from kstore.embedded.process.guard import Guard
-from kstore.embedded.queues.error_file import ErrorFile, set_rights
+from kstore.embedded.queues.error_file import ErrorFile
 from kstore.embedded.queues.stored_queue import MAGIC, StoredQueue
 from kstore.embedded.reading.cursor_file import Place
 from kstore.embedded.reading.places import is_replaced
@@ -132,9 +133,21 @@ class QueueFile(Guard, StoredQueue):
             except OSError as error:
                 error.add_note(f"{self.name} needs {len(content)} bytes for its unfinished and failed jobs")
                 raise
-        self.overwrite(content, os.stat(self.path).st_size)
+        # The old entries go only when the snapshot is durable.
+        for size in (len(content), os.stat(self.path).st_size):
+            self.overwrite(content, size)
+            with self._refusing_after_errors():
+                self.sync_entries()
         self._header_size, self.limit = len(snapshot.header), snapshot.size
-        self.sync_entries()
+
+    @contextmanager
+    def _refusing_after_errors(self) -> Iterator[None]:
+        """A second fsync would report success."""
+        try:
+            yield
+        except OSError as error:
+            self.refusal = f"{self.name} could not be flushed ({error}): close it, and open it again"
+            raise
 
     def _landmarks(self, place: Place) -> list[Place]:
         """Earlier places at doubling distances. They limit the jobs that a truncation repeats."""
@@ -165,16 +178,12 @@ class QueueFile(Guard, StoredQueue):
                 return
             self.check()
             writes = self.writes
-            try:
+            with self._refusing_after_errors():
                 is_open = self.sync_entries()
                 is_loading, loads = self.deliveries is None, self._loads
                 if is_loading or loads != self._synced_loads or not is_open:
                     # Another process may have replaced the file, and died before it synced the name.
                     fsync_directory(os.path.dirname(self.path))
-            except OSError as error:
-                # A second fsync would report success.
-                self.refusal = f"{self.name} could not be flushed ({error}): close it, and open it again"
-                raise
             if not is_open:
                 self.check()
             self._synced_writes, self._synced_loads = writes, loads

@@ -10,11 +10,13 @@ from time import monotonic
 from weakref import WeakValueDictionary
 
 from kstore._native.queues.deliveries import AVAILABLE, RELEASE, Change, Deliveries
-from kstore._native.queues.workers import Worker
+from kstore._native.queues.workers import Worker, worker_of
 
 CRASHED = RELEASE
 # A process gets ordinary jobs again after so long, because it may finish none before it has taken several.
 PATIENCE_S = 30.0
+# It waits again, twice as long, after so many times its last wait. Its jobs may be long.
+REST_FACTOR = 4
 
 _by_queue: "WeakValueDictionary[str, Suspects]" = WeakValueDictionary()
 os.register_at_fork(after_in_child=_by_queue.clear)
@@ -45,6 +47,7 @@ class Suspects:
         self.running: Change | None = None
         # The suspect for which other jobs are held back, and the end of that.
         self._offset, self._deadline = -1, 0.0
+        self._wait_s = PATIENCE_S
 
     def is_running_alone(self, deliveries: Deliveries) -> bool:
         if self.running is not None:
@@ -54,12 +57,15 @@ class Suspects:
         return self.running is not None and monotonic() < self._deadline
 
     def is_process_busy(self, deliveries: Deliveries) -> bool:
-        return any(owner >> 32 in self.workers for owner in deliveries.owners())
+        return any(worker_of(owner) in self.workers for owner in deliveries.owners())
 
     def should_wait_for(self, offset: int) -> bool:
         """True if the process gets no other job, so that it becomes free for this suspect."""
-        if offset != self._offset and self.running is None:
-            self._offset, self._deadline = offset, monotonic() + PATIENCE_S
+        if self.running is not None:
+            return False
+        if offset != self._offset or monotonic() > self._deadline + REST_FACTOR * self._wait_s:
+            self._wait_s = 2 * self._wait_s if offset == self._offset else PATIENCE_S
+            self._offset, self._deadline = offset, monotonic() + self._wait_s
         return monotonic() < self._deadline
 
     def on_delivery(self, change: Change) -> None:

@@ -34,6 +34,8 @@ class Source(ABC):
 
     # True if a forked child goes on with the queues of the log.
     _survives_forks = False
+    # True if another program may write and compact the log.
+    _may_be_kafkas = False
 
     def __init__(self, topic_partition: TopicPartition) -> None:
         self._topic_partition = topic_partition

@@ -39,7 +39,7 @@ from kstore.log.storage.directory import (
     file_name,
     offset_of,
 )
-from kstore.log.storage.log_dir import LogDir
+from kstore.log.storage.log_dir import OUT_OF_DESCRIPTORS, LogDir
 from kstore.model import LONG_MAX, TopicPartition
 
 
@@ -92,6 +92,7 @@ class Appender(Guard, AppenderCore):
         # The end of the log and the time at the start of its last fsync.
         self._synced_offset = self._synced_ms = 0
         self._syncing = Guard(self.name)
+        self._pid = os.getpid()  # last, because other threads go on then
 
     @abstractmethod
     def join(self) -> SharedPage: ...
@@ -121,6 +122,10 @@ class Appender(Guard, AppenderCore):
         """Takes the log offline for all processes, if the error has done so for this one."""
         self.page.raise_to(HAS_FAILED, self._log_dir.failure is not None)
         return error
+
+    def _sync_error(self, doing: str, error: OSError) -> KafkaStorageError:
+        self.page.raise_to(HAS_FAILED, error.errno not in OUT_OF_DESCRIPTORS)  # at once, because others go on
+        return self._log_dir.sync_error(doing, error)
 
     def _write_error(self, number: int) -> KafkaStorageError:
         error = OSError(number, os.strerror(number))
@@ -187,7 +192,7 @@ class Appender(Guard, AppenderCore):
             end = LogEnd(end.base_offset, end.size + batch.size_in_bytes, batch.next_offset)
         file.truncate_to(end.size)
         # After a power cut a torn batch must not return before later ones. A killed process may have made the cut.
-        with self._reporting("flushing", self._log_dir.sync_error):
+        with self._reporting("flushing", self._sync_error):
             file.flush()
         return end
 
@@ -214,7 +219,7 @@ class Appender(Guard, AppenderCore):
         self.check_online(page)
         end = page.end
         written = self._written.copy()
-        with self._reporting("flushing", self._log_dir.sync_error):
+        with self._reporting("flushing", self._sync_error):
             for segment in written.values():
                 segment.file.flush()
             for base_offset in self._unflushed_segments(end) - written.keys():

@@ -4,6 +4,7 @@ The first member recovers the log like an exclusive owner and fills the page. Th
 A forked child is no member, and joins at its first use of the log.
 """
 
+import os
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -15,11 +16,13 @@ from kstore._native.library.shared_page import (
     KEPT_BASE_OFFSET,
     KEPT_MS,
     KEPT_SIZE,
+    KEPT_START_OFFSET,
     LEADER_EPOCH,
     START_OFFSET,
     LogEnd,
     SharedPage,
 )
+from kstore._native.signals import uninterrupted
 from kstore.clock import Clock
 from kstore.embedded.compacting import check_policy
 from kstore.embedded.process.closing import close_all, take
@@ -39,9 +42,12 @@ from kstore.model import LONG_MAX, TopicPartition
 # A keeper is due after a roll, after so long, and after so many bytes without an index.
 KEEPING_MS = 60_000
 COMPACTED_KEEPING_MS = 15_000
+IDLE_KEEPING_MS = 300_000
 UNINDEXED_BYTES = 16 * 1024 * 1024
 
 Work = Callable[[Keeper], object]
+
+_noticing = Guard("the check for a fork")
 
 
 class SharedHost(Appender):
@@ -62,15 +68,25 @@ class SharedHost(Appender):
         super().__init__(root, topic_partition, config, clock)
 
     def _reset(self) -> None:
-        super()._reset()
         # Its steps use the bytes TURN and KEEPER, which do not exclude the threads of one process.
         self._duty = Guard(self.name)
         self._kept_logs: KeptLogs | None = None
         self._maintenance: MaintenanceThread | None = None
+        super()._reset()
 
     def forked(self) -> None:
         self.reset_lock()
         self._reset()
+
+    def _notice_fork(self) -> None:
+        """A fork from C, as in uWSGI, calls no hook of Python."""
+        if self._pid != os.getpid():
+            uninterrupted(lambda: _noticing.run_locked(self._leave_parent))
+
+    def _leave_parent(self) -> None:
+        if self._pid != os.getpid():
+            self._membership.close_files()
+            self.forked()
 
     def _repeat(self, attempt: Callable[[], bool]) -> None:
         """Repeats a step until it gets its lock. Signal handlers and green threads run in between."""
@@ -82,6 +98,7 @@ class SharedHost(Appender):
 
     def join(self) -> SharedPage:
         self.check()
+        self._notice_fork()
         if self._page is None:
             self._repeat(self._try_to_join)
         return self.page
@@ -99,7 +116,7 @@ class SharedHost(Appender):
                 return False
             page = self._recover() if membership.is_alone else membership.open_page()
             self.check_online(page)
-            membership.take(MEMBER)
+            membership.become_member()
             membership.release(TURN)
             if self._background and self._maintenance is None:
                 with suppress(RuntimeError):  # No thread starts at the exit. `close` does overdue work.
@@ -122,7 +139,8 @@ class SharedHost(Appender):
             log.prepare_append(log.latest_epoch, log.log_end_offset)
             page[LEADER_EPOCH], page[FLUSHED_OFFSET] = log.latest_epoch, log.recovery_point
             page.publish(active.base_offset, active.size, log.log_end_offset)
-            _note_keeping(page, page.end, now_ms)
+            # A compaction may be overdue, and this process may be short-lived.
+            _note_keeping(page, page.end, 0 if self.config.compact else now_ms)
         finally:
             logs.close_handles()
         return page
@@ -137,7 +155,7 @@ class SharedHost(Appender):
             self._release_sealed()
             if not 0 <= self.clock.now_ms() - self._synced_ms < self.config.flush_ms:
                 self.flush()
-            self._duty.run_step(lambda: None if self.refusal else self._keep_if_due(Keeper.tend))
+            self._duty.run_step(lambda: None if self.refusal else self._keep_if_due())
 
     def compact(self) -> None:
         check_policy(self.topic_partition, self.config)
@@ -148,7 +166,6 @@ class SharedHost(Appender):
         if offset > (end_offset := self.settled_end().offset):
             raise OffsetOutOfRangeError(f"{self.topic_partition}: offset {offset} is above the end, {end_offset}")
         self.page.raise_to(START_OFFSET, max(0, offset))
-        self.page[KEPT_BASE_OFFSET] = -1
         if wait:
             self.keep(Keeper.retain)
 
@@ -162,12 +179,17 @@ class SharedHost(Appender):
         self.join()
         self._repeat(attempt)
 
-    def _keep_if_due(self, work: Work) -> None:
+    def _is_overdue(self) -> bool:
         page, end = self.page, self.page.end
-        interval_ms = COMPACTED_KEEPING_MS if self.config.compact else KEEPING_MS
+        is_idle = (end.base_offset, end.size) == (page[KEPT_BASE_OFFSET], page[KEPT_SIZE])
+        interval_ms = COMPACTED_KEEPING_MS if self.config.compact else IDLE_KEEPING_MS if is_idle else KEEPING_MS
+        return abs(self.clock.now_ms() - page[KEPT_MS]) >= interval_ms
+
+    def _keep_if_due(self) -> None:
+        page, end = self.page, self.page.end
         has_grown = end.base_offset != page[KEPT_BASE_OFFSET] or end.size - page[KEPT_SIZE] >= UNINDEXED_BYTES
-        if has_grown or abs(self.clock.now_ms() - page[KEPT_MS]) >= interval_ms:
-            self._try_to_keep(work)
+        if has_grown or page[START_OFFSET] > page[KEPT_START_OFFSET] or self._is_overdue():
+            self._try_to_keep(Keeper.tend)
 
     def _try_to_keep(self, work: Work, *, rolls: bool = False) -> bool:
         try:
@@ -185,6 +207,7 @@ class SharedHost(Appender):
         start_offset = page[START_OFFSET]  # It is read first, so that it is not above the end.
         end = self.run_exclusive(self._roll if rolls else self._settle)
         _note_keeping(page, end, now_ms)
+        page[KEPT_START_OFFSET] = start_offset
         self._release_sealed()
         self.sync(end.offset)
         logs = self._kept_logs = KeptLogs(self.root, self.config, is_last=is_last)
@@ -204,6 +227,7 @@ class SharedHost(Appender):
     # --- leaving ---
 
     def run_to_end(self, function: Callable[[], object]) -> None:
+        self._notice_fork()
         again = partial(self.run_to_end, function)
         if not self._duty.postpone(again) and not self._syncing.postpone(again):
             super().run_to_end(function)
@@ -227,8 +251,8 @@ class SharedHost(Appender):
 
     def _do_last_work(self) -> None:
         with suppress(KafkaStorageError):  # It is logged, and the records are durable without this work.
-            if self._background:
-                self._keep_if_due(Keeper.tend)
+            if self._background and self._is_overdue():
+                self._try_to_keep(Keeper.tend)
             while not self._membership.take(TURN):
                 sleep(RETRY_S)
             self._membership.release(MEMBER)

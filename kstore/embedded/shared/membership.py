@@ -1,6 +1,7 @@
 """The locks of one process on a shared log. The system ends them with the process.
 
-.lock             a shared lock, which keeps out Kafka and all other exclusive owners
+.lock             a shared lock, which keeps out Kafka and all other exclusive owners. A member also has
+                      a shared flock, which shows it even if the other file was deleted
 .kstore_shared    [ SharedPage | the terms of the first member, as JSON ], and these locks:
 
     flock         the appender that changes the end of the log
@@ -19,6 +20,7 @@ from weakref import WeakSet
 
 from kstore._native.library.shared_page import PAGE_BYTES, SharedPage
 from kstore._native.monitor import Monitor
+from kstore.embedded.process.locks import becomes_true, try_flock
 from kstore.errors import ConfigError, InvalidConfigError
 from kstore.log.dirs.dir_lock import LOCK_FILE, holder_of, in_use, locked_range, try_lock
 from kstore.log.storage.checkpoint_file import fsync_directory, read_file
@@ -64,7 +66,11 @@ class Membership:
 
     def take(self, byte: int) -> bool:
         """False if another process has the byte."""
-        return try_lock(self.descriptor, fcntl.F_RDLCK if byte == MEMBER else fcntl.F_WRLCK, byte, 1)
+        return try_lock(self.descriptor, fcntl.F_WRLCK, byte, 1)
+
+    def become_member(self) -> None:
+        try_lock(self.descriptor, fcntl.F_RDLCK, MEMBER, 1)
+        fcntl.flock(self._files[0], fcntl.LOCK_SH)
 
     def release(self, byte: int) -> None:
         try_lock(self.descriptor, fcntl.F_UNLCK, byte, 1)
@@ -75,6 +81,8 @@ class Membership:
 
     def create_page(self) -> SharedPage:
         """Overwrites the file, which needs no new block on a full disk."""
+        if not becomes_true(lambda: try_flock(self._files[0].fileno())):
+            raise ConfigError(f"{self._path} was deleted or replaced: close the log in all processes")
         terms = {"format": FORMAT, "device": os.fstat(self.descriptor).st_dev, "options": self._options}
         with open(self._path, "r+b") as file:
             file.write(bytes(PAGE_BYTES) + json.dumps(terms).encode())
@@ -103,10 +111,11 @@ class Membership:
         for file in reversed(self._files):
             # Closing is not enough while a child that was just forked still has the file.
             with suppress(OSError):
+                fcntl.flock(file, fcntl.LOCK_UN)
                 try_lock(file.fileno(), fcntl.F_UNLCK)
-        _forks.run_locked(self._close_files)
+        _forks.run_locked(self.close_files)
 
-    def _close_files(self) -> None:
+    def close_files(self) -> None:
         self.descriptor = -1
         while self._files:
             self._files.pop().close()
@@ -126,7 +135,7 @@ def _after_fork() -> None:
     """An inherited lock would not exclude the parent, and would outlive it."""
     _forks.reset_lock()
     for membership in list(_memberships):
-        membership._close_files()
+        membership.close_files()
 
 
 os.register_at_fork(before=_forks.hold, after_in_parent=_forks.let_go, after_in_child=_after_fork)

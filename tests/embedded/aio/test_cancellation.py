@@ -134,3 +134,13 @@ def test_waiting_tasks_open_in_their_order(request):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("kstore.embedded.process.waiting_line.RARE_RETRY_S", 600)
         assert asyncio.run(run()) == list(range(12))
+
+
+def test_close_waits_for_earlier_acceptances(writer):
+    async def run():
+        queue = kstore.AsyncLog(writer).queue("jobs", flush=True)
+        await asyncio.gather(*[job.accept() async for job in queue], queue.close())
+
+    writer.extend(["job"] * 40)
+    asyncio.run(run())
+    assert writer.queue("jobs").offset == 40

@@ -86,6 +86,8 @@ DAMAGE = {
     "value": lambda log: flip(first_segment(log), 70),
     "offset": lambda log: flip(first_segment(log), 75 + 6),
     "shortened": lambda log: os.truncate(first_segment(log), 150),
+    "emptied": lambda log: os.truncate(first_segment(log), 0),
+    "all files of a segment": lambda log: [file.unlink() for file in Path(log.path).glob("*010.*")],
     "length in the active segment": lambda log: flip(last_segment(log), 9),
     "length of the last batch": lambda log: flip(last_segment(log), 4 * 76 + 9),
     "last value": lambda log: flip(last_segment(log), 4 * 76 + 70),

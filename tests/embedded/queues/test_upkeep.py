@@ -11,7 +11,8 @@ import pytest
 
 import kstore
 from kstore.embedded import tending
-from kstore.embedded.queues import error_file, suspects
+from kstore.embedded.process import locks
+from kstore.embedded.queues import suspects
 from tests.embedded.logs import NOW, fill, flip, open_log, wait_for
 from tests.embedded.queues.jobs import drain
 
@@ -104,8 +105,9 @@ def test_signal_handler_stops_a_worker_after_its_job(writer, request):
 
 def test_last_delivery_after_a_crash_runs_alone_in_its_process(writer, monkeypatch):
     fill(writer, 4)
-    with writer.queue("jobs", max_deliveries=2) as crashing:
+    with writer.queue("jobs", max_deliveries=2, lock_s=1) as crashing:
         held = [crashing.take(), crashing.take()]
+    writer._clock().advance(seconds=2)
     one, other = (writer.queue("jobs", max_deliveries=2) for _ in range(2))
     with one.take() as job:
         assert (job.offset, other.take(timeout_s=0)) == (held[0].offset, None)
@@ -125,7 +127,7 @@ def test_queue_opens_where_rights_cannot_be_copied(writer, monkeypatch):
 
 
 def test_worker_whose_lock_of_the_directory_does_not_show_is_refused(writer, monkeypatch):
-    monkeypatch.setattr(error_file, "LOOKS", 2)
+    monkeypatch.setattr(locks, "LOOKS", 2)
     with Path(writer.path, "jobs.queue+errors.queue").open("w") as file:
         fcntl.flock(file, fcntl.LOCK_SH)
         with pytest.raises(kstore.QueueError, match="another mount"):
@@ -172,3 +174,14 @@ def test_background_work_and_close_delete_finished_records(tmp_path, shared, mon
         assert len(drain(log.queue("jobs"))) == 50
         wait_for(lambda: len(list(Path(log.path).glob("*.log*"))) == 1)
     assert kstore.Log.open(log.path, readonly=True).start_offset == 50
+
+
+def test_readers_without_a_commit_or_with_another_ending_keep_their_records(tmp_path):
+    with open_log(tmp_path, delete_finished="jobs") as log:
+        fill(log, 5)
+        drain(log.queue("jobs"))
+        cursor = log.cursor("audit")
+        assert log.delete_finished() == 0
+        cursor.reset(4)
+        kstore.Log.open(tmp_path, readonly=True).cursor(path=tmp_path / "other.state").reset(2)
+        assert log.delete_finished() == 2

@@ -12,8 +12,10 @@ import pytest
 import kstore
 from kstore.cli.logs.verify import verify
 from kstore.embedded import tending
+from kstore.embedded.process import locks
 from kstore.embedded.shared.keeper import Keeper
 from tests.embedded.logs import fill, first_segment, flip, offsets, open_log, wait_for
+from tests.embedded.programs import run_program
 from tests.embedded.queues.jobs import drain
 
 
@@ -177,3 +179,44 @@ def test_event_loop_goes_on_while_another_process_has_the_lock(tmp_path):
             assert log.flushed_offset == 6
 
     asyncio.run(run())
+
+
+FORK_FROM_C = """
+import ctypes, os, sys, kstore
+log = kstore.Log.open(sys.argv[1], shared=True, background=False)
+queue = log.queue("jobs")
+log.append("first")
+child = ctypes.PyDLL(None).fork()
+for _ in range(5000):
+    log.append("value")
+if child == 0:
+    try:
+        queue.take()
+    except kstore.ForkedError:
+        log.close()
+        os._exit(7)
+print(os.waitstatus_to_exitcode(os.wait()[1]), len(list(log)), os.path.exists(sys.argv[1] + "/.kafka_cleanshutdown"))
+log.close()
+"""
+
+
+def test_fork_without_the_hooks_of_python_loses_no_append(tmp_path):
+    assert run_program(FORK_FROM_C, tmp_path).stdout == "7 10001 False\n"
+
+
+def test_deleted_page_gives_no_second_set_of_writers(tmp_path, monkeypatch):
+    monkeypatch.setattr(locks, "LOOKS", 2)
+    with open_shared(tmp_path):
+        (tmp_path / ".kstore_shared").unlink()
+        with pytest.raises(kstore.ConfigError, match="deleted or replaced"):
+            open_shared(tmp_path)
+    open_shared(tmp_path).close()
+
+
+def test_short_programs_compact(tmp_path):
+    clock = kstore.ManualClock()
+    for values in (["old", "new"], []):
+        with kstore.Log.open(tmp_path, shared=True, clock=clock, cleanup_policy="compact", segment_ms=1000) as log:
+            log.extend(kstore.Message(value, "key") for value in values)
+        clock.advance(hours=1)
+    assert offsets(kstore.Log.open(tmp_path, readonly=True)) == [1]

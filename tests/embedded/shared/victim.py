@@ -62,6 +62,7 @@ def run(directory, failure, *, is_alone):
         if is_alone or "died" in told:
             raise
     with open_log(directory, **{**OPTIONS, "shared": False}) as log:
+        log.compact()  # Without the cleaner's checkpoint `verify` may take a hole for damage.
         compare(log, returned)
     assert not verify([str(directory)], as_json=False, quiet=True).damage
     os.close(returned)
