@@ -85,3 +85,9 @@ def test_readers_pass_only_records_that_were_given_up(kstore, tmp_path, kind):
         with closing(Consumer({"bootstrap.servers": ward.brokers.bootstrap_servers, "group.id": "g"})) as consumer:
             consumer.assign([TopicPartition(TOPIC, 0, 0)])
             assert [each.offset() for each in consumer.consume(len(expected), 30)] == expected
+
+
+def test_name_beyond_all_offsets_is_no_segment(kstore, data):
+    shutil.copy(second_segment(data), data / "orders-0" / f"{20 * '9'}.log")
+    assert "too large for an offset" in kstore("log", "verify", data).out
+    assert "nothing to repair" in kstore("log", "repair", data).out

@@ -121,6 +121,9 @@ class PartitionCheck:
         if file.kind == OTHER:
             self.findings.note(file.label, "unknown", "not a file of a broker")
             return
+        if file.base_offset > LONG_MAX:
+            self.findings.damaged(file.label, "offsets", "the number in its name is too large for an offset")
+            return
         known = self._files.setdefault(file.kind, {})
         if file.base_offset in known and file.base_offset >= 0 and file.kind != KRAFT_SNAPSHOT:
             if name != file_name(file.base_offset, os.path.splitext(name)[1]):

@@ -44,6 +44,7 @@ class StoredLog:
         with suppress(CorruptCheckpointError):  # The next start rebuilds it.
             epochs.load()
         bases = [offset_of(name) for name in self.directory.names() if name == file_name(offset_of(name), LOG_SUFFIX)]
+        bases = [base for base in bases if base <= LONG_MAX]
         self.segments = [
             Subject(
                 path, base, end, self.directory.size_of(file_name(base, LOG_SUFFIX)), end < LONG_MAX, epochs.entries
