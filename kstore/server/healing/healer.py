@@ -5,6 +5,7 @@ import logging
 import os
 from contextlib import suppress
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kstore.log.checks.direct_file import PIECE
 from kstore.log.checks.survey import survey
@@ -13,8 +14,10 @@ from kstore.log.segment.segment import Segment
 from kstore.log.storage.log_dir import LogDir
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.context import Context
-from kstore.server.healing.case import Case
 from kstore.server.healing.workers import OutdatedError, Workers, subject_of
+
+if TYPE_CHECKING:
+    from kstore.server.healing.case import Case
 
 rarely = RateLimitedLogger(logging.getLogger(__name__))
 
@@ -84,7 +87,9 @@ class Healer:
             self._case_of(log).add(segment, found)
         return True
 
-    def _case_of(self, log: PartitionLog) -> Case:
+    def _case_of(self, log: PartitionLog) -> "Case":
+        from kstore.server.healing.case import Case  # most brokers never need its memory
+
         if log not in self.cases:
             self.cases[log] = Case(self._context, self.workers, log, partial(self.check, log))
             self._context.replicas.logs.cleaner.in_repair.add(log)

@@ -4,7 +4,7 @@ import asyncio
 import logging
 from asyncio.tasks import sleep
 from contextlib import suppress
-from hashlib import blake2b
+from zlib import crc32
 
 from kstore.isolation import isolated
 from kstore.log.partition.partition_log import PartitionLog
@@ -81,7 +81,7 @@ class Scrub:
         return [log for log in self._context.replicas.logs.logs_in(self._log_dir) if log.log_end_offset]
 
     def _place_of(self, key: TopicPartition) -> int:
-        return int.from_bytes(blake2b(f"{key} {self._progress.began_ms}".encode(), digest_size=6).digest())
+        return crc32(f"{key} {self._progress.began_ms}".encode())
 
     async def _run_round(self) -> None:
         context, path = self._context, self._log_dir.path
@@ -96,7 +96,7 @@ class Scrub:
                     await self._scrub_log(log, place, self._progress.offset if place == self._progress.place else 0)
                 if self._is_wanted:
                     break
-                self._progress = self._progress._replace(place=place + 1, offset=0)
+                self._progress = self._progress._replace(offset=0)
         else:
             await check_checkpoints(context, self._healer.workers, self._log_dir)
             is_complete = self._log_dir not in self._healer.incomplete
