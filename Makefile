@@ -202,6 +202,8 @@ sanitize: $(VENV)/.test ## the native code under AddressSanitizer and UBSan
 	    $(BIN)/python -m pytest -n 2 -m "not kafka and not kcat" -p no:cacheprovider -p no:kstore \
 	    -o "pythonpath=$(SANITIZED) ." tests/_native tests/replica tests/log/partition \
 	    tests/embedded/reading tests/embedded/queues tests/embedded/test_arguments.py tests/embedded/test_batch.py \
+	    tests/embedded/shared tests/damage/test_unchecked_bytes.py tests/cli/test_log_verify.py tests/cli/test_log_repair.py \
+	    tests/log/storage/test_writeback.py \
 	    tests/client tests/server/shares tests/server/handlers/test_*fetch*.py tests/server/handlers/test_produce*.py
 
 # libFuzzer over the C core: MINUTES=n for all targets together, or RUNS=n inputs for each.
