@@ -51,11 +51,13 @@ cdef class Batches:
     """The batches of a slice of the log. Their headers are read as far as they are needed.
 
     No checksum covers a base offset, and a wrong one would skip records. So the offsets must rise, and stay in the log.
+    A last batch that follows a gap is left to the next read, which compares it with its successor in the log.
     """
 
     cdef FileSlice records
     cdef bint wait
     cdef object unread
+    cdef BatchHeader following
     cdef list headers
     cdef int64_t last_offset
     cdef int64_t log_end_offset
@@ -69,11 +71,18 @@ cdef class Batches:
     cdef bint reaches(self, int64_t offset) except -1:
         cdef BatchHeader header
         while self.last_offset < offset:
-            header = next(self.unread, None)
+            header, self.following = self.following, None
+            if header is None:
+                header = next(self.unread, None)
             if header is None:
                 return False
             if not self.last_offset < header.base_offset <= header.last_offset < self.log_end_offset:
                 raise CorruptRecordError(f"{self.records.path} has damaged offsets from byte {self.records.position}")
+            if self.headers and header.base_offset > self.last_offset + 1:
+                self.following = next(self.unread, None)
+                if self.following is None or self.following.base_offset <= header.last_offset:
+                    self.unread, self.following = iter(()), None
+                    return False
             self.headers.append(header)
             self.last_offset = header.last_offset
         return True
@@ -115,7 +124,7 @@ cdef class Batches:
                 if index == 0:
                     message = f"has a damaged batch at offsets {header.base_offset} to {header.last_offset}"
                     raise CorruptRecordError(f"{self.records.path} {message}")
-                self.headers, self.unread = self.headers[:index], iter(())
+                self.headers, self.unread, self.following = self.headers[:index], iter(()), None
                 self.last_offset = (<BatchHeader>self.headers[index - 1]).last_offset
                 return True
             batch += header.size_in_bytes
