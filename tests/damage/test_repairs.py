@@ -10,6 +10,7 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from kstore.errors import CorruptRecordError, KafkaStorageError
+from kstore.server.healing.case import Case
 from kstore.server.metrics.damage_metrics import damage_metrics
 from tests.cli.run import commit
 from tests.damage.harm import FIELDS, batches_in, flip, overwrite
@@ -128,6 +129,21 @@ def test_hole_across_the_log_start_needs_only_its_retained_part(ward):
         node.host.do(lambda node=node: ward.log(node).maybe_increment_log_start_offset(kept.base_offset))
     ward.scrub(leader)
     ward.wait_until_whole(ward.content(next(node for node in ward.all if node is not leader)))
+
+
+def test_lost_segment_is_read_only_with_its_aborts(ward, monkeypatch):
+    node, expected, seen = ward.leader, ward.content(ward.leader), []
+    ward.nodes.stop(node)
+    segment = ward.segments(node)[1]
+    for path in segment.parent.glob(f"{segment.stem}.*"):
+        path.unlink()
+    monkeypatch.setattr(
+        Case, "_on_repaired", lambda *_: seen.append(ward.log(node).collect_aborted_transactions(0, 999))
+    )
+    ward.nodes.start(node)
+    ward.scrub(node)
+    ward.wait_until_whole(expected)
+    assert seen == [expected[1]]
 
 
 def test_topic_id_is_written_again(ward):

@@ -27,10 +27,13 @@ def sound_headers(directory: Directory, base_offset: int, size: int, holes: Sequ
 class NewIndexes:
     """`write` and `close` run in any thread, the rest in the one that owns the log. Methods raise OSError."""
 
-    def __init__(self, log: PartitionLog, segment: Segment, *, with_aborts: bool, now_ms: int) -> None:
+    def __init__(
+        self, log: PartitionLog, segment: Segment, holes: Sequence[Hole], *, with_aborts: bool, now_ms: int
+    ) -> None:
         self._log = log
         self._segment = segment
         self._segments = WarmupSegments(log.segments)
+        self._holes = holes
         self._with_aborts = with_aborts
         self._now_ms = now_ms
 
@@ -58,7 +61,7 @@ class NewIndexes:
 
     def _headers(self, pace: Pace) -> Iterator[Header]:
         segment = self._segment
-        for header in sound_headers(self._log.directory, segment.base_offset, segment.size, segment.holes):
+        for header in sound_headers(self._log.directory, segment.base_offset, segment.size, self._holes):
             pace(0)
             yield header
 

@@ -45,6 +45,7 @@ class Patch:
         self.first_offset = -1
         self.next_offset = max(hole.first_offset, log_start_offset)
         self.size = 0
+        self.has_markers = False
 
     @property
     def wants_more(self) -> bool:
@@ -59,6 +60,7 @@ class Patch:
                 return False
             if self._is_dense or self._is_stored(batch):
                 self.first_offset = self.first_offset if self.size else batch.base_offset
+                self.has_markers |= batch.is_control
                 self.size += self._batches.write(batch.memoryview())
             self.next_offset = batch.next_offset
         return bool(batches)
@@ -89,6 +91,11 @@ class Patch:
             return hole.position + spare if self.first_offset > hole.first_offset else None
         was_cut = hole.end == self._subject.size and self._subject.is_sealed
         return hole.position if was_cut and hole.position + self.size <= MAX_SEGMENT_BYTES else None
+
+    def content(self) -> Iterator[bytes]:
+        self._batches.seek(0)
+        while piece := self._batches.read(PIECE):
+            yield piece
 
     def pieces(self) -> Iterator[tuple[bytes, int]]:
         """The bytes with their positions. Pieces meet at blocks, because an unreadable one must be written whole."""

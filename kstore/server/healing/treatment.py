@@ -106,7 +106,14 @@ class Treatment:
         assert start is not None
         rest = [hole._replace(end=start, end_offset=patch.first_offset)] if start > hole.position else []
         others = [each for each in segment.holes if not hole.position <= each.position <= each.end <= hole.end]
-        segment.holes, segment.size = tuple(sorted(others + rest)), max(segment.size, start + patch.size)
+        if (end := start + patch.size) > segment.size and patch.has_markers and not (others or rest):
+            # The batches may be those of a lost segment. Without its aborts they would be read as committed.
+            segment.holes, segment.size = (hole._replace(end=end),), end
+            segment.reopen()
+            self._log.on_segment_changed(segment)
+            if not self._follows_holes():
+                await self._write_indexes((), with_aborts=True)
+        segment.holes, segment.size = tuple(sorted(others + rest)), max(segment.size, end)
         segment.reopen()
         self._log.on_segment_changed(segment)
         return True
@@ -160,10 +167,16 @@ class Treatment:
     # --- indexes ---
 
     async def rebuild_indexes(self, *, with_aborts: bool) -> None:
-        log, segment = self._log, self._segment
-        if with_aborts and any(each.holes for each in log.segments.between(0, segment.base_offset + 1)):
+        if with_aborts and (self._segment.holes or self._follows_holes()):
             raise NotNowError("its transaction index needs damaged records")
-        indexes = NewIndexes(log, segment, with_aborts=with_aborts, now_ms=self._context.clock.now_ms())
+        await self._write_indexes(self._segment.holes, with_aborts=with_aborts)
+
+    def _follows_holes(self) -> bool:
+        return any(each.holes for each in self._log.segments if each.base_offset < self._segment.base_offset)
+
+    async def _write_indexes(self, holes: tuple[Hole, ...], *, with_aborts: bool) -> None:
+        now_ms = self._context.clock.now_ms()
+        indexes = NewIndexes(self._log, self._segment, holes, with_aborts=with_aborts, now_ms=now_ms)
         try:
             await self._workers.run(indexes.write, self.require_current)
             self.require_current(0)
