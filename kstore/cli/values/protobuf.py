@@ -14,7 +14,10 @@ from io import BytesIO
 
 from fastavro.io.binary_decoder import BinaryDecoder
 from google.protobuf import descriptor_pool
+from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
+from google.protobuf.internal.decoder import _DecodeVarint
+from google.protobuf.internal.encoder import _VarintBytes
 from google.protobuf.json_format import SerializeToJsonError, _Printer
 from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
@@ -24,6 +27,8 @@ from kstore.cli.values.framing import ReadPayload
 from kstore.cli.values.protoc import built_in
 
 ROOT = "_schema.proto"
+# Wire types.
+VARINT, WITH_LENGTH, FIXED_SIZES = 0, 2, {1: 8, 5: 4}
 
 
 class _LenientPrinter(_Printer):  # type: ignore[misc]
@@ -36,6 +41,43 @@ class _LenientPrinter(_Printer):  # type: ignore[misc]
             if not message.DESCRIPTOR.full_name.startswith("google.protobuf."):
                 raise
             return self._RegularMessageToJsonObject(message, {})
+
+    def _FieldToJsonObject(self, field: FieldDescriptor, value: object) -> object:
+        if field.type == field.TYPE_STRING and isinstance(value, bytes):  # So proto2 gives one that is not UTF-8.
+            return value.decode("utf-8", "backslashreplace")
+        return super()._FieldToJsonObject(field, value)
+
+
+def _with_escapes(kind: Descriptor, data: bytes) -> bytes:
+    """The message with escapes in its strings that are not UTF-8. Raises DecodeError, LookupError."""
+    result, position = bytearray(), 0
+    while (start := position) < len(data):
+        tag, position = _DecodeVarint(data, position)
+        number, wire_type = divmod(tag, 8)
+        if wire_type != WITH_LENGTH:
+            position = _DecodeVarint(data, position)[1] if wire_type == VARINT else position + FIXED_SIZES[wire_type]
+            result += data[start:position]
+            continue
+        size, start = _DecodeVarint(data, position)
+        if (position := start + size) > len(data):
+            raise DecodeError(f"field {number} of {kind.full_name} is cut off")
+        field, value = kind.fields_by_number.get(number), data[start:position]
+        if field is not None and field.type == field.TYPE_STRING:
+            value = value.decode("utf-8", "backslashreplace").encode()
+        elif field is not None and field.type == field.TYPE_MESSAGE:
+            value = _with_escapes(field.message_type, value)
+        result += _VarintBytes(tag) + _VarintBytes(len(value)) + value
+    return bytes(result)
+
+
+def _parse(kind: type[Message], data: bytes) -> Message:
+    """The parser of proto3 refuses a whole message for one string that is not UTF-8."""
+    try:
+        return kind.FromString(data)
+    except DecodeError:
+        with suppress(DecodeError, LookupError, RecursionError):
+            return kind.FromString(_with_escapes(kind.DESCRIPTOR, data))
+        raise
 
 
 def _name_at(root: FileDescriptorProto, path: tuple[int, ...], *, counts_maps: bool) -> str | None:
@@ -96,6 +138,6 @@ def protobuf_reader(schemas: Mapping[str, bytes], *, has_hidden_types: bool = Fa
             classes = _fitting(classes, data) or classes
         if len(classes) > 1 and has_hidden_types:
             raise ValueError(f"its type may be {' or '.join(each.DESCRIPTOR.full_name for each in classes)}")
-        return encode_json(printer._MessageToJsonObject(classes[0].FromString(data)))
+        return encode_json(printer._MessageToJsonObject(_parse(classes[0], data)))
 
     return read

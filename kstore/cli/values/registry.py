@@ -16,6 +16,7 @@ from typing import NamedTuple, TypeVar
 from cachetools import TTLCache
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient, SchemaRegistryError
 
+from kstore.cli.terminal.output import warn
 from kstore.cli.values.avro import avro_reader
 from kstore.cli.values.framing import DecodeError, ReadPayload, SchemaId
 from kstore.cli.values.protobuf import ROOT, protobuf_reader
@@ -113,9 +114,19 @@ class Registry:
                     if error.http_status_code not in OF_OTHER_SUBJECT:
                         raise
                     found = get(f"schemas/ids/{schema_id}", query)
+                    if form is SOURCE and self._may_have_contexts():
+                        warn(
+                            f"{subject} has no schema {schema_id}: that of the default context is used, and may differ"
+                        )
             return Schema.from_dict(found), found.get("subject") or ""
 
         return self._ask(f"schema {schema_id}", request)
+
+    def _may_have_contexts(self) -> bool:
+        try:
+            return any(each != "." for each in self._clients[SOURCE]._rest_client.get("contexts", {}))
+        except SchemaRegistryError as error:
+            return bool(error.http_status_code != NOT_FOUND)
 
     def _ask(self, what: str, request: Callable[[], Response]) -> Response:
         registry = f"the schema registry {self._url}"

@@ -250,6 +250,8 @@ def test_odd_protobuf_field_hides_no_other_and_no_type_is_taken_for_another(regi
         "00 0a06 0a0161 120162": '{"tags":{"a":"b"}}',
         "00 1206 0a0178 120101": '"any":{"type_url":"x","value":"AQ=="}',
         "00 1a08 08 80808080808001": f'"at":{{"seconds":"{2**42}","nanos":0}}',
+        "00 0a06 0a01fc 1201fd 1a02 0801": r'{"tags":{"\\xfc":"\\xfd"},"at":"1970-01-01T00:00:01Z"}',
+        "040200 0a05fc": "do not fit",
         "040200 0a0178": '{"a":"x"}',
         "040202 0a0178": '{"a":"x"}',
         "040202 0807": '{"b":7}',
@@ -262,7 +264,9 @@ def test_odd_protobuf_field_hides_no_other_and_no_type_is_taken_for_another(regi
         assert text in (content.error or content.text)
 
 
-def test_schema_and_its_references_come_from_the_context_of_the_topic(registry: FakeRegistry) -> None:
+def test_schema_and_its_references_come_from_the_context_of_the_topic(
+    registry: FakeRegistry, capsys: pytest.CaptureFixture[str]
+) -> None:
     def row(field: str) -> dict[str, object]:
         return {"schema": json.dumps({"type": "record", "name": "Row", "fields": [{"name": field, "type": "long"}]})}
 
@@ -273,6 +277,7 @@ def test_schema_and_its_references_come_from_the_context_of_the_topic(registry: 
 
     references = [{"name": "Row", "subject": "row", "version": 1}]
     pages = {
+        ("contexts", None): [".", ".eu"],
         ("schemas/ids/1", None): row("customer"),
         ("schemas/ids/1", "t-value"): {"schema": '"Row"', "subject": ":.eu:t-value", "references": references},
         ("subjects/:.eu:row/versions/1", None): row("order"),
@@ -283,3 +288,16 @@ def test_schema_and_its_references_come_from_the_context_of_the_topic(registry: 
     assert [decoder.decode(record, part).text for part in ("key", "value")] == ['{"customer":7}', '{"order":7}']
     letter = Record(0, 0, None, record.value, [("__dlq.errors.topic", b"t")])
     assert Decoder("dlq.t", opened).decode(letter, "value").text == '{"order":7}'
+    (warning,) = capsys.readouterr().err.splitlines()
+    assert "t-key has no schema 1" in warning
+    pages["contexts", None] = ["."]
+    assert Decoder("copy", opened).decode(record, "key").text == '{"customer":7}'
+    assert not capsys.readouterr().err
+
+
+@pytest.mark.parametrize("syntax", ["proto2", "proto3"])
+def test_protobuf_string_may_have_any_bytes(registry: FakeRegistry, syntax: str) -> None:
+    source = f'syntax = "{syntax}"; message M {{ optional string a = 1; optional bytes b = 2; }}'
+    prefix = SchemaRegistryClient({"url": registry.url}).register_schema("s", Schema(source, "PROTOBUF")).to_bytes(5)
+    content = decoded(prefix + bytes.fromhex("00 0a024dfc 1201fc"), open_registry(registry.url))
+    assert json.loads(content.text) == {"a": "M\\xfc", "b": "/A=="}
