@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
+from kstore import LogStore
 from tests.damage.harm import OF_SEGMENTS, batches_in, flip, overwrite
 from tests.damage.ward import TOPIC, Ward
 from tests.log.damaged import read_files
@@ -91,3 +92,44 @@ def test_name_beyond_all_offsets_is_no_segment(kstore, data):
     shutil.copy(second_segment(data), data / "orders-0" / f"{20 * '9'}.log")
     assert "too large for an offset" in kstore("log", "verify", data).out
     assert "nothing to repair" in kstore("log", "repair", data).out
+
+
+@pytest.mark.parametrize("lost", [".*", ".log"])
+def test_lost_segment_returns_with_its_aborts(kstore, data, backup, lost):
+    for path in data.glob(f"orders-0/{second_segment(data).stem}{lost}"):
+        path.unlink()
+    assert kstore("log", "repair", data, "--from", backup, "--execute").status == 0
+    verified = kstore("log", "verify", data)
+    assert verified.status == 0, verified.out
+
+
+@pytest.mark.parametrize("harm", [Path.unlink, lambda path: flip(path, 9)], ids=["lost", "changed"])
+def test_transaction_index_is_rebuilt(kstore, data, harm):
+    before = (index := second_segment(data).with_suffix(".txnindex")).read_bytes()
+    harm(index)
+    assert kstore("log", "repair", data).status == 1
+    assert kstore("log", "repair", data, "--execute").status == 0
+    assert index.read_bytes() == before
+
+
+def test_lost_segment_without_a_backup_is_named(kstore, data):
+    second_segment(data).unlink()
+    done = kstore("log", "repair", data, "--execute")
+    assert (done.status, "its file is lost" in done.out) == (1, True)
+
+
+def committed(root):
+    with LogStore.open(root, readonly=True) as store:
+        return [record.offset for record in store.log(TOPIC, 0).read(isolation="read_committed")]
+
+
+def test_marker_is_given_up_behind_another_repair(kstore, data, backup):
+    markers = [each for each in batches_in(second_segment(data)) if each.is_control]
+    for each in markers:
+        flip(second_segment(data), each.position + 70)
+    flip(min(data.glob("orders-0/*.log")), 3)
+    assert kstore("log", "repair", data, "--give-up", "--execute").status == 0
+    assert kstore("log", "verify", data).status == 0
+    restored = [each for each in batches_in(second_segment(data)) if each.is_control]
+    assert any(each.control_record()[0] == 1 for each in restored)
+    assert committed(data) == committed(backup)

@@ -17,15 +17,19 @@ MAGIC = 2
 
 def with_new_header(subject: Subject, hole: Hole, stored: bytes) -> bytes | None:
     """The stored batch, if only fields before its CRC are damaged, and its neighbours leave them one value."""
-    epoch = epoch_at(subject.epochs, hole.end_offset - 1)
-    if len(stored) < HEADER_SIZE or epoch < 0:
+    if len(stored) < HEADER_SIZE:
         return None
-    data = HEAD.pack(hole.first_offset, len(stored) - LOG_OVERHEAD, epoch, MAGIC) + stored[HEAD.size :]
+    length, rest = len(stored) - LOG_OVERHEAD, stored[HEAD.size :]
     try:
-        batch = RecordBatch(data)
+        batch = RecordBatch(HEAD.pack(0, length, 0, MAGIC) + rest)
     except CorruptRecordError:
         return None
-    return data if batch.is_crc_valid() and batch.next_offset == hole.end_offset else None
+    # Beside a gap the stored base offset counts, if another field explains the damage.
+    possible = range(hole.first_offset, hole.end_offset - batch.last_offset_delta)
+    base_offset = possible[0] if len(possible) == 1 else HEAD.unpack_from(stored)[0]
+    epoch = epoch_at(subject.epochs, base_offset + batch.last_offset_delta)
+    data = HEAD.pack(base_offset, length, epoch, MAGIC) + rest
+    return data if batch.is_crc_valid() and base_offset in possible and epoch >= 0 and data != stored else None
 
 
 class Marker(NamedTuple):

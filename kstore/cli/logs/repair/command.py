@@ -25,27 +25,39 @@ def repair(path: str, backup_path: str | None, *, may_give_up: bool, executes: b
                 resources.callback(DirLock(root_of(path)).release)
             except DirectoryInUseError as error:
                 raise UsageError(f"{error}; stop it for --execute") from None
-        plans = _plan(path, {} if backup_path is None else stored_logs(backup_path), resources, may_give_up)
+        logs, backups = stored_logs(path), {} if backup_path is None else stored_logs(backup_path)
+        plans = _plan(path, logs, backups, resources, may_give_up)
+        for plan in plans if backup_path is not None else ():
+            if plan.log.name not in backups and any(step.action is Action.GIVE_UP for step in plan.steps):
+                raise UsageError(f"{backup_path} lacks {plan.log.name}; to give up, name that partition without --from")
+        lost = [
+            f"{name}, segment {base_offset}: its file is lost; try --from, or restore the whole partition"
+            for name, log in logs.items()
+            for base_offset in log.lost_segments()
+            if not any(plan.log is log and plan.covers(base_offset) for plan in plans)
+        ]
         for plan in plans:
             _show(plan)
         possible = [plan for plan in plans if plan.changes or (plan.has_index_fault and not plan.steps)]
         for plan in possible if executes else ():
             carry_out(plan)
     left = sum(step.action is Action.NONE for plan in plans for step in plan.steps)
-    if not plans:
-        print("nothing to repair")
+    if lost or not plans:
+        print("\n".join(lost) or "nothing to repair")
     if possible and executes:
         print(f"{count_text(len(possible), 'segment')} rewritten; damaged bytes are kept in *.log.damaged")
     elif possible:
         print("nothing was changed; --execute does this")
     if left:
         print(f"still damaged: {count_text(left, 'range')}; give a backup with --from, or use --give-up")
-    return FAILED if left or (possible and not executes) else 0
+    return FAILED if left or lost or (possible and not executes) else 0
 
 
-def _plan(path: str, backups: dict[str, StoredLog], patches: ExitStack, may_give_up: bool) -> list[SegmentPlan]:
+def _plan(
+    path: str, logs: dict[str, StoredLog], backups: dict[str, StoredLog], patches: ExitStack, may_give_up: bool
+) -> list[SegmentPlan]:
     progress, plans = Progress("checking", log_bytes(path), enabled=True), []
-    for name, log in stored_logs(path).items():
+    for name, log in logs.items():
         backup = backups.get(name)
         is_foreign = (
             backup is not None and None not in (log.topic_id, backup.topic_id) and log.topic_id != backup.topic_id

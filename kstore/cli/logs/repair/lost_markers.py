@@ -3,9 +3,10 @@
 Without its marker a transaction would share the fate of its producer's next one.
 """
 
+from collections.abc import Iterable
 from contextlib import suppress
-from itertools import takewhile
 
+from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
 from kstore.cli.logs.repair.stored import StoredLog
 from kstore.cli.terminal.errors import UsageError
@@ -17,11 +18,11 @@ from kstore.log.segment.transaction_index import AbortedTxn, parse_aborted
 from kstore.log.storage.directory import SNAPSHOT_SUFFIX, TXN_INDEX_SUFFIX, offset_of
 
 
-def lost_markers(log: StoredLog, hole: Hole) -> dict[int, Marker]:
-    """The markers by their offsets. Raises UsageError, OSError."""
+def lost_markers(log: StoredLog, hole: Hole, before: Iterable[RecordBatch]) -> dict[int, Marker]:
+    """The markers by their offsets. `before` has the batches of the log up to the hole. Raises UsageError, OSError."""
     open_txns: dict[int, None] = {}
     epochs: dict[int, int] = {}
-    for batch in takewhile(lambda each: each.base_offset < hole.first_offset, log.batches(log.start_offset)):
+    for batch in before:
         if batch.is_control:
             open_txns.pop(batch.producer_id, None)
         elif batch.is_transactional:

@@ -9,19 +9,26 @@ from contextlib import closing
 
 from kstore.cli.logs.repair.plan import SegmentPlan
 from kstore.log.checks.direct_file import PIECE, DirectFile
-from kstore.log.checks.survey import survey
+from kstore.log.checks.survey import Subject
 from kstore.log.config import LogConfig
+from kstore.log.producers.producer_replay import apply_batch
+from kstore.log.producers.producer_state import ProducerState
 from kstore.log.repair.new_indexes import sound_headers
 from kstore.log.segment.damaged_end import free_name
+from kstore.log.segment.hole import Hole
 from kstore.log.segment.segment import Segment
+from kstore.log.segment.transaction_index import ENTRY, VERSION
 from kstore.log.storage.directory import (
     CLEANED_SUFFIX,
+    INDEX_SUFFIXES,
     LOG_SUFFIX,
     OFFSET_INDEX_SUFFIX,
     TIME_INDEX_SUFFIX,
+    TXN_INDEX_SUFFIX,
     DiskDirectory,
     file_name,
 )
+from kstore.model import TopicPartition
 
 
 def carry_out(plan: SegmentPlan) -> None:
@@ -41,13 +48,21 @@ def carry_out(plan: SegmentPlan) -> None:
         directory.sync()
         directory.rename(name + CLEANED_SUFFIX, name)
         directory.sync()
-        _write_indexes(plan)
+        subject = plan.segment._replace(size=os.path.getsize(plan.segment.path()))
+        found = plan.log.survey(subject, lambda _: None)
+        _write_indexes(directory, subject, found.holes)
+        if TXN_INDEX_SUFFIX in found.index_faults and plan.knows_transactions:
+            indexes.append(file_name(base_offset, TXN_INDEX_SUFFIX))
+            _write(directory, indexes[-1] + CLEANED_SUFFIX, _aborted_entries(plan), status)
         for index in indexes:
             _finish(directory, index + CLEANED_SUFFIX, status)
             directory.rename(index + CLEANED_SUFFIX, index)
     finally:
         for each in (name, *indexes):
             directory.delete(each + CLEANED_SUFFIX)
+    for lost in filter(plan.covers, plan.log.lost_segments()):
+        for suffix in INDEX_SUFFIXES:
+            directory.delete(file_name(lost, suffix))
     directory.sync()
 
 
@@ -79,10 +94,17 @@ def _finish(directory: DiskDirectory, name: str, like: os.stat_result) -> None:
     directory.sync_file(name)
 
 
-def _write_indexes(plan: SegmentPlan) -> None:
-    directory, config = plan.log.directory, LogConfig()
-    subject = plan.segment._replace(size=os.path.getsize(plan.segment.path()))
-    holes = survey(subject, lambda _: None).holes
+def _aborted_entries(plan: SegmentPlan) -> Iterator[bytes]:
+    state = ProducerState(TopicPartition(plan.log.name, 0), plan.log.directory, names=[])
+    for batch in plan.log.batches(0, plan.segment.base_offset):
+        if batch.is_transactional and (ended := apply_batch(state, batch, now_ms=0)):
+            if ended.is_aborted and batch.base_offset >= plan.segment.base_offset:
+                yield ENTRY.pack(VERSION, *state.aborted_txn(ended))
+            state.complete(ended)
+
+
+def _write_indexes(directory: DiskDirectory, subject: Subject, holes: list[Hole]) -> None:
+    config = LogConfig()
     new = Segment.create(
         directory,
         subject.base_offset,

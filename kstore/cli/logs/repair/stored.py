@@ -2,7 +2,8 @@
 
 import io
 import os
-from collections.abc import Iterator
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
 
 from kstore._native.batches.batch import RecordBatch
@@ -10,9 +11,13 @@ from kstore.cli.logs.checks.directory_check import DirectoriesCheck
 from kstore.cli.logs.checks.findings import Findings
 from kstore.cli.logs.files import CLEAN_SHUTDOWN, directory_names, is_partition_dir
 from kstore.cli.terminal.progress import Progress
+from kstore.errors import CorruptIndexError
 from kstore.log.checks.batches import walk
-from kstore.log.checks.survey import Subject
+from kstore.log.checks.direct_file import Pace
+from kstore.log.checks.survey import Subject, Survey, survey
+from kstore.log.partition.gaps import removed_segments
 from kstore.log.partition.leader_epoch import LeaderEpochCache
+from kstore.log.segment.transaction_index import parse_aborted
 from kstore.log.storage.checkpoint_file import (
     LOG_START_OFFSET_CHECKPOINT,
     RECOVERY_POINT_CHECKPOINT,
@@ -21,6 +26,7 @@ from kstore.log.storage.checkpoint_file import (
 from kstore.log.storage.directory import (
     LOG_SUFFIX,
     PARTITION_METADATA,
+    TXN_INDEX_SUFFIX,
     DiskDirectory,
     file_name,
     offset_of,
@@ -32,12 +38,15 @@ from kstore.model import LONG_MAX
 
 
 class StoredLog:
-    """`end_offset` is LONG_MAX if it is not known. Methods raise OSError."""
+    """The last segment ends at LONG_MAX, unless a clean stop has stored its end. Methods raise OSError."""
 
-    def __init__(self, path: str, *, start_offset: int, end_offset: int, is_compacted: bool | None) -> None:
+    def __init__(
+        self, path: str, *, start_offset: int, flushed_offset: int, is_clean: bool, is_compacted: bool | None
+    ) -> None:
         self.directory = DiskDirectory(path)
         self.name = os.path.basename(path)
         self.start_offset = start_offset
+        self.flushed_offset = flushed_offset
         self.is_compacted = is_compacted
         self.topic_id = parse_partition_metadata(self.directory.read_file(PARTITION_METADATA) or b"")
         epochs = LeaderEpochCache(self.directory)
@@ -45,6 +54,7 @@ class StoredLog:
             epochs.load()
         bases = [offset_of(name) for name in self.directory.names() if name == file_name(offset_of(name), LOG_SUFFIX)]
         bases = [base for base in bases if base <= LONG_MAX]
+        end_offset = flushed_offset if is_clean and flushed_offset >= max([1, *bases]) else LONG_MAX
         self.segments = [
             Subject(
                 path, base, end, self.directory.size_of(file_name(base, LOG_SUFFIX)), end < LONG_MAX, epochs.entries
@@ -52,9 +62,42 @@ class StoredLog:
             for base, end in zip(bases, [*bases[1:], end_offset], strict=False)
         ]
 
-    def batches(self, offset: int) -> Iterator[RecordBatch]:
-        """The batches with a valid CRC, from the one with this offset on."""
-        for segment in [each for each in self.segments if each.end_offset > offset]:
+    def survey(self, segment: Subject, pace: Pace) -> Survey:
+        """It also judges the transaction index of a sealed segment."""
+        name = file_name(segment.base_offset, TXN_INDEX_SUFFIX)
+        try:
+            aborted = parse_aborted(self.directory.read_file(name) or b"", name) if segment.is_sealed else None
+        except CorruptIndexError as error:
+            (found := survey(segment, pace)).index_faults[TXN_INDEX_SUFFIX] = str(error)
+            return found
+        return survey(segment._replace(aborted=aborted), pace)
+
+    def lost_segments(self) -> list[int]:
+        """The base offsets of the segments that have left their offset or time index behind."""
+        names = [name for name in self.directory.names() if not name.endswith(TXN_INDEX_SUFFIX)]
+        return removed_segments(names, self.start_offset)
+
+    def records_at(self, offsets: Sequence[int]) -> dict[int, set[object]]:
+        """For sorted offsets. One of them has several records if a base offset is damaged."""
+        found: dict[int, set[object]] = {}
+        for batch in self.batches(offsets[0], offsets[-1]):
+            wanted = offsets[bisect_left(offsets, batch.base_offset) : bisect_left(offsets, batch.next_offset)]
+            for record in batch.records() if wanted and not batch.is_control else ():
+                if record.offset in wanted:
+                    found.setdefault(record.offset, set()).add((record.timestamp, record.key, record.value))
+        return found
+
+    def batches_between(self, offset: int, end_offset: int) -> Iterator[RecordBatch]:
+        """A batch with a raised offset does not end them."""
+        for batch in self.batches(offset, end_offset - 1):
+            if batch.base_offset < end_offset:
+                yield batch
+
+    def batches(self, offset: int, last_offset: int = LONG_MAX) -> Iterator[RecordBatch]:
+        """The batches with a valid CRC, from the one with `offset` to the end of the segment with `last_offset`."""
+        for segment in self.segments:
+            if segment.base_offset > last_offset or (segment.end_offset <= offset and segment is not self.segments[-1]):
+                continue
             with closing(
                 self.directory.open_records(file_name(segment.base_offset, LOG_SUFFIX), writable=False)
             ) as file:
@@ -74,13 +117,14 @@ def stored_logs(path: str) -> dict[str, StoredLog]:
     facts.read_metadata(root)
     starts = facts.read_offsets(root, LOG_START_OFFSET_CHECKPOINT)
     is_clean = os.path.exists(os.path.join(root, CLEAN_SHUTDOWN))
-    ends = facts.read_offsets(root, RECOVERY_POINT_CHECKPOINT) if is_clean else {}
+    flushed = facts.read_offsets(root, RECOVERY_POINT_CHECKPOINT)
     for name in directory_names(root) if root == path else [os.path.basename(os.path.realpath(path))]:
         if (key := parse_partition_dir_name(name)) is not None and name == partition_dir_name(key):
             logs[name] = StoredLog(
                 os.path.join(root, name),
                 start_offset=starts.get(key, 0),
-                end_offset=ends.get(key) or LONG_MAX,
+                flushed_offset=flushed.get(key, 0),
+                is_clean=is_clean,
                 is_compacted=facts.is_compacted(root, key),
             )
     return logs
