@@ -16,6 +16,8 @@ from kstore.embedded.process.descriptors import limit_read_files
 from kstore.embedded.reading.places import stored_at
 from kstore.embedded.readonly.log import ReadonlyLog, partitions_in
 from kstore.errors import BackupError, KafkaError
+from kstore.log.storage.checkpoint_file import read_file
+from kstore.log.storage.directory import PARTITION_METADATA
 from kstore.model import TopicPartition
 
 Path = str | os.PathLike[str]
@@ -28,7 +30,7 @@ class BackupResult(NamedTuple):
 
 
 def backup(source: Path | Sequence[Path], target: Path, *, on_progress: OnProgress | None = None) -> BackupResult:
-    """Copies the directory of a log, a store or a standalone broker, which may be running, and writes nothing into it.
+    """Copies the directory of a log, a store or a standalone broker, which may be running.
 
     `source` is a list for a broker with several directories. `target` is new, empty, or the previous backup.
     `on_progress` gets the bytes that are copied, and their total. Raises BackupError, OSError.
@@ -45,8 +47,9 @@ def backup(source: Path | Sequence[Path], target: Path, *, on_progress: OnProgre
     place = Target(path, ",".join(roots) + (f" of cluster {found.owner.cluster_id}" if found.owner else ""))
     with place.locked():
         try:
-            if (previous := place.previous()) is not None and found.owner is None:
-                _check_same_logs(roots[0], path)
+            if (previous := place.previous()) is not None:
+                for root in roots:
+                    _check_continued(root, path)
             return _repeat(found, place, previous, on_progress or (lambda *_: None))
         except KafkaError as error:
             raise BackupError(f"the backup of {roots[0]} has failed: {error}") from error
@@ -92,11 +95,16 @@ def _check_complete(source: Source, content: Content, metadata_directory: str) -
                 raise ChangedError(f"{name} is not in {', '.join(source.roots)}: name all of log.dirs", patience_s=3)
 
 
-def _check_same_logs(root: str, target: str) -> None:
-    """A log without a store has no id. A new one in the same directory must not replace the backup of the old one."""
-    for name in partitions_in(target):
-        old, new = ReadonlyLog(target, name), ReadonlyLog(root, name)
-        landmarks = [*old.read(limit=1), stored_at(old, old.end_offset - 1)]
-        verdicts = [found == each for each in landmarks if each and (found := stored_at(new, each.offset))]
-        if not (any(verdicts) if verdicts else new.end_offset >= old.end_offset):
-            raise BackupError(f"{target} is a backup of another source: {new.path} does not continue its records")
+def _check_continued(root: str, target: str) -> None:
+    """A log that has lost its end, or a new one without a topic id, must not replace the only copy of records."""
+    for name in sorted({*partitions_in(target)} & {*partitions_in(root)}):
+        with ReadonlyLog(target, name) as old, ReadonlyLog(root, name) as new:
+            if read_file(f"{old.path}/{PARTITION_METADATA}") != read_file(f"{new.path}/{PARTITION_METADATA}"):
+                continue
+            landmarks = filter(None, [*old.read(limit=1), stored_at(old, old.end_offset - 1)])
+            differs = any(stored_at(new, each.offset) not in (None, each) for each in landmarks)
+            if differs or new.end_offset < old.end_offset:
+                raise BackupError(
+                    f"{new.path} does not continue the records in {target}. It was truncated, is damaged, or is"
+                    " another source: name a new directory"
+                )

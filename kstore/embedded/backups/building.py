@@ -3,13 +3,13 @@
 import os
 import shutil
 from collections.abc import Callable, Mapping
-from itertools import pairwise, takewhile
+from itertools import dropwhile, pairwise, takewhile
 from pathlib import Path
 
 from kstore._native.system_clock import SystemClock
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.embedded.backups.pins import Pin
-from kstore.embedded.backups.segment_copy import copy_segment
+from kstore.embedded.backups.segment_copy import copy_segment, is_whole
 from kstore.embedded.backups.source import Content, SourceLog
 from kstore.embedded.backups.target import Target
 from kstore.embedded.paths.rights import set_rights
@@ -61,13 +61,14 @@ class Building:
         directory = f"{self._target.new}/{log.name}"
         os.makedirs(directory)
         _write_files(directory, log.small_files)
+        self._distrust_damaged(log)
         for pin, following in zip(log.pins, [*log.pins[1:], None], strict=True):
             if (name := _name_of(log, pin)) in self._unchanged:
                 self._reuse(name)
             else:
                 copy_segment(log, pin, following, f"{self._target.new}/{name}", self._advance)
         self._recover(log, directory, self._reuse_indexes(log))
-        _complete(directory, os.stat(log.root), log.pins[0].status)
+        _complete(directory, os.stat(log.path), log.pins[0].status)
 
     def finish(self) -> None:
         """It leaves no mark of a clean shutdown, so that a restore begins a new leader epoch."""
@@ -77,6 +78,14 @@ class Building:
         _write_files(self._target.new, self._content.small_files)
         first = self._content.logs[0]
         _complete(self._target.new, os.stat(first.root), first.pins[0].status)
+
+    def _distrust_damaged(self, log: SourceLog) -> None:
+        """Recovery reads all segments after a changed one, and would cut a damaged one in the previous backup too."""
+        for pin in list(dropwhile(lambda pin: _name_of(log, pin) in self._unchanged, log.pins)):
+            if (name := _name_of(log, pin)) in self._unchanged and not is_whole(f"{self._target.path}/{name}"):
+                self._unchanged.remove(name)
+                self.linked_bytes -= pin.status.st_size
+                self._total_bytes += pin.status.st_size
 
     def _advance(self, size: int) -> None:
         self.copied_bytes += size

@@ -4,12 +4,14 @@ import mmap
 import os
 import re
 from collections.abc import Callable
+from contextlib import suppress
 
 from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, RecordBatch
 from kstore._native.storage.file_records import FileRecords
 from kstore.embedded.backups.pins import ChangedError, Pin
 from kstore.embedded.backups.source import SourceLog
 from kstore.errors import KafkaError
+from kstore.log.storage.directory import offset_of
 
 CHUNK_BYTES = 1024 * 1024
 # Positions in the header of a batch.
@@ -35,6 +37,17 @@ def copy_segment(log: SourceLog, pin: Pin, following: Pin | None, path: str, adv
     os.truncate(path, size)
     # Retention takes this time for records without a timestamp.
     os.utime(path, ns=(pin.status.st_atime_ns, pin.status.st_mtime_ns))
+
+
+def is_whole(path: str) -> bool:
+    """True if the segment consists of valid batches in order. Raises OSError."""
+    records, next_offset, size = FileRecords(path, writable=False), offset_of(os.path.basename(path)), 0
+    with suppress(KafkaError):
+        for batch in records.check():
+            if batch.base_offset < next_offset:
+                break
+            next_offset, size = batch.next_offset, size + batch.size_in_bytes
+    return size == records.size_in_bytes
 
 
 def _check(log: SourceLog, pin: Pin, following: Pin | None, records: FileRecords) -> int:

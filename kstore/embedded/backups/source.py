@@ -27,7 +27,7 @@ from kstore.errors import BackupError, CursorError, QueueError
 from kstore.log.dirs.dir_lock import is_locked_by_kafka
 from kstore.log.dirs.load_dirs import CLEAN_SHUTDOWN_FILE
 from kstore.log.dirs.meta_properties import META_PROPERTIES, read_meta_properties
-from kstore.log.partition.gaps import removed_segments
+from kstore.log.partition.gaps import lost_segments
 from kstore.log.storage.checkpoint_file import (
     CLEANER_OFFSET_CHECKPOINT,
     LEADER_EPOCH_CHECKPOINT,
@@ -41,6 +41,7 @@ from kstore.log.storage.directory import (
     READER_SUFFIXES,
     REMOVED_TOMBSTONE_FILE,
     SNAPSHOT_SUFFIX,
+    DiskDirectory,
     file_name,
     offset_of,
     parse_partition_dir_name,
@@ -131,6 +132,7 @@ class Source:
     def _pin_cut(self, pins: Pins, broker: CutClient) -> Content:
         first = broker.take()
         content = self._find_readers()
+        # The readers may have passed the ends of the first cut.
         cut = broker.take() if content.small_files or any(log.small_files for log in content.logs) else first
         for log in content.logs:
             if (name := str(log.name)) not in first.start_offsets or name not in cut.end_offsets:
@@ -172,8 +174,9 @@ def _find_logs(root: str, names: Sequence[TopicPartition]) -> list[SourceLog]:
     for name in names:
         if not (segments := list_segments(f"{root}/{name}")):
             raise ChangedError(f"{root}/{name} has no segment", patience_s=3)
-        for base_offset in removed_segments(os.listdir(f"{root}/{name}"), starts.get(name, 0)):
-            raise ChangedError(f"{root}/{name} has lost the segment at offset {base_offset}", patience_s=1)
+        directory = DiskDirectory(f"{root}/{name}")
+        if lost := lost_segments(directory, directory.names(), starts.get(name, 0)):
+            raise ChangedError(f"{root}/{name} has lost the segment at offset {lost[0]}", patience_s=1)
         start = max(starts.get(name, 0), offset_of(segments[0][0]))
         logs.append(SourceLog(name, root, segments[0], start, cleaned.get(name, -1), flushed.get(name, 0), is_closed))
     return logs

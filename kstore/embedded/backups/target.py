@@ -62,8 +62,8 @@ class Target:
 
     def clear(self) -> None:
         """Removes the rest of an attempt, also of one that was killed."""
-        if os.path.exists(self._old) and not os.path.exists(self.path):
-            os.rename(self._old, self.path)
+        if os.path.exists(self._old) and not os.path.exists(f"{self.path}/{BACKUP_FILE}"):
+            os.rename(self._old, self.path)  # It replaces an empty directory, and fails for any other.
         for path in filter(os.path.exists, (self.new, self._old)):
             shutil.rmtree(path)
 

@@ -1,7 +1,10 @@
-"""Looks at the file locks of other processes."""
+"""Looks at the file locks of processes."""
 
 import fcntl
+import os
+import re
 from collections.abc import Callable
+from pathlib import Path
 from time import sleep
 
 LOOKS, PAUSE_S = 200, 0.01
@@ -14,6 +17,15 @@ def try_flock(descriptor: int) -> bool:
     except BlockingIOError:
         return False
     return True
+
+
+def has_posix_lock(inode: int) -> bool:
+    """True if this process has one now, as SQLite does. To close any descriptor of that file would end it."""
+    try:
+        locks = Path("/proc/locks").read_bytes()
+    except OSError:
+        return False
+    return re.search(rb" POSIX .* %d \w+:\w+:%d " % (os.getpid(), inode), locks) is not None
 
 
 def becomes_true(condition: Callable[[], bool]) -> bool:

@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import TypeAlias
 
 from kstore.embedded.paths.home import expand_home
+from kstore.embedded.process.locks import has_posix_lock
 from kstore.embedded.queues.stored_queue import MAGIC, read_queue
 from kstore.embedded.reading.cursor_file import MAX_BYTES, CursorFile
 from kstore.embedded.reading.places import check_place
@@ -14,7 +15,9 @@ from kstore.embedded.reading.readable import READER_NAME, is_reader_file
 from kstore.embedded.reading.source import Source
 from kstore.errors import CursorError, KafkaError, QueueError
 from kstore.log.dirs.dir_lock import LOCK_FILE
-from kstore.log.storage.directory import READER_SUFFIXES, DiskDirectory, offset_of
+from kstore.log.storage.checkpoint_file import LEADER_EPOCH_CHECKPOINT
+from kstore.log.storage.directory import PARTITION_METADATA, READER_SUFFIXES, DiskDirectory, offset_of
+from kstore.log.storage.log_dir import CHECKPOINTS
 from kstore.rate_limited_logger import RateLimitedLogger
 
 _rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=3600)
@@ -24,6 +27,8 @@ Reader: TypeAlias = str | os.PathLike[str]
 
 # The options of a log that deletes finished records by itself. Space returns in whole segments.
 DEFAULTS = {"segment_bytes": 16 * 1024 * 1024, "file_delete_delay_ms": 0}
+
+OWN_FILES = {LOCK_FILE, PARTITION_METADATA, LEADER_EPOCH_CHECKPOINT, *CHECKPOINTS}
 
 
 class NamedReaders:
@@ -79,11 +84,10 @@ def readers_in(directory: str) -> list[str]:
 
 
 def _is_reader(file: os.DirEntry[str]) -> bool:
-    # To open and close `.lock` would end a lock of this process.
-    if offset_of(file.name) >= 0 or file.name == LOCK_FILE or file.name.endswith(".tmp"):
+    if offset_of(file.name) >= 0 or file.name in OWN_FILES or file.name.endswith(".tmp"):
         return False
     with suppress(FileNotFoundError, PermissionError):
-        return first_words(file.path)[0] in (MAGIC, b"kstore-cursor")
+        return not has_posix_lock(file.stat().st_ino) and first_words(file.path)[0] in (MAGIC, b"kstore-cursor")
     return False
 
 

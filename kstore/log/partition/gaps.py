@@ -49,6 +49,14 @@ def removed_segments(names: list[str], log_start_offset: int) -> list[int]:
     )
 
 
+def lost_segments(directory: Directory, names: list[str], log_start_offset: int) -> list[int]:
+    """Like `removed_segments`, without the empty transaction index that 0.2.0 leaves of a deleted or merged segment."""
+    if not removed_segments(names, log_start_offset):
+        return []
+    telling = [name for name in names if not name.endswith(TXN_INDEX_SUFFIX) or directory.size_of(name)]
+    return removed_segments(telling, log_start_offset)
+
+
 def mark_gap(directory: Directory, names: list[str], removed: list[int]) -> int:
     """Returns the offset of the first gap, or NO_GAP. It is stored before loading deletes the indexes.
 
@@ -69,11 +77,7 @@ def find_gap(options: LoadOptions, names: list[str]) -> int:
 
     Raises OSError.
     """
-    removed = removed_segments(names, options.log_start_offset)
-    if removed:
-        # Release 0.2.0 leaves an empty transaction index behind when it deletes or merges the segment.
-        telling = [name for name in names if not name.endswith(TXN_INDEX_SUFFIX) or options.directory.size_of(name)]
-        removed = removed_segments(telling, options.log_start_offset)
+    removed = lost_segments(options.directory, names, options.log_start_offset)
     if removed:
         logger.error("%s: records are lost, segments were removed, base_offsets=%s", options.topic_partition, removed)
     if removed or (options.marks_gap and GAP_FILE in names):

@@ -88,6 +88,7 @@ DAMAGE = {
     "shortened": lambda log: os.truncate(first_segment(log), 150),
     "emptied": lambda log: os.truncate(first_segment(log), 0),
     "all files of a segment": lambda log: [file.unlink() for file in Path(log.path).glob("*010.*")],
+    "emptied active segment": lambda log: os.truncate(last_segment(log), 0),
     "length in the active segment": lambda log: flip(last_segment(log), 9),
     "length of the last batch": lambda log: flip(last_segment(log), 4 * 76 + 9),
     "last value": lambda log: flip(last_segment(log), 4 * 76 + 70),
@@ -106,6 +107,50 @@ def test_damage_fails_the_run(root, log, name):
     with pytest.raises(kstore.BackupError):
         back_up(root)
     assert saved(root) == before
+
+
+@pytest.mark.parametrize("appended", [0, 9])
+def test_store_that_has_lost_its_end_is_refused_unless_the_topic_is_new(root, appended):
+    with kstore.LogStore.open(root / "source") as store:
+        store.create("orders")
+        fill(log := store.log("orders"), 5)
+        back_up(root)
+        log.truncate_to(3)
+        fill(log, appended, "other")
+        with pytest.raises(kstore.BackupError, match="does not continue"):
+            back_up(root)
+        store.delete("orders")
+        store.create("orders")
+        back_up(root)
+
+
+def test_recovery_does_not_cut_a_damaged_segment_of_the_previous_backup(root, log):
+    back_up(root)
+    status = (file := sorted((root / "backup").rglob("*.log"))[1]).stat()
+    flip(file, 70)
+    os.utime(file, ns=(status.st_atime_ns, status.st_mtime_ns))
+    os.replace(shutil.copy2(first_segment(log), root), first_segment(log))
+    back_up(root)
+    assert saved(root) == list(log)
+
+
+def test_backup_between_two_renames_returns_into_an_empty_target(root, log):
+    back_up(root)
+    os.renames(root / "backup", root / ".backup.kstore-backup" / "old")
+    (root / "backup").mkdir()
+    assert back_up(root).unchanged_bytes
+
+
+def test_empty_transaction_index_of_a_merged_segment_is_no_damage(root, log):
+    Path(log.path, f"{5:020}.txnindex").touch()
+    back_up(root)
+
+
+def test_program_keeps_its_lock_on_a_file_in_the_source(root, log):
+    with (root / "source" / "app.db").open("w") as file:
+        fcntl.lockf(file, fcntl.LOCK_EX)
+        back_up(root)
+        assert not try_lock(file.fileno(), fcntl.F_WRLCK)
 
 
 @pytest.mark.parametrize("size", [7, 70])

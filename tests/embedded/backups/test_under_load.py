@@ -45,6 +45,8 @@ def clients_of(broker):
 class Load:
     def __init__(self, broker):
         self.broker, self.ended = broker, threading.Event()
+        self.may_run = threading.Event()
+        self.may_run.set()
         self.committed = self.appended = self.done = -1
         broker.create("pairs", partitions=2, segment_bytes=20_000)
         broker.create("latest", cleanup_policy="compact", segment_bytes=1000, min_cleanable_dirty_ratio=0.01)
@@ -54,6 +56,7 @@ class Load:
     def transact(self):
         producer, consumer = clients_of(self.broker)
         for number in count():
+            self.may_run.wait()
             producer.begin_transaction()
             for topic, partition in (("pairs", 0), ("latest", 0), ("pairs", 1)):
                 producer.produce(topic, str(number), str(number % KEYS), partition=partition)
@@ -72,7 +75,7 @@ class Load:
     def work(self):
         jobs, recent = self.broker.log("jobs"), self.broker.log("recent")
         with jobs.queue("worker") as queue:
-            while not self.ended.wait(0.01):
+            while self.may_run.wait() and not self.ended.wait(0.01):
                 recent.append(str(recent.end_offset))
                 self.appended = jobs.append("job")
                 if self.appended > 5:
@@ -110,8 +113,10 @@ def test_each_backup_of_a_busy_broker_is_consistent(tmp_path, backups):
         try:
             wait_for(lambda: broker.log("latest")._clean_offset() > 0 and broker.log("recent").start_offset > 0)
             for _ in range(backups):
+                load.may_run.set()
                 committed, appended = load.committed, load.appended
                 kstore.backup(tmp_path / "data", tmp_path / "backup")
+                load.may_run.clear()  # Otherwise each check on a slow machine would make the next one longer.
                 done = load.done
                 with kstore.Log.open(tmp_path / "backup" / "recent-0", readonly=True) as recent:
                     assert [int(each.value) for each in recent] == list(range(recent.start_offset, recent.end_offset))
@@ -120,5 +125,6 @@ def test_each_backup_of_a_busy_broker_is_consistent(tmp_path, backups):
                 shutil.rmtree(tmp_path / "restored")
         finally:
             load.ended.set()
+            load.may_run.set()
             for each in running:
                 each.result()
