@@ -47,10 +47,11 @@ def test_copy_of_a_log_that_was_once_compacted(tmp_path):
         assert [node.context.damage.found for node in ward.all] == [0, 0, 0]
 
 
-@pytest.mark.parametrize("change", ["retention", "compaction", "truncation", "append", "deletion"])
+@pytest.mark.parametrize("change", ["retention", "compaction", "truncation", "append", "deletion", "move"])
 def test_change_during_a_check(tmp_path, monkeypatch, change):
     with Ward(tmp_path, 1) as ward:
         ward.write(random.Random(4), is_compacted=True)
+        other = ward.add_directory(ward.leader)
         node, log = ward.leader, ward.log(ward.leader)
         now_ms = node.context.clock.now_ms()
         changes = {
@@ -59,6 +60,7 @@ def test_change_during_a_check(tmp_path, monkeypatch, change):
             ),
             "compaction": lambda: ward.compact(node),
             "truncation": lambda: node.host.do(lambda: log.truncate_to(10, now_ms=now_ms)),
+            "move": lambda: ward.move(node, other),
             "append": lambda: ward.append([batch() for _ in range(100)]),
             "deletion": lambda: ward.admin.delete_topics([KEY.topic])[KEY.topic].result(30),
         }

@@ -106,6 +106,37 @@ def test_empty_replica_copies_no_damage_of_the_leader(ward, field, number, mask)
     ward.wait_until_whole(expected)
 
 
+@pytest.mark.parametrize(
+    ("field", "number", "mask"),
+    [
+        ("base offset", -1, 0x80),
+        *(
+            pytest.param(field, number, 2, marks=pytest.mark.slow)
+            for field in list(FIELDS)[1:9]
+            for number in (0, 4, -1)
+        ),
+    ],
+)
+def test_move_to_another_directory_copies_no_damage(ward, field, number, mask):
+    node, expected = ward.leader, ward.content(ward.leader)
+    other = ward.add_directory(node)
+    flip_batch(ward.segments(node)[0], number, field, mask)
+    ward.move(node, other)
+    ward.wait_until_whole(expected)
+
+
+def test_stop_does_not_wait_for_a_repair(ward):
+    leader, expected = ward.leader, ward.content(ward.leader)
+    for node in [each for each in ward.all if each is not leader]:
+        ward.nodes.stop(node)
+    flip_batch(ward.segments(leader)[1], 5)
+    ward.scrub(leader)
+    leader.stop()
+    ward.nodes.start(*ward.all)
+    ward.scrub(leader)
+    ward.wait_until_whole(expected)
+
+
 def test_unreadable_sector_is_a_hole(ward, monkeypatch):
     leader, expected, preadv = ward.leader, ward.content(ward.leader), os.preadv
     segment = ward.segments(leader)[1]

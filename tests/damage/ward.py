@@ -19,6 +19,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.repair.patch import SegmentWriter
 from kstore.log.storage.directory import DiskDirectory
 from kstore.model import TopicPartition
+from kstore.server.config.server_config import ServerConfig
 from kstore.server.healing.small_files import check_checkpoints, check_log_files
 from kstore.testing import EphemeralBroker, EphemeralCluster
 from kstore.testing.node import Node
@@ -28,6 +29,7 @@ from tests.log.build import batch, batches_of, marker
 TOPIC = "orders"
 KEY = TopicPartition(TOPIC, 0)
 QUICK = {
+    "kstore.server.log_dir_moves.log_dir_moves.TROUBLE_S": 0.05,
     "kstore.server.background_tasks.LOG_TICK_MS": 20,
     "kstore.server.background_tasks.SPACE_CHECK_MS": 100,
     "kstore.server.healing.case.FIRST_PAUSE_S": 0.02,
@@ -164,6 +166,20 @@ class Ward(ExitStack):
         for node in nodes or self.all:
             self.wait(lambda node=node: not node.host.app.tasks.healer.cases, f"the repair of broker {node.id}")
             self.wait(lambda node=node: self.content(node) == expected, f"the records of broker {node.id}")
+
+    def add_directory(self, node: Node) -> str:
+        path = mkdtemp(dir=self.directory)
+
+        def config_of(first: str, overrides: list[str]) -> ServerConfig:
+            return ServerConfig.from_arguments(first, 0, [*overrides, f"log.dirs={first},{path}"])
+
+        with patch("kstore.testing.node.config_of", config_of):
+            self.nodes.start(node)
+        return path
+
+    def move(self, node: Node, path: str) -> None:
+        assert node.host.do(lambda: node.context.log_dir_moves.ask({KEY: path})) == {KEY: None}
+        self.wait(lambda: self.log(node).log_dir.path == path, "the end of the move")
 
     # --- kills ---
 
