@@ -15,7 +15,9 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.process.locks import try_flock
+from kstore.embedded.readonly.log import partitions_in
 from kstore.errors import BackupError
 from kstore.log.dirs.dir_lock import LOCK_FILE, is_locked
 from kstore.log.storage.checkpoint_file import fsync_directory, replace_file
@@ -43,8 +45,7 @@ class Target:
 
     @contextmanager
     def locked(self) -> Iterator[None]:
-        if os.path.ismount(self.path):
-            raise BackupError(f"{self.path} is a mount point, which cannot be replaced: name a directory in it")
+        self._check_place()
         os.makedirs(self._work, 0o700, exist_ok=True)
         with ExitStack() as stack:
             stack.callback(os.close, descriptor := os.open(self._work, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW))
@@ -54,6 +55,17 @@ class Target:
             stack.callback(self.clear)
             self.clear()
             yield
+
+    def _check_place(self) -> None:
+        if os.path.ismount(self.path):
+            raise BackupError(f"{self.path} is a mount point, which cannot be replaced: name a directory in it")
+        with suppress(OSError):
+            if os.path.samefile(self.path, os.curdir):  # The caller would stay in the replaced one, which is empty.
+                raise BackupError(f"{self.path} is the current directory, which a backup replaces: leave it first")
+        above = next(filter(Path.is_dir, Path(self.path).parents))
+        is_marked = (above / LOCK_FILE).exists() or (above / BACKUP_FILE).exists()
+        if is_marked and any(has_segments(f"{above}/{name}") for name in partitions_in(str(above))):
+            raise BackupError(f"{above} is the directory of another log or backup: name a directory outside of it")
 
     def _try_lock(self, descriptor: int) -> bool:
         with suppress(FileNotFoundError):
@@ -85,6 +97,8 @@ class Target:
 
     def install(self, segments: dict[str, str]) -> None:
         """The files in `new` are durable already."""
+        with suppress(OSError):  # A private target stays private.
+            os.chmod(self.new, os.stat(self.new).st_mode & (os.stat(self.path).st_mode | 0o7700))
         manifest = Manifest(self._source, segments, _list_files(self.new))
         replace_file(f"{self.new}/{BACKUP_FILE}", json.dumps(manifest._asdict()).encode())
         if self.previous() is None:

@@ -58,6 +58,25 @@ def test_second_run_copies_only_changes_and_readers_go_on(root, log, monkeypatch
         assert drain(restored.queue(path=root / "backup" / "jobs")) == list(range(35, 55))
 
 
+def test_private_target_stays_private(root, log):
+    (root / "source").chmod(0o755)
+    (root / "backup").mkdir(0o700)
+    for _ in range(2):
+        back_up(root)
+        assert (root / "backup").stat().st_mode & 0o777 == 0o700
+
+
+@pytest.mark.parametrize("target", ["other/copy-1", "other/copies-1/monday", "backup/copy", "backup"])
+def test_current_directory_and_target_in_another_log_are_refused(root, log, monkeypatch, target):
+    open_log(root / "other").close()
+    back_up(root)
+    files = sorted(root.rglob("*"))
+    monkeypatch.chdir(root / "backup")
+    with pytest.raises(kstore.BackupError, match="current directory" if target == "backup" else "another log"):
+        kstore.backup(root / "source", root / target)
+    assert sorted(root.rglob("*")) == files
+
+
 def test_compaction_during_and_between_runs(root):
     with open_log(root / "source", segment_bytes=300, cleanup_policy="compact") as log:
         for _ in range(3):
