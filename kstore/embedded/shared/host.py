@@ -145,12 +145,25 @@ class SharedHost(Appender):
             logs.close_handles()
         return page
 
+    def _check_in_place(self) -> None:
+        """Files are opened by their paths, so a process that has outlived a restore would change the restored log."""
+        with self._reporting("checking", self._log_dir.io_error):
+            if not self._membership.is_in_place:
+                self._log_dir.failure = "its directory was moved, deleted or replaced"  # `fail` would mark the new one.
+                self.page.raise_to(HAS_FAILED, True)
+                self.check_online(self.page)
+
+    def _settle(self) -> LogEnd:
+        self._check_in_place()
+        return super()._settle()
+
     # --- keeping ---
 
     def tend(self, *, is_background: bool = False) -> None:
         if not is_background:
             self.keep(Keeper.tend)
         elif self._page is not None and not self._page[HAS_FAILED]:
+            self._check_in_place()
             self.before_background_work()
             self._release_sealed()
             if not 0 <= self.clock.now_ms() - self._synced_ms < self.config.flush_ms:

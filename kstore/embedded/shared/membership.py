@@ -44,6 +44,7 @@ class Membership:
         self._path = os.path.join(root, SHARED_FILE)
         self._options = options
         self._files: list[FileIO] = []
+        self._opened: dict[str, os.stat_result] = {}
         self.descriptor = -1
         _memberships.add(self)
 
@@ -62,7 +63,17 @@ class Membership:
 
     def _open_file(self, path: str) -> int:
         self._files.append(FileIO(os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o644), "r+"))
-        return self._files[-1].fileno()
+        self._opened[path] = os.fstat(descriptor := self._files[-1].fileno())
+        return descriptor
+
+    @property
+    def is_in_place(self) -> bool:
+        """False if the path leads to none of the locked files, and so perhaps to the log of other processes."""
+        for path, status in self._opened.items():
+            with suppress(FileNotFoundError):
+                if os.path.samestat(status, os.stat(path)):
+                    return True
+        return False
 
     def take(self, byte: int) -> bool:
         """False if another process has the byte."""

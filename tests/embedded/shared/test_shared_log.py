@@ -213,6 +213,30 @@ def test_deleted_page_gives_no_second_set_of_writers(tmp_path, monkeypatch):
     open_shared(tmp_path).close()
 
 
+@pytest.mark.parametrize("step", ["roll", "tend", "background"])
+def test_process_that_outlives_a_restore_stops_and_changes_nothing(tmp_path, step):
+    path = tmp_path / "jobs"
+    log = kstore.Log.open(path, shared=True, background=False, segment_bytes=1000)
+    log.append(bytes(600))
+    kstore.backup(path, tmp_path / "backup")
+    log.delete_before(1)
+    log.append(bytes(600))
+    path.rename(tmp_path / "old")
+    (tmp_path / "backup").rename(path)
+    files = sorted(path.rglob("*"))
+    steps = {
+        "roll": lambda: log.append(bytes(600)),
+        "tend": log.tend,
+        "background": lambda: log._host.tend(is_background=True),
+    }
+    for call in (steps[step], lambda: log.append(b"small"), log.close):
+        with pytest.raises(kstore.KafkaStorageError, match="moved, deleted or replaced"):
+            call()
+    assert sorted(path.rglob("*")) == files
+    with open_shared(path) as restored:
+        assert [record.offset for record in restored] == [0]
+
+
 def test_short_programs_compact(tmp_path):
     clock = kstore.ManualClock()
     for values in (["old", "new"], []):
