@@ -21,7 +21,7 @@ from kstore.embedded.process.closing import Closable, Parts
 from kstore.embedded.queues.finished import NamedReaders, Reader
 from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading.arguments import offset_of
-from kstore.errors import ClosedError, MessageTooLargeError, RecordListTooLargeError
+from kstore.errors import ClosedError, KafkaStorageError, MessageTooLargeError, RecordListTooLargeError
 from kstore.log.config import LogConfig
 from kstore.log.storage.disk_space import FileSystemSize
 from kstore.model import LONG_MAX
@@ -36,6 +36,8 @@ AppendBatch = Callable[[bytearray, int, int | None], int]
 
 class Background(Protocol):
     before_background_work: Callable[[], object]
+
+    def tend(self, *, is_background: bool = False) -> None: ...
 
 
 class WritableLog(LogCallsCore, QueueSource, Closable):
@@ -157,10 +159,14 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         if readers is not None:
             self._readers, self._deletes_at_close, reference = readers, background, ref(self)
             host.before_background_work = lambda: (log := reference()) and log._free_segments(readers)
+            # A program may always end without `close`, and before the first round of its background thread.
+            with suppress(KafkaStorageError):  # It is logged, and a full disk must not keep the workers out.
+                if background and self._free_segments(readers):
+                    host.tend(is_background=True)
         return self
 
-    def _free_segments(self, readers: NamedReaders) -> None:
-        """A deletion takes several fsyncs, so it waits for a whole segment unless the disk is nearly full."""
+    def _free_segments(self, readers: NamedReaders) -> bool:
+        """True after a deletion. That takes fsyncs, so it waits for a whole segment unless the disk is nearly full."""
         disk, began_s = FileSystemSize(self.path), thread_time()
         with suppress(ClosedError):
             least = max(self.start_offset + 1, 0 if disk.available < disk.margin else self._first_segment_end())
@@ -169,6 +175,8 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
                 self._next_look_s = monotonic() + REST_FACTOR * (thread_time() - began_s)
                 if offset is not None:
                     self._delete_in_background(offset)
+                    return True
+        return False
 
     def _reader_file(self, kind: str, name: str | None, path: str | PathLike[str] | None) -> str:
         file = super()._reader_file(kind, name, path)

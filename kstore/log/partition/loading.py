@@ -280,14 +280,16 @@ def _load_leader_epochs(options: LoadOptions, segments: Segments) -> LeaderEpoch
     directory = options.directory
     # A log that was never flushed may have no checkpoint yet. Recovery reads all its batches and adds their epochs.
     was_flushed = options.clean_shutdown or options.recovery_point > 0
-    epochs = LeaderEpochCache(directory)
+    epochs, level = LeaderEpochCache(directory), logging.WARNING
     try:
         epochs.load(is_durable=options.is_durable)
         if was_flushed and not epochs.entries and _first_epoch(segments) >= 0:
+            if options.log_start_offset > 0:  # A log has no epochs once all its records are deleted.
+                level = logging.INFO
             # Treat the empty checkpoint as damaged, because a power loss may keep its rename and lose its content.
             raise CorruptCheckpointError(f"{LEADER_EPOCH_CHECKPOINT} is empty but the log is not")
     except CorruptCheckpointError as error:
-        logger.warning("%s: rebuilding leader epochs from the log: %s", directory.path, error)
+        logger.log(level, "%s: rebuilding leader epochs from the log: %s", directory.path, error)
         epochs = LeaderEpochCache(directory)
         found = FoundEpochs(epochs)
         try:

@@ -185,3 +185,24 @@ def test_readers_without_a_commit_or_with_another_ending_keep_their_records(tmp_
         cursor.reset(4)
         kstore.Log.open(tmp_path, readonly=True).cursor(path=tmp_path / "other.state").reset(2)
         assert log.delete_finished() == 2
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_open_deletes_the_segments_that_an_earlier_program_has_finished(tmp_path, shared):
+    with kstore.Log.open(tmp_path, segment_bytes=1000) as log, log.queue("mailer") as queue:
+        for _ in range(4):
+            log.append(bytes(600))
+        for _ in range(3):
+            queue.take().accept()
+    with kstore.Log.open(tmp_path, shared=shared, delete_finished="mailer") as log:
+        assert [int(file.name[:20]) for file in tmp_path.glob("log-0/*.log*")] == [3]
+        assert log.queue("mailer").take().offset == 3
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_short_programs_that_finish_all_jobs_get_no_warning(tmp_path, shared, caplog):
+    for count in (1, 1, 0, 0, 1, 0, 1, 1):
+        with kstore.Log.open(tmp_path, shared=shared, delete_finished="mailer") as log, log.queue("mailer") as queue:
+            log.extend([b"job"] * count)
+            assert len(drain(queue)) == count
+    assert not [record for record in caplog.records if record.levelname in ("WARNING", "ERROR")]
