@@ -4,6 +4,9 @@ from typing import TypeVar, TypeVarTuple
 _Arguments = TypeVarTuple("_Arguments")
 _Result = TypeVar("_Result")
 
+def after_fork(hook: Callable[[], object]) -> None: ...
+def notice_fork() -> int: ...
+
 class Monitor:
     name: str
     refusal: str | None

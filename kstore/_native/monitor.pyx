@@ -18,19 +18,66 @@ Always true:
 - A call leaves the lock as it has found it, however it ends.
 - A thread that waits does not hold the lock, even if it took it several times.
 - A thread never waits for itself. A call that would have to raises ReentrantCallError.
+- A forked child takes no lock before its hooks of `after_fork` have run.
 """
 
 from kstore._native.mutex cimport Mutex
 from kstore._native.signals cimport Deferral, defer_signals
 
+import os
 import threading
 from functools import partial
 from time import monotonic
 
+from kstore._native.signals import uninterrupted
 from kstore.errors import KstoreError, ReentrantCallError
+
+cdef extern from "<pthread.h>" nogil:
+    int pthread_atfork(void *prepare, void *parent, void (*child)() noexcept)
 
 cdef enum:
     CLOSE_ATTEMPTS = 3
+
+cdef list fork_hooks = []
+cdef bint is_fork_unnoticed = False
+cdef Mutex noticing = Mutex()
+
+
+def after_fork(hook):
+    """Calls `hook` in a forked child. A fork from C, as in uWSGI, calls no hook of Python, so `notice_fork` does."""
+    fork_hooks.append(hook)
+    os.register_at_fork(after_in_child=hook)
+
+
+cpdef int notice_fork() except -1:
+    if is_fork_unnoticed and not noticing.is_owned():
+        uninterrupted(_run_fork_hooks)
+    return 0
+
+
+def _run_fork_hooks():
+    noticing.acquire()
+    try:
+        if is_fork_unnoticed:
+            for hook in fork_hooks:
+                hook()
+            _on_noticed_fork()
+    finally:
+        noticing.release()
+
+
+cdef void on_fork() noexcept nogil:
+    global is_fork_unnoticed
+    is_fork_unnoticed = True
+
+
+def _on_noticed_fork():
+    global is_fork_unnoticed
+    is_fork_unnoticed = False
+
+
+pthread_atfork(NULL, NULL, on_fork)
+os.register_at_fork(after_in_child=_on_noticed_fork)
 
 
 cdef bint is_foreseen(object error) except -1:
@@ -42,6 +89,7 @@ cdef bint is_foreseen(object error) except -1:
 
 cdef class Monitor:
     def __cinit__(self):
+        notice_fork()  # Later the hooks would take this object for one of the parent.
         self.name = ""
         self.refusal = "it was never opened"
         Monitor.reset_lock(self)
@@ -53,6 +101,7 @@ cdef class Monitor:
         self.working, self.postponed, self.waiters = set(), {}, []
 
     cdef int enter(self) except -1:
+        notice_fork()
         cdef Mutex mutex = self.mutex  # A signal handler may fork, and so replace it during the wait.
         mutex.acquire()
         if self.is_busy:
@@ -80,6 +129,7 @@ cdef class Monitor:
 
     def hold(self):
         """Takes the lock until `let_go`, for the hooks of a fork. All other callers use the methods below."""
+        notice_fork()
         self.mutex.acquire()
 
     def let_go(self):
@@ -95,6 +145,7 @@ cdef class Monitor:
 
     def run_if_free(self, function):
         """As `run_locked`, but does nothing if another thread holds the lock."""
+        notice_fork()
         if self.mutex.try_acquire():
             try:
                 self.run_locked(function)
@@ -213,6 +264,7 @@ cdef class Monitor:
         After an unforeseen error the function is called again, and then the error is raised. Inside a step the call
         is postponed to the end of that step.
         """
+        notice_fork()
         if self.postpone(partial(self.run_to_end, function)):
             return
         cdef Deferral deferral

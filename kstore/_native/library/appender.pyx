@@ -8,7 +8,6 @@ The usual append does not need the GIL while it has the lock, so a busy thread o
 from cpython.exc cimport PyErr_CheckSignals
 from libc.errno cimport EAGAIN, EINTR, errno
 from libc.stdint cimport INT64_MAX, int32_t, int64_t
-from posix.unistd cimport getpid
 
 from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.library.shared_page cimport FLUSHED_OFFSET, HAS_FAILED, LEADER_EPOCH, End, SharedPage
@@ -31,6 +30,7 @@ from kstore._native.storage.file cimport FileHandle
 from kstore._native.storage.file_records cimport FileRecords
 
 from kstore._native.log.append_rules import CLIENT
+from kstore._native.monitor import notice_fork
 from kstore.errors import DiskWaitError
 
 cdef extern from "<sys/file.h>" nogil:
@@ -71,14 +71,14 @@ cdef class AppenderCore(Monitor):
     cdef public SharedPage _page
     cdef public SegmentCore _segment
     cdef public AppendRulesCore _rules
-    cdef public int _pid
     cdef public int _lock_descriptor
     cdef public int64_t _flush_messages
 
     def append(self, bytearray data not None, int64_t now_ms, expected_offset, bint wait=True):
         """Returns the first offset of the batch. Without `wait` it raises DiskWaitError instead of waiting for the
         lock or taking a rare step, and may be called again with the same data."""
-        if self.refusal is not None or self._page is None or self._pid != getpid():
+        notice_fork()
+        if self.refusal is not None or self._page is None:
             if not wait:
                 raise DiskWaitError(f"{self.name} has to be opened")
             self.join()

@@ -11,7 +11,6 @@ cdef class JournalCore(Monitor):
     # None while the file is not open.
     cdef FileHandle handle
     cdef int64_t inode
-    cdef int pid
     # None if the state has to be loaded again.
     cdef readonly Deliveries deliveries
     # Offset -> the Change that has archived the record as rejected, or after its last delivery.

@@ -13,7 +13,6 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from cpython.exc cimport PyErr_CheckSignals
 from libc.errno cimport EDQUOT, EINTR, ENOENT, ENOSPC, errno
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
-from posix.unistd cimport getpid
 
 from kstore._native.libkstore cimport (
     ks_crc32c,
@@ -98,15 +97,13 @@ cdef int lock(FileHandle handle, str path) except -1:
 
 cdef class JournalCore(Monitor):
     def __init__(self, str path not None):
-        self.path, self.encoded_path, self.pid = path, os.fsencode(path), getpid()
+        self.path, self.encoded_path = path, os.fsencode(path)
 
     def run(self, function, *arguments):
         """Calls `function` while the state is current, and no other thread or process uses it.
 
         Signal handlers run at once. After any exception the state is loaded again, because it may be ahead of the file.
         """
-        if self.pid != getpid():  # A fork from C, as in uWSGI, calls no hook of Python.
-            self.forked()
         self.enter()
         self.is_busy = True
         try:

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import NoReturn
 from weakref import WeakSet
 
-from kstore._native.monitor import Monitor
+from kstore._native.monitor import Monitor, after_fork, notice_fork
 from kstore.errors import ClosedError, ForkedError
 
 _guards: "WeakSet[Guard]" = WeakSet()
@@ -40,6 +40,7 @@ class Guard(Monitor):
 
     def check(self) -> None:
         """Raises ClosedError, or ForkedError in a child of the process that opened it."""
+        notice_fork()
         if self.refusal is not None:
             self.refuse()
 
@@ -80,4 +81,4 @@ def _after_fork() -> None:
         guard.forked()
 
 
-os.register_at_fork(after_in_child=_after_fork)
+after_fork(_after_fork)

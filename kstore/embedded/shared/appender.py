@@ -92,7 +92,6 @@ class Appender(Guard, AppenderCore):
         # The end of the log and the time at the start of its last fsync.
         self._synced_offset = self._synced_ms = 0
         self._syncing = Guard(self.name)
-        self._pid = os.getpid()  # last, because other threads go on then
 
     @abstractmethod
     def join(self) -> SharedPage: ...

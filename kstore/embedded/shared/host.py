@@ -4,7 +4,6 @@ The first member recovers the log like an exclusive owner and fills the page. Th
 A forked child is no member, and joins at its first use of the log.
 """
 
-import os
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -22,7 +21,7 @@ from kstore._native.library.shared_page import (
     LogEnd,
     SharedPage,
 )
-from kstore._native.signals import uninterrupted
+from kstore._native.monitor import notice_fork
 from kstore.clock import Clock
 from kstore.embedded.compacting import check_policy
 from kstore.embedded.process.closing import close_all, take
@@ -46,8 +45,6 @@ IDLE_KEEPING_MS = 300_000
 UNINDEXED_BYTES = 16 * 1024 * 1024
 
 Work = Callable[[Keeper], object]
-
-_noticing = Guard("the check for a fork")
 
 
 class SharedHost(Appender):
@@ -78,16 +75,6 @@ class SharedHost(Appender):
         self.reset_lock()
         self._reset()
 
-    def _notice_fork(self) -> None:
-        """A fork from C, as in uWSGI, calls no hook of Python."""
-        if self._pid != os.getpid():
-            uninterrupted(lambda: _noticing.run_locked(self._leave_parent))
-
-    def _leave_parent(self) -> None:
-        if self._pid != os.getpid():
-            self._membership.close_files()
-            self.forked()
-
     def _repeat(self, attempt: Callable[[], bool]) -> None:
         """Repeats a step until it gets its lock. Signal handlers and green threads run in between."""
         self.check_not_in_step()
@@ -98,7 +85,6 @@ class SharedHost(Appender):
 
     def join(self) -> SharedPage:
         self.check()
-        self._notice_fork()
         if self._page is None:
             self._repeat(self._try_to_join)
         return self.page
@@ -240,7 +226,7 @@ class SharedHost(Appender):
     # --- leaving ---
 
     def run_to_end(self, function: Callable[[], object]) -> None:
-        self._notice_fork()
+        notice_fork()
         again = partial(self.run_to_end, function)
         if not self._duty.postpone(again) and not self._syncing.postpone(again):
             super().run_to_end(function)

@@ -19,7 +19,7 @@ from io import FileIO
 from weakref import WeakSet
 
 from kstore._native.library.shared_page import PAGE_BYTES, SharedPage
-from kstore._native.monitor import Monitor
+from kstore._native.monitor import Monitor, after_fork
 from kstore.embedded.process.locks import becomes_true, try_flock
 from kstore.errors import ConfigError, InvalidConfigError
 from kstore.log.dirs.dir_lock import LOCK_FILE, holder_of, in_use, locked_range, try_lock
@@ -149,4 +149,5 @@ def _after_fork() -> None:
         membership.close_files()
 
 
-os.register_at_fork(before=_forks.hold, after_in_parent=_forks.let_go, after_in_child=_after_fork)
+os.register_at_fork(before=_forks.hold, after_in_parent=_forks.let_go)
+after_fork(_after_fork)

@@ -19,7 +19,7 @@ import threading
 from contextlib import suppress
 from weakref import WeakValueDictionary
 
-from kstore._native.monitor import Monitor
+from kstore._native.monitor import Monitor, after_fork
 from kstore.errors import DirectoryInUseError
 
 LOCK_FILE = ".lock"
@@ -41,7 +41,8 @@ def _after_fork() -> None:
         lock.release()
 
 
-os.register_at_fork(before=_registry.hold, after_in_parent=_registry.let_go, after_in_child=_after_fork)
+os.register_at_fork(before=_registry.hold, after_in_parent=_registry.let_go)
+after_fork(_after_fork)
 
 
 def _pid_namespace() -> int:

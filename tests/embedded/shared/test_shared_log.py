@@ -204,6 +204,27 @@ def test_fork_without_the_hooks_of_python_loses_no_append(tmp_path):
     assert run_program(FORK_FROM_C, tmp_path).stdout == "7 10001 False\n"
 
 
+UNSHARED_FORK_FROM_C = """
+import ctypes, os, sys, kstore
+log = kstore.Log.open(sys.argv[1] + "/parent", background=False)
+log.append("first")
+for use in (lambda: None, log.close, lambda: kstore.Log.open(sys.argv[1] + "/child").append("own")):
+    if ctypes.PyDLL(None).fork() == 0:
+        use()
+        try:
+            log.append("child")
+        except kstore.ForkedError:
+            os._exit(7)
+        os._exit(0)
+    print(os.waitstatus_to_exitcode(os.wait()[1]), os.path.exists(sys.argv[1] + "/parent/.kafka_cleanshutdown"))
+print(log.append("second"))
+"""
+
+
+def test_unshared_log_refuses_a_child_without_the_hooks_of_python(tmp_path):
+    assert run_program(UNSHARED_FORK_FROM_C, tmp_path).stdout == "7 False\n" * 3 + "1\n"
+
+
 def test_deleted_page_gives_no_second_set_of_writers(tmp_path, monkeypatch):
     monkeypatch.setattr(locks, "LOOKS", 2)
     with open_shared(tmp_path):
