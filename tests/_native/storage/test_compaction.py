@@ -186,7 +186,8 @@ def test_compacted_log_equals_the_oracles(slots: int, has_scratch: bool) -> None
             directory.write_file(source.name, data)
             segments[source] = data
         directory.fault = lambda _, name: errno.ENOSPC if name == "scratch" and not has_scratch else None
-        reader = SourceReader(directory, choose.choice([61, 4096]), Slices(100))
+        reader = SourceReader(directory, choose.choice([61, 4096]), Slices(100), (), {})
+        reader.checked_chunks = reader.chunks  # These segments have no transaction indexes.
         config = CleanerConfig(dedupe_buffer_size=slots * ENTRY_SIZE)
         planning = Planning(reader, list(segments), dirty_offset, end_offset, config)
         plan = result_of(planning.run(rules))
