@@ -10,6 +10,7 @@ from selenium.webdriver.support.select import Select
 from kstore.testing import EphemeralCluster, TopicRecord
 from tests.cli.run import commit
 from tests.judge.browser import Browser, Console, running_console
+from tests.judge.java import wait_until
 from tests.testing.helpers import member, poll_until
 
 pytestmark = pytest.mark.browser
@@ -158,7 +159,13 @@ def test_share_group_has_a_lag_and_can_be_reset(browser, console, kstore_cluster
         kstore_cluster.wait_for_group("workers")
         browser.get(f"{console.url}#/groups")
         browser.find("tr", "workers Stable Share 1")
-    browser.find("a", "workers").click()
+        browser.find("a", "workers").click()
+        # Only a fetch gives the group its start offsets.
+        wait_until(
+            lambda: not consumer.poll(0.1) and "orders 1 500" in " ".join(browser.find("main").text.split()),
+            timeout=60,
+            what="a start offset",
+        )
     browser.find("button", "Reset offsets").click()
     browser.find("[name=to]").send_keys(Keys.CONTROL, "a", Keys.NULL, "-10", Keys.ENTER)
     carry_out(browser, "to 20.", "Reset 2 offsets of workers.")

@@ -42,7 +42,7 @@ export function Write({ title, action, request, isDangerous, children }) {
   return html`
     <button onClick=${open}>${title}…</button>
     <dialog ref=${dialog} aria-label=${title}>
-      <form onSubmit=${submit}>
+      <form onSubmit=${submit} noValidate=${isAsking}>
         <h2>${title}</h2>
         <div class="fields" hidden=${isAsking || Boolean(step.result)}>${children}</div>
         <p role="status">${step.question ?? step.result}</p>
