@@ -18,6 +18,8 @@ from tests.embedded.queues.jobs import drain
 from tests.marks import slow
 
 KEYS = 20
+# Without a limit, each backup on a slow machine would make the next one longer.
+TRANSACTIONS_PER_BACKUP = 40
 CONFIG = {
     "offsets.topic.num.partitions": "1",
     "offsets.topic.segment.bytes": "10000",
@@ -48,6 +50,7 @@ class Load:
         self.may_run = threading.Event()
         self.may_run.set()
         self.committed = self.appended = self.done = -1
+        self.last_transaction = float("inf")
         broker.create("pairs", partitions=2, segment_bytes=20_000)
         broker.create("latest", cleanup_policy="compact", segment_bytes=1000, min_cleanable_dirty_ratio=0.01)
         broker.create("recent", segment_bytes=1000, retention_bytes=3000)
@@ -56,7 +59,8 @@ class Load:
     def transact(self):
         producer, consumer = clients_of(self.broker)
         for number in count():
-            self.may_run.wait()
+            while number > self.last_transaction and not self.ended.wait(0.01):
+                pass
             producer.begin_transaction()
             for topic, partition in (("pairs", 0), ("latest", 0), ("pairs", 1)):
                 producer.produce(topic, str(number), str(number % KEYS), partition=partition)
@@ -115,8 +119,9 @@ def test_each_backup_of_a_busy_broker_is_consistent(tmp_path, backups):
             for _ in range(backups):
                 load.may_run.set()
                 committed, appended = load.committed, load.appended
+                load.last_transaction = committed + TRANSACTIONS_PER_BACKUP
                 kstore.backup(tmp_path / "data", tmp_path / "backup")
-                load.may_run.clear()  # Otherwise each check on a slow machine would make the next one longer.
+                load.may_run.clear()
                 done = load.done
                 with kstore.Log.open(tmp_path / "backup" / "recent-0", readonly=True) as recent:
                     assert [int(each.value) for each in recent] == list(range(recent.start_offset, recent.end_offset))
