@@ -16,6 +16,8 @@ from tests.judge.kstore import KstoreServer
 
 SCRUB = ("--scrub-rate", "30MiB", "--scrub-interval", "5s")
 FOUND = re.compile(r"healing\.case (\S+): (offsets .* are damaged|damaged .* rebuilt)")
+# No replica serves records below the log start, so their damage stays until retention removes it.
+ONLY_DELETED = re.compile(r"(.*which have no retained record\n)+nothing was changed.*\n")
 
 
 class BitRot(OnBroker):
@@ -63,7 +65,7 @@ def wait_until_healed(cluster: Cluster) -> int:
         with redirect_stdout(io.StringIO()) as shown, suppress(FileNotFoundError, UsageError):
             if repair(str(directory), None, may_give_up=False, executes=False) == 0:
                 return ""
-        return f"{directory}: {shown.getvalue()}"
+        return "" if ONLY_DELETED.fullmatch(shown.getvalue()) else f"{directory}: {shown.getvalue()}"
 
     for disk in [disk for broker in cluster.brokers.values() for disk in broker.disks]:
         for directory in [each for each in disk.directory.iterdir() if each.name in cluster.harmed]:
