@@ -8,16 +8,13 @@ from typing import NamedTuple
 from kstore.cluster.metadata_log.metadata_load import read_image
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.embedded.backups.building import Building, OnProgress
+from kstore.embedded.backups.losses import check_continued, check_segments
 from kstore.embedded.backups.pins import PATIENCE_S, PAUSE_S, ChangedError, Pins
 from kstore.embedded.backups.source import Content, Source
 from kstore.embedded.backups.target import Manifest, Target
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.process.descriptors import limit_read_files
-from kstore.embedded.reading.places import stored_at
-from kstore.embedded.readonly.log import ReadonlyLog, partitions_in
 from kstore.errors import BackupError, KafkaError
-from kstore.log.storage.checkpoint_file import read_file
-from kstore.log.storage.directory import PARTITION_METADATA
 from kstore.model import TopicPartition
 
 Path = str | os.PathLike[str]
@@ -49,7 +46,7 @@ def backup(source: Path | Sequence[Path], target: Path, *, on_progress: OnProgre
         try:
             if (previous := place.previous()) is not None:
                 for root in roots:
-                    _check_continued(root, path)
+                    check_continued(root, path)
             return _repeat(found, place, previous, on_progress or (lambda *_: None))
         except KafkaError as error:
             raise BackupError(f"the backup of {roots[0]} has failed: {error}") from error
@@ -70,9 +67,12 @@ def _repeat(source: Source, target: Target, previous: Manifest | None, on_progre
 
 
 def _attempt(source: Source, target: Target, previous: Manifest | None, on_progress: OnProgress) -> BackupResult:
+    segments = {} if previous is None else previous.segments
     with Pins() as pins:
         content = source.pin(pins)
-        building = Building(content, target, {} if previous is None else previous.segments, on_progress)
+        for log in content.logs:
+            check_segments(log, target.path, segments)
+        building = Building(content, target, segments, on_progress)
         for log in content.logs:
             building.add(log)
             if log.name == METADATA_PARTITION:
@@ -93,18 +93,3 @@ def _check_complete(source: Source, content: Content, metadata_directory: str) -
                 raise BackupError(f"{name} has replicas on other brokers: a cluster gives no consistent backup")
             if name not in names:  # It may be a new one.
                 raise ChangedError(f"{name} is not in {', '.join(source.roots)}: name all of log.dirs", patience_s=3)
-
-
-def _check_continued(root: str, target: str) -> None:
-    """A log that has lost its end, or a new one without a topic id, must not replace the only copy of records."""
-    for name in sorted({*partitions_in(target)} & {*partitions_in(root)}):
-        with ReadonlyLog(target, name) as old, ReadonlyLog(root, name) as new:
-            if read_file(f"{old.path}/{PARTITION_METADATA}") != read_file(f"{new.path}/{PARTITION_METADATA}"):
-                continue
-            landmarks = filter(None, [*old.read(limit=1), stored_at(old, old.end_offset - 1)])
-            differs = any(stored_at(new, each.offset) not in (None, each) for each in landmarks)
-            if differs or new.end_offset < old.end_offset:
-                raise BackupError(
-                    f"{new.path} does not continue the records in {target}. It was truncated, is damaged, or is"
-                    " another source: name a new directory"
-                )

@@ -39,6 +39,11 @@ class Pin(NamedTuple):
     def base_offset(self) -> int:
         return offset_of(os.path.basename(self.path))
 
+    def was_written_since(self, version: str) -> bool:
+        """True if that file was changed in place. A file of the cleaner may reuse the inode, but has an old mtime."""
+        inode, _, changed_ns, _ = map(int, version.split())
+        return self.status.st_ino == inode and self.status.st_mtime_ns == self.status.st_ctime_ns > changed_ns
+
     @contextmanager
     def opened(self) -> Iterator[int]:
         """Its descriptor. Raises ChangedError at the end if the segment was replaced or truncated."""

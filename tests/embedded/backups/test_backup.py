@@ -6,6 +6,7 @@ import os
 import shutil
 from functools import partial
 from pathlib import Path
+from random import Random
 
 import pytest
 
@@ -14,7 +15,7 @@ from kstore.embedded.backups import target as target_module
 from kstore.embedded.paths.memory_directory import discard, memory_directory
 from kstore.log.dirs.dir_lock import try_lock
 from tests.embedded.host_program import Lines
-from tests.embedded.logs import fill, first_segment, flip, offsets, open_log
+from tests.embedded.logs import fill, first_segment, flip, offsets, open_log, wait_for
 from tests.embedded.queues.jobs import drain
 from tests.marks import amount
 
@@ -249,3 +250,35 @@ def test_directories_of_one_broker_become_one(root):
     kstore.backup([root / "source", root / "second"], root / "backup")
     with kstore.LogStore.open(root / "backup") as store:
         assert offsets(store.log("orders", 1)) == [0]
+
+
+@pytest.mark.parametrize("loss", ["removed", "emptied"])
+def test_lost_segment_of_a_compacted_log_is_refused(root, loss):
+    with open_log(root / "source", segment_bytes=300, cleanup_policy="compact") as log:
+        for number in range(20):
+            log.append("value", key=str(max(number, 1)))
+        log.compact()
+        before, middle = list(log), sorted(Path(log.path).glob("*.log"))[2]
+    back_up(root)
+    written_ns = middle.stat().st_ctime_ns
+    wait_for(lambda: middle.write_bytes(b"") or middle.stat().st_ctime_ns > written_ns)
+    if loss == "removed":
+        for file in middle.parent.glob(f"{middle.stem}.*"):
+            file.unlink()
+    with pytest.raises(kstore.BackupError, match="has lost records"):
+        back_up(root)
+    assert saved(root) == before
+
+
+def test_merged_emptied_and_trimmed_segments_are_no_loss(root):
+    random = Random(1)
+    with open_log(root / "source", segment_bytes=300, cleanup_policy="compact,delete") as log:
+        for _ in range(amount(12, long=200)):
+            for _ in range(random.randrange(1, 4)):
+                log.compact()
+                keys = random.choice([1, 10, 1000])
+                for _ in range(random.randrange(3, 12)):
+                    log.append("value", key=str(random.randrange(keys)))
+            log.delete_before(log.start_offset + random.randrange(3))
+            back_up(root)
+            assert saved(root) == list(log)

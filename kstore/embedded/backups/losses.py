@@ -1,0 +1,55 @@
+"""Compares the source with the previous backup, which may have the only copy of records that the source has lost."""
+
+import os
+from collections.abc import Mapping
+from itertools import pairwise
+
+from kstore.embedded.backups.pins import ChangedError, list_segments
+from kstore.embedded.backups.source import SourceLog
+from kstore.embedded.reading.places import stored_at
+from kstore.embedded.readonly.log import ReadonlyLog, partitions_in
+from kstore.errors import BackupError
+from kstore.log.storage.checkpoint_file import read_file
+from kstore.log.storage.directory import PARTITION_METADATA, offset_of
+
+
+def check_continued(root: str, target: str) -> None:
+    """A log that has lost its end, or a new one without a topic id, must not replace the only copy of records."""
+    for name in sorted({*partitions_in(target)} & {*partitions_in(root)}):
+        with ReadonlyLog(target, name) as old, ReadonlyLog(root, name) as new:
+            if read_file(f"{old.path}/{PARTITION_METADATA}") != read_file(f"{new.path}/{PARTITION_METADATA}"):
+                continue
+            landmarks = filter(None, [*old.read(limit=1), stored_at(old, old.end_offset - 1)])
+            differs = any(stored_at(new, each.offset) not in (None, each) for each in landmarks)
+            if differs or new.end_offset < old.end_offset:
+                raise BackupError(
+                    f"{new.path} does not continue the records in {target}. It was truncated, is damaged, or is"
+                    " another source: name a new directory"
+                )
+
+
+def check_segments(log: SourceLog, target: str, previous: Mapping[str, str]) -> None:
+    """Raises ChangedError for a gap that no compaction has made. `previous` has the segments of the manifest.
+
+    The cleaner removes a segment only by merging it into the one before it, which becomes a new file.
+    """
+    directory = f"{target}/{log.name}"
+    if not previous or read_file(f"{directory}/{PARTITION_METADATA}") != log.small_files.get(PARTITION_METADATA):
+        return
+    for pin, following in pairwise(log.pins):
+        name = os.path.basename(pin.path)
+        version, _, end = previous.get(f"{log.name}/{name}", "").rpartition(" ")
+        if not version or following.base_offset <= log.start_offset:
+            continue
+        if gap := range(int(end), following.base_offset):
+            is_lost = version == pin.version and _has_records(directory, gap)
+        else:
+            is_lost = pin.was_written_since(version) and pin.status.st_size < os.path.getsize(f"{directory}/{name}")
+        if is_lost:
+            text = f"{log.path} has lost records below offset {following.base_offset} that {target} has"
+            raise ChangedError(f"{text}: restore them, or name a new directory", patience_s=0)
+
+
+def _has_records(directory: str, base_offsets: range) -> bool:
+    names = (name for name, _ in list_segments(directory) if offset_of(name) in base_offsets)
+    return any(os.path.getsize(f"{directory}/{name}") for name in names)
