@@ -10,7 +10,7 @@ from kstore.embedded.backups.pins import PATIENCE_S, PAUSE_S, ChangedError
 from kstore.errors import BackupError
 from kstore.log.dirs.dir_lock import is_locked, locked_range, try_lock
 from kstore.log.dirs.meta_properties import META_PROPERTIES
-from kstore.server.backends.standalone.cuts import ANSWERING_BYTE, Cut, read_cut
+from kstore.server.backends.standalone.cuts import ANSWERING_BYTE, LONGEST_HOLD_MS, Cut, read_cut
 
 
 class CutClient:
@@ -18,6 +18,7 @@ class CutClient:
         self._directory = directory
         self._descriptor = descriptor
         self._start, self._length = ANSWERING_BYTE + 1 + int.from_bytes(os.urandom(7)), 0
+        self._asked_s = 0.0
 
     @property
     def has_broker(self) -> bool:
@@ -25,7 +26,8 @@ class CutClient:
 
     def take(self) -> Cut:
         self._length += 1
-        request, deadline = (self._start, self._length), monotonic() + PATIENCE_S
+        self._asked_s = monotonic()
+        request, deadline = (self._start, self._length), self._asked_s + PATIENCE_S
         try_lock(self._descriptor, fcntl.F_RDLCK, *request)
         while (cut := read_cut(self._directory)) is None or cut.request != request:
             if not self.has_broker:
@@ -37,7 +39,9 @@ class CutClient:
 
     def confirm(self, cut: Cut) -> None:
         """Raises ChangedError unless the broker has kept the segments since the cut."""
-        if not self.has_broker or read_cut(self._directory) != cut:
+        # The file stays after the deadline if the broker cannot delete it.
+        is_expired = (monotonic() - self._asked_s) * 1000 >= LONGEST_HOLD_MS
+        if is_expired or not self.has_broker or read_cut(self._directory) != cut:
             raise ChangedError(f"the broker on {self._directory} has withdrawn its cut")
 
 

@@ -6,7 +6,7 @@ from typing import NamedTuple
 SLICE = "slice"  # there is more to do
 SWAP = "swap"  # replace segments by the new ones, then continue
 RENAME = "rename"  # rename the files of the next new segment, then continue
-WAIT = "wait"  # out of file descriptors: continue later
+WAIT = "wait"  # out of file descriptors, or a backup holds the segments: continue later
 
 
 class Slices:

@@ -190,12 +190,12 @@ class LogManager(LogTable):
 
     @property
     def has_pending_retention(self) -> bool:
-        """True while `continue_retention` has logs left. Later ticks would do them too."""
-        return bool(self._to_retain)
+        """True while `continue_retention` has logs left and no backup holds them. Later ticks would do them too."""
+        return bool(self._to_retain) and not any(log_dir.keeps_segments for log_dir in self.dirs)
 
     def continue_retention(self, now_ms: int) -> list[Work]:
         """Applies retention to the next logs of this round."""
-        count = min(len(self._to_retain), self.RETENTIONS_PER_SLICE)
+        count = min(len(self._to_retain), self.RETENTIONS_PER_SLICE) if self.has_pending_retention else 0
         logs = [self._to_retain.popleft() for _ in range(count)]
         if self._retention_rolls:
             self._retention_rolls = bool(self._to_retain)
@@ -372,7 +372,7 @@ class LogManager(LogTable):
         """Does all work that is due in this thread, and returns how many pieces it was. For tests."""
         done = 0
         tick = partial(self.tick, now_ms, now_ms if monotonic_ms is None else monotonic_ms)
-        while (work := tick()) or self._to_retain or self._to_flush:
+        while (work := tick()) or self.has_pending_retention or self._to_flush:
             for piece in work:
                 piece.run()
                 piece.complete(now_ms)

@@ -55,6 +55,8 @@ class CutService:
         self._request: Request | None = None
         self._cut: Cut | None = None
         self._deadline_ms = 0
+        self._expired: list[Request] = []
+        self._is_written = False
         self.write()
         self._file = FileIO(os.path.join(metadata_dir.path, META_PROPERTIES))
         self._has_locks = False
@@ -65,21 +67,37 @@ class CutService:
         """Takes or withdraws a cut. True if its file has to change."""
         if not self._has_locks:
             return False
-        descriptor, known = self._file.fileno(), self._request
-        self._request = (known and locked_range(descriptor, *known)) or locked_range(descriptor, ANSWERING_BYTE + 1, 0)
+        if self._request is not None and monotonic_ms >= self._deadline_ms:
+            self._expired.append(self._request)
+            self._request = None
+        known = self._request
+        self._request = (known and locked_range(self._file.fileno(), *known)) or self._find_request()
         if self._request is not None and self._request != known:
             self._keep_segments(True)
             starts = {str(name): log.log_start_offset for name, log in self._logs.logs.items()}
             ends = {str(name): log.log_end_offset for name, log in self._logs.logs.items()}
             self._cut, self._deadline_ms = Cut(self._request, starts, ends), monotonic_ms + LONGEST_HOLD_MS
             return True
-        if self._cut is not None and (self._request is None or monotonic_ms >= self._deadline_ms):
+        if self._cut is not None and self._request is None:
             self._cut = None
             return True
         return False
 
+    def _find_request(self) -> Request | None:
+        """Searches around the expired requests, because the kernel names only one lock of a range."""
+        descriptor, position = self._file.fileno(), ANSWERING_BYTE + 1
+        self._expired = sorted(each for each in self._expired if locked_range(descriptor, *each) == each)
+        for start, length in self._expired:
+            if position < start and (found := locked_range(descriptor, position, start - position)):
+                return found
+            if not length:  # Another program has locked the rest of the file.
+                return None
+            position = start + length
+        return locked_range(descriptor, position, 0)
+
     def write(self) -> None:
         """Raises OSError."""
+        self._is_written = False
         if self._cut is not None:
             import json  # not needed at the start
 
@@ -87,9 +105,12 @@ class CutService:
                 replace_file(self._path, json.dumps(self._cut).encode(), sync=False)
         elif os.path.exists(self._path):
             os.unlink(self._path)
+        self._is_written = True
 
     def on_written(self) -> None:
         """The hold outlasts the file, so a backup that still finds its cut knows that no segment has changed."""
+        if not self._is_written:  # Retention may free a full disk before the next poll tries again.
+            self._request = self._cut = None
         self._keep_segments(self._cut is not None)
 
     def _keep_segments(self, keeps: bool) -> None:
