@@ -2,7 +2,9 @@
 
 import os
 import shutil
-from collections.abc import Callable, Mapping
+import stat
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from itertools import dropwhile, pairwise, takewhile
 from pathlib import Path
 
@@ -68,7 +70,7 @@ class Building:
             else:
                 copy_segment(log, pin, following, f"{self._target.new}/{name}", self._advance)
         self._recover(log, directory, self._reuse_indexes(log))
-        _complete(directory, os.stat(log.path), log.pins[0].status)
+        _complete(directory, [log.path], log.pins[0].status)
 
     def finish(self) -> None:
         """It leaves no mark of a clean shutdown, so that a restore begins a new leader epoch."""
@@ -76,8 +78,8 @@ class Building:
         for name in CHECKPOINTS:
             Checkpoints(self._logs).write(self._log_dir, name)
         _write_files(self._target.new, self._content.small_files)
-        first = self._content.logs[0]
-        _complete(self._target.new, os.stat(first.root), first.pins[0].status)
+        logs = self._content.logs
+        _complete(self._target.new, list(dict.fromkeys(log.root for log in logs)), logs[0].pins[0].status)
 
     def _distrust_damaged(self, log: SourceLog) -> None:
         """Recovery reads all segments after a changed one, and would cut a damaged one in the previous backup too."""
@@ -151,12 +153,17 @@ def _write_files(directory: str, files: Mapping[str, bytes]) -> None:
         Path(directory, name).write_bytes(content)
 
 
-def _complete(path: str, of_directory: os.stat_result, of_files: os.stat_result) -> None:
-    """Gives a directory and its new files the rights of the source, and makes them durable."""
+def _complete(path: str, sources: Sequence[str], of_segment: os.stat_result) -> None:
+    """Gives a directory and its new files the rights that they have in `sources`, and makes them durable."""
     directory = DiskDirectory(path)
     for name in directory.names():
-        if os.stat(f"{path}/{name}").st_nlink == 1:
-            set_rights(f"{path}/{name}", of_files)
+        status = os.stat(f"{path}/{name}")
+        if stat.S_ISREG(status.st_mode) and status.st_nlink == 1:
+            original = of_segment
+            for source in sources:
+                with suppress(FileNotFoundError):
+                    original = os.stat(f"{source}/{name}")
+            set_rights(f"{path}/{name}", original, least_mode=stat.S_IRUSR | stat.S_IWUSR)
             directory.sync_file(name)
-    set_rights(path, of_directory)
+    set_rights(path, os.stat(sources[0]), least_mode=stat.S_IRWXU)  # The next run has to remove it.
     directory.sync()

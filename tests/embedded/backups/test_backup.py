@@ -282,3 +282,16 @@ def test_merged_emptied_and_trimmed_segments_are_no_loss(root):
             log.delete_before(log.start_offset + random.randrange(3))
             back_up(root)
             assert saved(root) == list(log)
+
+
+def test_each_file_keeps_its_rights_and_the_owner_may_write(root, log):
+    log.queue(path=root / "source" / "jobs").close()
+    log.close()
+    modes = {"jobs": 0o664, f"log-0/{0:020}.log": 0o440, f"log-0/{10:020}.log": 0o600, "log-0": 0o550}
+    for name, mode in modes.items():
+        (root / "source" / name).chmod(mode)
+    for _ in range(2):
+        back_up(root)
+        for name, mode in modes.items():
+            assert (root / "backup" / name).stat().st_mode & 0o777 == mode | 0o200
+    Path(log.path).chmod(0o700)
