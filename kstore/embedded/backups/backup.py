@@ -14,8 +14,9 @@ from kstore.embedded.backups.source import Content, Source
 from kstore.embedded.backups.target import Manifest, Target
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.process.descriptors import limit_read_files
-from kstore.errors import BackupError, KafkaError
+from kstore.errors import BackupError, KstoreError
 from kstore.model import TopicPartition
+from kstore.server.metadata import tiered
 
 Path = str | os.PathLike[str]
 
@@ -40,16 +41,18 @@ def backup(source: Path | Sequence[Path], target: Path, *, on_progress: OnProgre
         if os.path.commonpath([root, path]) in (root, path):
             raise BackupError(f"the source {root} and the target {path} must lie outside of each other")
     limit_read_files()
-    found = Source(roots)
-    place = Target(path, ",".join(roots) + (f" of cluster {found.owner.cluster_id}" if found.owner else ""))
-    with place.locked():
-        try:
+    try:
+        found = Source(roots)
+        place = Target(path, ",".join(roots) + (f" of cluster {found.owner.cluster_id}" if found.owner else ""))
+        with place.locked():
             if (previous := place.previous()) is not None:
                 for root in roots:
                     check_continued(root, path)
             return _repeat(found, place, previous, on_progress or (lambda *_: None))
-        except KafkaError as error:
-            raise BackupError(f"the backup of {roots[0]} has failed: {error}") from error
+    except BackupError:
+        raise
+    except KstoreError as error:
+        raise BackupError(f"the backup of {roots[0]} has failed: {error}") from error
 
 
 def _repeat(source: Source, target: Target, previous: Manifest | None, on_progress: OnProgress) -> BackupResult:
@@ -86,7 +89,10 @@ def _attempt(source: Source, target: Target, previous: Manifest | None, on_progr
 def _check_complete(source: Source, content: Content, metadata_directory: str) -> None:
     assert source.owner is not None
     names = {log.name for log in content.logs}
-    for topic, image in read_image(metadata_directory).topics.items():
+    cluster = read_image(metadata_directory)
+    for topic, image in cluster.topics.items():
+        if tiered.is_tiered(cluster, topic):
+            raise BackupError(f"topic {topic} has {tiered.KEY}=true, so a backup would lack its remote records")
         for number, partition in image.partitions.items():
             name = TopicPartition(topic, number)
             if tuple(partition.replicas) != (source.owner.node_id,):

@@ -33,6 +33,7 @@ from kstore.log.storage.checkpoint_file import (
     LEADER_EPOCH_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
     RECOVERY_POINT_CHECKPOINT,
+    CorruptCheckpointError,
     read_file,
     read_offsets,
 )
@@ -152,7 +153,7 @@ class Source:
             )
         content = self._find_readers()
         _pin_logs(content.logs, pins)
-        starts = {root: read_offsets(f"{root}/{LOG_START_OFFSET_CHECKPOINT}") for root in self.roots}
+        starts = {root: _read_checkpoint(f"{root}/{LOG_START_OFFSET_CHECKPOINT}") for root in self.roots}
         for log in content.logs:
             has_moved = starts[log.root].get(log.name, 0) > log.start_offset
             if has_moved and log.first_segment not in list_segments(log.path):
@@ -167,9 +168,16 @@ class Source:
         return {name: ReadonlyLog(root, name).end_offset for root, name in found if name.topic == TRANSACTIONS_TOPIC}
 
 
+def _read_checkpoint(path: str) -> Mapping[TopicPartition, int]:
+    try:
+        return read_offsets(path)
+    except CorruptCheckpointError as error:
+        raise BackupError(f"{error}. A start ignores such a file: delete it, and repeat the backup") from error
+
+
 def _find_logs(root: str, names: Sequence[TopicPartition]) -> list[SourceLog]:
     checkpoints = LOG_START_OFFSET_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT
-    starts, cleaned, flushed = (read_offsets(f"{root}/{name}") for name in checkpoints)
+    starts, cleaned, flushed = (_read_checkpoint(f"{root}/{name}") for name in checkpoints)
     is_closed, logs = os.path.exists(f"{root}/{CLEAN_SHUTDOWN_FILE}"), []
     for name in names:
         if not (segments := list_segments(f"{root}/{name}")):

@@ -11,9 +11,12 @@ from random import Random
 import pytest
 
 import kstore
+from kstore.embedded.backups import building
 from kstore.embedded.backups import target as target_module
 from kstore.embedded.paths.memory_directory import discard, memory_directory
+from kstore.errors import CorruptIndexError, CorruptMetadataError
 from kstore.log.dirs.dir_lock import try_lock
+from kstore.server.metadata import tiered
 from tests.embedded.host_program import Lines
 from tests.embedded.logs import fill, first_segment, flip, offsets, open_log, wait_for
 from tests.embedded.queues.jobs import drain
@@ -295,3 +298,31 @@ def test_each_file_keeps_its_rights_and_the_owner_may_write(root, log):
         for name, mode in modes.items():
             assert (root / "backup" / name).stat().st_mode & 0o777 == mode | 0o200
     Path(log.path).chmod(0o700)
+
+
+def test_tiered_topic_is_refused(root, monkeypatch):
+    with kstore.LogStore.open(root / "source") as store:
+        store.create("orders", preallocate=True, segment_bytes=1000)
+    monkeypatch.setattr(tiered, "KEY", "preallocate")  # Only Kafka can set the real key.
+    with pytest.raises(kstore.BackupError, match=r"orders .* remote records"):
+        back_up(root)
+
+
+@pytest.mark.parametrize("kind", [CorruptIndexError, CorruptMetadataError])
+def test_errors_of_the_engine_become_backup_errors(root, log, monkeypatch, kind):
+    def fail(*_):
+        raise kind("wrong checksum")
+
+    monkeypatch.setattr(building.Building, "_recover", fail)
+    with pytest.raises(kstore.BackupError, match="wrong checksum"):
+        back_up(root)
+
+
+@pytest.mark.parametrize("name", ["cleaner", "log-start", "recovery-point"])
+def test_damaged_checkpoint_is_refused_with_a_remedy(root, log, name):
+    back_up(root)
+    (file := root / "source" / f"{name}-offset-checkpoint").write_text("damaged")
+    with pytest.raises(kstore.BackupError, match=f"{file.name}.*delete it"):
+        back_up(root)
+    file.unlink()
+    back_up(root)
