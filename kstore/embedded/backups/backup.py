@@ -71,11 +71,12 @@ def _repeat(source: Source, target: Target, previous: Manifest | None, on_progre
 
 def _attempt(source: Source, target: Target, previous: Manifest | None, on_progress: OnProgress) -> BackupResult:
     segments = {} if previous is None else previous.segments
-    with Pins() as pins:
+    with Pins({entry.rpartition(" ")[0] for entry in segments.values()}) as pins:
         content = source.pin(pins)
         for log in content.logs:
             check_segments(log, target.path, segments)
         building = Building(content, target, segments, on_progress)
+        building.check_space()
         for log in content.logs:
             building.add(log)
             if log.name == METADATA_PARTITION:

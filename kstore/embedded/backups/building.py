@@ -35,6 +35,9 @@ from kstore.model import LONG_MAX, TopicPartition
 # The policy of a log is unknown here. With this one recovery takes no gap for a loss, and the copy has checked them.
 CONFIG = LogConfig(cleanup_policy=("compact",))
 
+# The source keeps 1 % of its disk, at most so much.
+SPARE_BYTES = 256 << 20
+
 # (bytes that are copied, bytes to copy)
 OnProgress = Callable[[int, int], object]
 
@@ -58,6 +61,15 @@ class Building:
         sizes = {_name_of(log, pin): pin.status.st_size for log in content.logs for pin in log.pins}
         self.linked_bytes = sum(sizes[name] for name in self._unchanged)
         self._total_bytes, self.copied_bytes = sum(sizes.values()) - self.linked_bytes, 0
+
+    def check_space(self) -> None:
+        """A copy that fills the disk of the source would stop its producers."""
+        parent = os.path.dirname(self._target.new)
+        disk, needed = shutil.disk_usage(parent), self._total_bytes
+        if os.stat(parent).st_dev in {log.pins[0].status.st_dev for log in self._content.logs}:
+            needed += min(disk.total // 100, SPARE_BYTES)
+        if disk.total and disk.free < needed:  # Some file systems report no sizes.
+            raise BackupError(f"{self._target.path} needs {needed:,} bytes of free space, and has {disk.free:,}")
 
     def add(self, log: SourceLog) -> None:
         directory = f"{self._target.new}/{log.name}"

@@ -2,8 +2,8 @@
 
 import os
 import resource
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Container, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from io import FileIO
 from time import monotonic, sleep
 from typing import NamedTuple
@@ -26,7 +26,7 @@ class ChangedError(BackupError):
 
 
 class Pin(NamedTuple):
-    """A segment up to the size that it had. `file` is None if the process could not spare a descriptor."""
+    """A segment up to the size that it had. `file` is None if it is copied already, or descriptors are scarce."""
 
     path: str
     status: os.stat_result
@@ -46,13 +46,20 @@ class Pin(NamedTuple):
 
     @contextmanager
     def opened(self) -> Iterator[int]:
-        """Its descriptor. Raises ChangedError at the end if the segment was replaced or truncated."""
-        name = self.path if os.path.exists(self.path) else self.path + DELETED_SUFFIX
-        with self.file or FileIO(name) as file:
+        """Its descriptor. Raises ChangedError if the segment was replaced or truncated."""
+        with self.file or self._reopen() as file:
             yield file.fileno()
-            is_same = os.path.samestat(os.fstat(file.fileno()), self.status)
-            if not is_same or _tail_crc(file, self.status) != self.tail_crc:
+            if _tail_crc(file, self.status) != self.tail_crc:
                 raise ChangedError(f"{self.path} was truncated or replaced during the backup")
+
+    def _reopen(self) -> FileIO:
+        for name in (self.path, self.path + DELETED_SUFFIX):
+            with suppress(FileNotFoundError):
+                file = FileIO(name)
+                if os.path.samestat(os.fstat(file.fileno()), self.status):
+                    return file
+                file.close()
+        raise ChangedError(f"{self.path} was deleted or replaced before its turn: raise `ulimit -n` to keep it open")
 
 
 def _tail_crc(file: FileIO, status: os.stat_result) -> int:
@@ -76,6 +83,10 @@ def list_segments(directory: str) -> list[tuple[str, int]]:
 class Pins(ExitStack):
     """The open files of one backup. It leaves half of the descriptors to the program."""
 
+    def __init__(self, copied_versions: Container[str]) -> None:
+        super().__init__()
+        self._copied_versions = copied_versions
+
     def pin(self, directory: str) -> list[Pin]:
         """The segments as they were at one moment. Raises ChangedError, FileNotFoundError."""
         listed = list_segments(directory)
@@ -88,7 +99,7 @@ class Pins(ExitStack):
         file = self.enter_context(FileIO(path))
         status = os.fstat(file.fileno())
         tail_crc = _tail_crc(file, status)
-        if file.fileno() > resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2:
-            file.close()
         version = f"{status.st_ino} {status.st_size} {status.st_ctime_ns} {tail_crc}"
+        if version in self._copied_versions or file.fileno() > resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2:
+            file.close()
         return Pin(path, status, tail_crc, version, None if file.closed else file)

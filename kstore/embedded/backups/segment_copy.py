@@ -14,6 +14,8 @@ from kstore.errors import KafkaError
 from kstore.log.storage.directory import offset_of
 
 CHUNK_BYTES = 1024 * 1024
+# A larger fsync would delay those of a broker on the same disk (rule even-writeback).
+SYNC_BYTES = 8 * CHUNK_BYTES
 # Positions in the header of a batch.
 LENGTH, LAST_OFFSET_DELTA = slice(8, 12), slice(23, 27)
 
@@ -27,6 +29,8 @@ def copy_segment(log: SourceLog, pin: Pin, following: Pin | None, path: str, adv
     """Raises ChangedError, OSError."""
     with pin.opened() as descriptor, open(path, "xb") as file:
         for position in range(0, pin.status.st_size, CHUNK_BYTES):
+            if position and position % SYNC_BYTES == 0:
+                os.fdatasync(file.fileno())
             advance(file.write(os.pread(descriptor, min(CHUNK_BYTES, pin.status.st_size - position), position)))
         file.flush()
         os.fsync(file.fileno())

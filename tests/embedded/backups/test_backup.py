@@ -11,7 +11,7 @@ from random import Random
 import pytest
 
 import kstore
-from kstore.embedded.backups import building
+from kstore.embedded.backups import building, pins
 from kstore.embedded.backups import target as target_module
 from kstore.embedded.paths.memory_directory import discard, memory_directory
 from kstore.errors import CorruptIndexError, CorruptMetadataError
@@ -326,3 +326,32 @@ def test_damaged_checkpoint_is_refused_with_a_remedy(root, log, name):
         back_up(root)
     file.unlink()
     back_up(root)
+
+
+def test_run_that_would_fill_the_disk_of_the_source_copies_nothing(root, log, monkeypatch):
+    disk = shutil.disk_usage(root)._replace(total=1_000_000, free=11_000)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: disk)
+    with pytest.raises(kstore.BackupError, match="free space"):
+        back_up(root, on_progress=lambda *_: pytest.fail("it copies"))
+
+
+def test_unchanged_segments_keep_no_descriptor(root, log):
+    log.close()
+    back_up(root)
+    opened = set()
+    back_up(root, on_progress=lambda *_: opened.update(map(os.path.realpath, Path("/proc/self/fd").iterdir())))
+    assert [file for file in Path(log.path).glob("*.log") if str(file) in opened] == [last_segment(log)]
+
+
+def test_segment_without_a_descriptor_is_found_until_it_is_unlinked(log, monkeypatch):
+    with monkeypatch.context() as patch, pins.Pins(()) as held:
+        patch.setattr(pins.resource, "getrlimit", lambda _: (0, 0))
+        pin = held.pin(log.path)[0]
+    log.close()
+    deleted = Path(pin.path).rename(f"{pin.path}.deleted")
+    Path(pin.path).touch()
+    with pin.opened() as descriptor:
+        assert os.read(descriptor, 1000) == deleted.read_bytes()
+    deleted.unlink()
+    with pytest.raises(kstore.BackupError, match="ulimit -n"), pin.opened():
+        pass
