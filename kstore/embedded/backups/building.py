@@ -58,7 +58,7 @@ class Building:
             for pin, following in pairwise(log.pins)
         }
         self._unchanged = {name for name, version in self.segments.items() if previous.get(name) == version}
-        sizes = {_name_of(log, pin): pin.status.st_size for log in content.logs for pin in log.pins}
+        sizes = {_name_of(log, pin): pin.size for log in content.logs for pin in log.pins}
         self.linked_bytes = sum(sizes[name] for name in self._unchanged)
         self._total_bytes, self.copied_bytes = sum(sizes.values()) - self.linked_bytes, 0
 
@@ -98,8 +98,8 @@ class Building:
         for pin in list(dropwhile(lambda pin: _name_of(log, pin) in self._unchanged, log.pins)):
             if (name := _name_of(log, pin)) in self._unchanged and not is_whole(f"{self._target.path}/{name}"):
                 self._unchanged.remove(name)
-                self.linked_bytes -= pin.status.st_size
-                self._total_bytes += pin.status.st_size
+                self.linked_bytes -= pin.size
+                self._total_bytes += pin.size
 
     def _advance(self, size: int) -> None:
         self.copied_bytes += size

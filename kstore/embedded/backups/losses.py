@@ -44,7 +44,7 @@ def check_segments(log: SourceLog, target: str, previous: Mapping[str, str]) -> 
         if gap := range(int(end), following.base_offset):
             is_lost = version == pin.version and _has_records(directory, gap)
         else:
-            is_lost = pin.was_written_since(version) and pin.status.st_size < os.path.getsize(f"{directory}/{name}")
+            is_lost = pin.was_written_since(version) and pin.size < os.path.getsize(f"{directory}/{name}")
         if is_lost:
             text = f"{log.path} has lost records below offset {following.base_offset} that {target} has"
             raise ChangedError(f"{text}: restore them, or name a new directory", patience_s=0)

@@ -9,6 +9,7 @@ from time import monotonic, sleep
 from typing import NamedTuple
 from zlib import crc32
 
+from kstore.embedded.backups.preallocation import used_bytes
 from kstore.errors import BackupError
 from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, SWAP_SUFFIX, offset_of
 
@@ -30,6 +31,7 @@ class Pin(NamedTuple):
 
     path: str
     status: os.stat_result
+    size: int  # without preallocated space
     tail_crc: int
     # Equal versions mean equal content. Name and mtime would not do, because compaction keeps them.
     version: str
@@ -49,7 +51,7 @@ class Pin(NamedTuple):
         """Its descriptor. Raises ChangedError if the segment was replaced or truncated."""
         with self.file or self._reopen() as file:
             yield file.fileno()
-            if _tail_crc(file, self.status) != self.tail_crc:
+            if _tail_crc(file, self.size) != self.tail_crc:
                 raise ChangedError(f"{self.path} was truncated or replaced during the backup")
 
     def _reopen(self) -> FileIO:
@@ -62,9 +64,9 @@ class Pin(NamedTuple):
         raise ChangedError(f"{self.path} was deleted or replaced before its turn: raise `ulimit -n` to keep it open")
 
 
-def _tail_crc(file: FileIO, status: os.stat_result) -> int:
-    size = min(status.st_size, TAIL_BYTES)
-    return crc32(os.pread(file.fileno(), size, status.st_size - size))
+def _tail_crc(file: FileIO, end: int) -> int:
+    size = min(end, TAIL_BYTES)
+    return crc32(os.pread(file.fileno(), size, end - size))
 
 
 def list_segments(directory: str) -> list[tuple[str, int]]:
@@ -87,19 +89,22 @@ class Pins(ExitStack):
         super().__init__()
         self._copied_versions = copied_versions
 
-    def pin(self, directory: str) -> list[Pin]:
+    def pin(self, directory: str, *, is_closed: bool = False) -> list[Pin]:
         """The segments as they were at one moment. Raises ChangedError, FileNotFoundError."""
         listed = list_segments(directory)
-        pins = [self._pin(f"{directory}/{name}") for name, _ in listed]
+        pins = [
+            self._pin(f"{directory}/{name}", is_active=not is_closed and name == listed[-1][0]) for name, _ in listed
+        ]
         if not pins or list_segments(directory)[: len(listed)] != listed:
             raise ChangedError(f"the segments of {directory} are missing or keep changing")
         return pins
 
-    def _pin(self, path: str) -> Pin:
+    def _pin(self, path: str, *, is_active: bool) -> Pin:
         file = self.enter_context(FileIO(path))
         status = os.fstat(file.fileno())
-        tail_crc = _tail_crc(file, status)
+        size = used_bytes(file.fileno(), status.st_size) if is_active else status.st_size
+        tail_crc = _tail_crc(file, size)
         version = f"{status.st_ino} {status.st_size} {status.st_ctime_ns} {tail_crc}"
         if version in self._copied_versions or file.fileno() > resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2:
             file.close()
-        return Pin(path, status, tail_crc, version, None if file.closed else file)
+        return Pin(path, status, size, tail_crc, version, None if file.closed else file)

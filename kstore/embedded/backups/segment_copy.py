@@ -9,6 +9,7 @@ from contextlib import suppress
 from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, RecordBatch
 from kstore._native.storage.file_records import FileRecords
 from kstore.embedded.backups.pins import ChangedError, Pin
+from kstore.embedded.backups.preallocation import LENGTH
 from kstore.embedded.backups.source import SourceLog
 from kstore.errors import KafkaError
 from kstore.log.storage.directory import offset_of
@@ -16,8 +17,8 @@ from kstore.log.storage.directory import offset_of
 CHUNK_BYTES = 1024 * 1024
 # A larger fsync would delay those of a broker on the same disk (rule even-writeback).
 SYNC_BYTES = 8 * CHUNK_BYTES
-# Positions in the header of a batch.
-LENGTH, LAST_OFFSET_DELTA = slice(8, 12), slice(23, 27)
+# Its position in the header of a batch.
+LAST_OFFSET_DELTA = slice(23, 27)
 
 
 def damage(pin: Pin, reason: object) -> ChangedError:
@@ -28,10 +29,10 @@ def damage(pin: Pin, reason: object) -> ChangedError:
 def copy_segment(log: SourceLog, pin: Pin, following: Pin | None, path: str, advance: Callable[[int], None]) -> None:
     """Raises ChangedError, OSError."""
     with pin.opened() as descriptor, open(path, "xb") as file:
-        for position in range(0, pin.status.st_size, CHUNK_BYTES):
+        for position in range(0, pin.size, CHUNK_BYTES):
             if position and position % SYNC_BYTES == 0:
                 os.fdatasync(file.fileno())
-            advance(file.write(os.pread(descriptor, min(CHUNK_BYTES, pin.status.st_size - position), position)))
+            advance(file.write(os.pread(descriptor, min(CHUNK_BYTES, pin.size - position), position)))
         file.flush()
         os.fsync(file.fileno())
     try:

@@ -195,7 +195,7 @@ def _pin_logs(logs: list[SourceLog], pins: Pins) -> list[SourceLog]:
         if log.name == METADATA_PARTITION:  # Its snapshots come first, so that none is ahead of the records.
             snapshots = [name for name in os.listdir(log.path) if name.endswith(METADATA_SNAPSHOT_SUFFIX)]
             log.small_files |= {name: Path(log.path, name).read_bytes() for name in snapshots}
-        found = pins.pin(log.path)
+        found = pins.pin(log.path, is_closed=log.is_closed)
         if (base_offset := found[0].base_offset) > log.start_offset:
             raise ChangedError(f"the first records of {log.path} keep being deleted")
         log.pins = [pin for pin in found if log.end_offset is None or pin.base_offset <= log.end_offset]

@@ -355,3 +355,24 @@ def test_segment_without_a_descriptor_is_found_until_it_is_unlinked(log, monkeyp
     deleted.unlink()
     with pytest.raises(kstore.BackupError, match="ulimit -n"), pin.opened():
         pass
+
+
+@pytest.mark.parametrize("torn", [0, 30, 70])
+def test_preallocated_space_is_not_copied(root, log, torn):
+    log.append(bytes(200))
+    before, size = list(log), back_up(root).copied_bytes
+    with last_segment(log).open("ab") as file:
+        file.write(((36).to_bytes(8) + first_segment(log).read_bytes()[8:])[:torn] + bytes(100_000))
+        file.truncate(1 << 20)
+    for _ in range(2):
+        result = back_up(root)
+        assert size <= result.copied_bytes + result.unchanged_bytes <= size + torn
+    assert saved(root) == before
+
+
+@pytest.mark.parametrize("position", [9, 10, 70])
+def test_damage_before_preallocated_space_fails_the_run(root, log, position):
+    flip(last_segment(log), position)
+    os.truncate(last_segment(log), 100_000)
+    with pytest.raises(kstore.BackupError, match="damaged"):
+        back_up(root)
