@@ -136,3 +136,9 @@ def test_throttled_moves_go_on_after_an_interrupt(kstore, kstore_cluster):
     move = ("--replicas", target, "--execute", "--throttle", "1GB", "--wait", 60)
     assert kstore("topics", "reassign", "t", *move, *servers).status == 0
     assert (kstore_cluster.leader("t"), list(throttles())) == (target, ["min.insync.replicas"])
+
+
+def test_progress_bar_shows_the_part_that_is_done():
+    shown = Progress("copying", 100, has_bar=True)
+    shown.advance(25)
+    assert shown.line(5) == "copying: [#####...............] 25 % of 100 B, 5 B/s, 0:15 left"

@@ -1,4 +1,4 @@
-"""`kstore log backup`: `kstore.backup` with a progress line."""
+"""`kstore log backup`: `kstore.backup` with a progress bar."""
 
 import os
 import resource
@@ -18,7 +18,7 @@ def back_up(sources: list[str], target: str, *, as_json: bool, quiet: bool) -> N
     with suppress(OSError, ValueError):  # Each segment stays open until it is copied.
         _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    progress = Progress("copying", 0, enabled=not quiet)
+    progress = Progress("copying", 0, enabled=not quiet, has_bar=True)
 
     def show(done: int, total: int) -> None:
         progress.total = total

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from kstore.cli.terminal.output import one_line, size_text
 
 INTERVAL_S = 0.2
+BAR_COLUMNS = 20
 ERASE_LINE = "\r\x1b[K"
 
 
@@ -20,12 +21,19 @@ class Progress:
     """`total` is 0 if it is unknown. `amount_text` shows an amount with its unit."""
 
     def __init__(
-        self, what: str, total: int, *, enabled: bool = True, amount_text: Callable[[int], str] = size_text
+        self,
+        what: str,
+        total: int,
+        *,
+        enabled: bool = True,
+        has_bar: bool = False,
+        amount_text: Callable[[int], str] = size_text,
     ) -> None:
         self.what = what
         self.total = total
         self.done = 0
         self.is_enabled = enabled and sys.stderr.isatty()
+        self._has_bar = has_bar
         self._amount_text = amount_text
         self._began_s = self._shown_s = time.monotonic()
         self._is_visible = False
@@ -44,7 +52,8 @@ class Progress:
             return f"{self.what}: {text(self.done)}, {text(round(rate))}/s"
         left = f", {duration_text(max(0, self.total - self.done) / rate)} left" if rate > 0 else ""
         percent = min(100, 100 * self.done // self.total)
-        return f"{self.what}: {percent} % of {text(self.total)}, {text(round(rate))}/s{left}"
+        bar = f"[{'#' * (percent * BAR_COLUMNS // 100):.<{BAR_COLUMNS}}] " if self._has_bar else ""
+        return f"{self.what}: {bar}{percent} % of {text(self.total)}, {text(round(rate))}/s{left}"
 
     def clear(self) -> None:
         if self._is_visible:
