@@ -15,6 +15,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
 from typing import Any, NamedTuple, Self, TypeVar
@@ -142,8 +143,9 @@ class Cluster(ABC):
 
     def _pids(self) -> dict[str, int]:
         for broker in self.brokers.values():
-            if broker.server.is_running:
-                broker.pid = broker.server.pid
+            with suppress(AssertionError):  # Another thread may stop it between these lines.
+                if broker.server.is_running:
+                    broker.pid = broker.server.pid
         return {broker.name: broker.pid for broker in self.brokers.values() if broker.pid}
 
     def _open_doors(self, broker: Broker) -> None:
