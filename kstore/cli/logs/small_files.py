@@ -17,12 +17,15 @@ from kstore.model import LONG_MAX, JsonObject
 
 # Enough for a snapshot of five million producers. No valid file is larger.
 SMALL_FILE_BYTES = 256 * 1024 * 1024
+USUAL_BYTES = 64 * 1024
 
 
 def read_small_file(path: str) -> bytes:
     """Reads a file. Raises CorruptRecordError if it is too large, OSError."""
     with open(path, "rb") as file:
-        content = file.read(SMALL_FILE_BYTES + 1)
+        content = file.read(USUAL_BYTES)  # A read allocates all that it asks for.
+        if len(content) == USUAL_BYTES:
+            content += file.read(SMALL_FILE_BYTES)
     if len(content) > SMALL_FILE_BYTES:
         raise CorruptRecordError(f"more than {SMALL_FILE_BYTES} bytes, too large for this kind of file")
     return content
