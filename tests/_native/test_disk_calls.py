@@ -4,8 +4,6 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-import kstore._native
-
 DISK_CALL = re.compile(
     r"(?<![.\w])(?<!def )(ks_file_\w+|ks_walk_(?!start)\w+|sync_file_range|posix_f\w+|p(read|write)\w*|f(data)?sync"
     r"|ftruncate|fstat|sendfile|unlink|close(?=\(\S*fd\)))\("
@@ -26,7 +24,7 @@ def disk_calls(path: Path) -> Iterator[tuple[str, bool]]:
 
 
 def test_native_disk_calls_release_the_gil() -> None:
-    native = Path(kstore._native.__file__).parent
+    native = Path(__file__).parents[2] / "kstore" / "_native"
     calls = dict(call for name in PACKAGES for path in (native / name).glob("*.pyx") for call in disk_calls(path))
     assert len(calls) > 20
     assert [place for place, is_released in calls.items() if not is_released] == []

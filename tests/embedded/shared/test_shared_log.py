@@ -213,7 +213,7 @@ for use in (lambda: None, log.close, lambda: kstore.Log.open(sys.argv[1] + "/chi
         use()
         try:
             log.append("child")
-        except kstore.ForkedError:
+        except kstore.ClosedError:
             os._exit(7)
         os._exit(0)
     print(os.waitstatus_to_exitcode(os.wait()[1]), os.path.exists(sys.argv[1] + "/parent/.kafka_cleanshutdown"))
