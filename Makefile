@@ -199,7 +199,7 @@ sanitize: $(VENV)/.test ## the native code under AddressSanitizer and UBSan
 	env LD_PRELOAD="$$(gcc -print-file-name=libasan.so) $$(gcc -print-file-name=libstdc++.so)" \
 	    ASAN_OPTIONS=detect_leaks=0:allocator_may_return_null=1 UBSAN_OPTIONS=print_stacktrace=1 \
 	    KSTORE_EXAMPLES=400 PYTHONMALLOC=malloc KSTORE_SANITIZED=$(SANITIZED) \
-	    $(BIN)/python -m pytest -n 2 -m "not kafka and not kcat" -p no:cacheprovider -p no:kstore \
+	    $(BIN)/python -m pytest -n 2 -m "not kafka and not kcat" -p no:cacheprovider -p no:kstore -o timeout=1200 \
 	    -o "pythonpath=$(SANITIZED) ." tests/_native tests/replica tests/log/partition \
 	    tests/embedded/reading tests/embedded/queues tests/embedded/test_arguments.py tests/embedded/test_batch.py \
 	    tests/embedded/shared tests/damage/test_unchecked_bytes.py tests/cli/test_log_verify.py tests/cli/test_log_repair.py \
