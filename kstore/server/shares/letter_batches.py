@@ -55,7 +55,7 @@ class Letter(NamedTuple):
 def fitting_batches(
     letters: Sequence[Letter], config: LogConfig, now_ms: int
 ) -> Iterator[tuple[Sequence[Letter], bytearray]]:
-    """Batches for the first of these letters, the best one first. A leader that compresses anew may refuse some."""
+    """Yields alternative batches that begin with the first letter, best first, because the leader may refuse one."""
     for some, compression in _choices(letters, config):
         builder = BatchBuilder(compression=compression)
         for letter in some:
