@@ -11,9 +11,10 @@ Always true: the units cover all unfinished records, and `unwritten` has each ch
 """
 
 cimport cython
-from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint8_t, uint32_t
+from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint8_t
 
-from kstore._native.libkstore cimport KS_CONTROL, KS_TRANSACTIONAL, ks_crc32c
+from kstore._native.batches.batch cimport has_valid_crc
+from kstore._native.libkstore cimport KS_CONTROL, KS_TRANSACTIONAL
 from kstore._native.queues.deliveries cimport (
     ACQUIRED,
     ARCHIVED,
@@ -41,9 +42,6 @@ cdef enum:
     MAX_RESTORED = 1_000_000
     # The owner of a failed record that is settled, and waits for its dead letter.
     LETTER_WRITER = -1
-    # Positions in a batch: its checksum, and the first byte that the checksum covers.
-    CRC_AT = 17
-    CHECKED_FROM = 21
 
 
 @cython.final
@@ -120,7 +118,7 @@ cdef class Batches:
         for index, header in enumerate(self.headers):
             if header.size_in_bytes > end - batch:
                 break
-            if not is_crc_valid(batch, header.size_in_bytes):
+            if not has_valid_crc(batch, header.size_in_bytes):
                 if index == 0:
                     message = f"has a damaged batch at offsets {header.base_offset} to {header.last_offset}"
                     raise CorruptRecordError(f"{self.records.path} {message}")
@@ -141,14 +139,6 @@ cdef class Batches:
                 if header.count and not header.attributes & KS_CONTROL:
                     return True
         return False
-
-
-cdef bint is_crc_valid(const uint8_t *batch, int64_t size) noexcept:
-    cdef uint32_t stored = 0
-    cdef int position
-    for position in range(CRC_AT, CHECKED_FROM):
-        stored = stored << 8 | batch[position]
-    return stored == ks_crc32c(0, batch + CHECKED_FROM, size - CHECKED_FROM)
 
 
 @cython.final
