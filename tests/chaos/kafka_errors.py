@@ -6,11 +6,13 @@ from tests.chaos.cluster import Cluster
 
 # A Kafka broker logs these errors when other brokers stop and start, and they are harmless. OutOfOrderSequenceException
 # occurs when a broker refuses a batch because it is not the leader yet: the producer's later batches are then out of
-# order until it resends them all. A controller is overloaded on a busy machine.
+# order until it resends them all. A controller is overloaded on a busy machine. A Kafka broker that succeeds a dead
+# controller first tells itself that the partitions of that broker have no leader.
 EXPECTED_ERRORS = re.compile(
     r"Connection to node|DisconnectException|Error sending fetch request|was disconnected before|Connection refused"
     r"|fails to send a request to broker|NOT_LEADER_OR_FOLLOWER|NotLeaderOrFollowerException|could not be established"
     r"|OutOfOrderSequenceException|controller event queue overloaded"
+    r"|Broker id=(\d+)] Received LeaderAndIsrRequest .* from controller \1 .* new leader -1 is unavailable"
 )
 # Kafka logs errors when its session ends or an ISR is too small. With the short times of the other tests, a busy
 # machine causes both.
