@@ -99,6 +99,11 @@ test-python: ## the tests of the library and the fixtures on the newest Python
 	$(MAKE) -C build/python PYTHON=$(NEWEST) $(VENV)/.test
 	cd build/python && $(PARALLEL_PYTEST) -m "not (slow or kafka or kcat)" tests/embedded tests/testing tests/docs/test_readme.py
 
+.PHONY: roll-test
+roll-test: peers ## a cluster under load from an earlier release to this code and back: FROM=its built checkout
+	$(if $(FROM),,$(error FROM must name a built checkout of an earlier release))
+	FROM=$(FROM) $(BIN)/pytest -q -s tests/promises/roll.py
+
 ### Long searches
 
 # A process that appends is killed with -9 so many times (20 in `make test`).

@@ -1,0 +1,58 @@
+"""`make roll-test FROM=CHECKOUT`: a cluster under load goes from an earlier release to this code, back, and on again.
+
+The name of the file keeps pytest from collecting it with the other tests, because it needs a built checkout.
+"""
+
+import os
+from pathlib import Path
+
+import pytest
+
+import kstore
+from tests.chaos.cluster import KSTORE
+from tests.chaos.kraft_cluster import KraftCluster
+from tests.chaos.share_story import WITH_ZOOKEEPER, ShareStory
+from tests.chaos.story import Story, counted, full_load, transactional_load
+from tests.chaos.zookeeper_cluster import ZooKeeperCluster
+from tests.judge.home import REPOSITORY
+from tests.promises.surface import run
+
+pytestmark = pytest.mark.timeout(900)
+
+
+def version_of(checkout):
+    return run(checkout, "-c", "import kstore; print(kstore.__version__)").strip()
+
+
+def install(cluster, broker, checkout):
+    broker.server = cluster.new_server(broker, KSTORE)
+    broker.server.environment = {"PYTHONPATH": str(checkout), "PYTHONSAFEPATH": "1"}
+
+
+def assert_runs_code_of(broker, checkout):
+    assert f"{checkout}/kstore/_native/" in Path(f"/proc/{broker.server.pid}/maps").read_text()
+
+
+@pytest.mark.parametrize(("kind", "overrides"), [(ZooKeeperCluster, WITH_ZOOKEEPER), (KraftCluster, {})])
+def test_upgrade_and_rollback_lose_no_record_transaction_or_job(tmp_path, kind, overrides):
+    earlier = Path(os.environ["FROM"]).resolve()
+    assert version_of(earlier) != kstore.__version__
+    cluster = kind(tmp_path, overrides=overrides)
+    for broker in cluster.brokers.values():
+        install(cluster, broker, earlier)
+    with (
+        cluster,
+        Story(cluster, "orders", load=full_load) as orders,
+        Story(cluster, "transactions", load=transactional_load) as transactions,
+        ShareStory(cluster, "jobs") as jobs,
+    ):
+        for checkout in (REPOSITORY, earlier, REPOSITORY):
+            for broker in cluster.brokers.values():
+                cluster.stop(broker.id)
+                install(cluster, broker, checkout)
+                cluster.bring_up(broker.id)
+                assert_runs_code_of(broker, checkout)
+                cluster.wait_until_in_sync(120)
+                for story, count in ((orders, 500), (transactions, 10), (jobs, 100)):
+                    story.wait_for_progress(count, timeout=90)
+    print(f"\n{orders.report}\n{transactions.report}\n{counted(jobs.counts)}")
