@@ -22,13 +22,15 @@ from kstore.errors import (
     UnknownTopicOrPartitionError,
 )
 from kstore.log.cleaner import deleted_head
+from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from kstore.server.access.actions import DELETE_TOPIC
 from kstore.server.context import Context
 from kstore.server.requests.purgatory import DelayedRequest
 from kstore.server.responses.failure import kept_body
-from kstore.server.responses.respond import complete_request, respond
+from kstore.server.responses.respond import complete_request, respond, run_for
+from kstore.server.time_slices import TimeSlices
 
 INVALID_LOW_WATERMARK = -1
 
@@ -38,6 +40,8 @@ class Deletion(NamedTuple):
 
     offset: int
     error: KafkaError | None = None
+    # The log, if its start is not on the disk yet.
+    unstored: PartitionLog | None = None
 
 
 def handle(context: Context, request: Request) -> object:
@@ -48,17 +52,26 @@ def handle(context: Context, request: Request) -> object:
         for topic in asked.topics
         for part in topic.partitions
     }
-    deletions = {key: begin(context, request, key, offset) for key, offset in offsets.items()}
-    logs = [context.replicas.get(*key).log for key, each in deletions.items() if each.error is None]
-    unstored = [log for log in logs if log.stored_start_offset < log.log_start_offset]
-    for log in unstored:
-        deleted_head.note(log, context.clock.now_ms())
-    body = kept_body(request)
-    go_on = partial(wait_for_followers, context, request, deletions, asked.timeout_ms, body)
-    if not unstored:
-        return go_on()
-    context.log_starts.store(unstored, lambda: complete_request(request, go_on, body))
+    request.connection.mute()  # The offset -1 must not include the records of a later request.
+    run_for(context, request, delete(context, request, offsets, asked.timeout_ms, kept_body(request)))
     return PENDING
+
+
+async def delete(
+    context: Context, request: Request, offsets: dict[TopicPartition, int], timeout_ms: int, body: bytes | None
+) -> None:
+    """Works in slices, because each partition may write its cleaner notes."""
+    try:
+        begun = await TimeSlices().map(lambda key: begin(context, request, key, offsets[key]), offsets)
+    finally:
+        request.connection.unmute()
+    deletions = dict(zip(offsets, begun, strict=True))
+    wait = partial(wait_for_followers, context, request, deletions, timeout_ms, body)
+    go_on = partial(complete_request, request, wait, body)
+    if unstored := [each.unstored for each in begun if each.unstored is not None]:
+        context.log_starts.store(unstored, go_on)
+    else:
+        go_on()
 
 
 def wait_for_followers(
@@ -88,11 +101,16 @@ def begin(context: Context, request: Request, key: TopicPartition, offset: int) 
             raise UnknownTopicOrPartitionError(f"there is no partition {key}")
         if key.topic in INTERNAL_TOPICS:
             raise InvalidTopicError(f"{key.topic!r} is internal, its records are not deleted by request")
-        start, effects = context.replicas.get(*key).delete_records(offset)
+        partition = context.replicas.get(*key)
+        start, effects = partition.delete_records(offset)
     except KafkaError as error:
         return Deletion(offset, error)
     context.effects.deliver(effects)
-    return Deletion(start)
+    log = partition.log
+    if log.stored_start_offset == log.log_start_offset:
+        return Deletion(start)
+    deleted_head.note(log, context.clock.now_ms())
+    return Deletion(start, unstored=log)
 
 
 def state_of(context: Context, key: TopicPartition, deletion: Deletion) -> int | KafkaError:

@@ -1,5 +1,6 @@
 """DeleteRecords against a live broker."""
 
+import asyncio
 import errno
 import shutil
 
@@ -8,7 +9,7 @@ import pytest
 from kstore.errors import KafkaStorageError
 from kstore.log.storage import offset_checkpoint
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
-from tests.fix_broker import batch
+from tests.fix_broker import batch, produce_request
 
 NONE, OUT_OF_RANGE, UNKNOWN_TOPIC, NOT_LEADER, TIMED_OUT, INVALID_TOPIC, POLICY_VIOLATION = 0, 1, 3, 6, 7, 17, 44
 EARLIEST = -2
@@ -95,6 +96,23 @@ def test_several_partitions_are_answered_each(client):
     assert codes == {0: OUT_OF_RANGE, 1: NONE, 2: OUT_OF_RANGE, 3: UNKNOWN_TOPIC}
 
 
+def test_loop_runs_between_the_files_of_many_partitions(start_broker, monkeypatch):
+    def write_notes(*_):
+        events.append("write")
+        asyncio.get_running_loop().call_soon(events.append, "other request")
+
+    events, client = [], start_broker().connect()
+    wanted = [DeleteRecordsRequest.DeleteRecordsPartition(partition_index=0, offset=1)]
+    topics = [DeleteRecordsRequest.DeleteRecordsTopic(name=name, partitions=wanted) for name in ("one", "two")]
+    for topic in topics:
+        filled(client, topic.name)
+    monkeypatch.setattr("kstore.server.time_slices.SLICE_S", -1)
+    monkeypatch.setattr("kstore.log.partition.partition_log.write_notes", write_notes)
+    response = client.ask(DeleteRecordsRequest(topics=topics), 2)
+    assert [topic.partitions[0].low_watermark for topic in response.topics] == [1, 1]
+    assert events == 2 * ["write", "other request"]
+
+
 def test_deleted_records_stay_deleted_after_a_restart(start_broker):
     first = start_broker()
     filled(first.connect(), "kept.cut")
@@ -158,6 +176,18 @@ def send_delete(client, topic, offset, timeout_ms):
 def received(client):
     (result,) = client.receive().topics[0].partitions
     return result.error_code, result.low_watermark
+
+
+def test_deletion_of_all_records_spares_the_next_request_of_its_connection(broker, client):
+    def send_both(_app):
+        send_delete(client, "in.order", -1, 20_000)
+        client.send(produce_request({("in.order", 0): batch(b"later")}), 9)
+
+    filled(client, "in.order")
+    broker.call(send_both)  # on the event loop, so that one read gets both
+    assert received(client) == (NONE, 5)
+    client.receive()
+    assert client.values("in.order", 5) == [b"later"]
 
 
 def test_delete_records_waits_for_the_followers(broker, client):
