@@ -93,11 +93,12 @@ test-fast: $(VENV)/.test ## the unit tests, in under a minute
 NEWEST ?= $(shell for minor in $$(seq 30 -1 11); do python3.$$minor -c '' 2> /dev/null && echo python3.$$minor && break; done)
 
 .PHONY: test-python
-test-python: ## the tests of the library and the fixtures on the newest Python
+test-python: ## the tests of the library, the fixtures and TLS on the newest Python
 	$(NEWEST) --version
 	rm -rf build/python && mkdir -p build/python && git ls-files -z | xargs -0 cp --parents -t build/python
 	$(MAKE) -C build/python PYTHON=$(NEWEST) $(VENV)/.test
-	cd build/python && $(PARALLEL_PYTEST) -m "not (slow or kafka or kcat)" tests/embedded tests/testing tests/docs/test_readme.py
+	cd build/python && $(PARALLEL_PYTEST) -m "not (slow or kafka or kcat)" tests/embedded tests/testing tests/docs/test_readme.py \
+	    tests/server/authentication/test_secured_listeners.py
 
 .PHONY: roll-test
 roll-test: peers ## a cluster under load from an earlier release to this code and back: FROM=its built checkout

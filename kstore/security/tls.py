@@ -5,14 +5,14 @@ authorities are trusted.
 """
 
 import logging
-import os
 import ssl
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping
+from contextlib import suppress
 
 from kstore.errors import ConfigError
 from kstore.security.cipher_suites import Warn, restrict
 from kstore.security.libssl import announce_authorities, disable_session_cache
+from kstore.security.memory_file import memory_file
 from kstore.security.stores import KEY, KEYSTORE, read_key_store, read_trust_store
 
 log = logging.getLogger(__name__)
@@ -61,7 +61,7 @@ class TlsConfig:
         restrict(context, self._settings, self._warn)
         if store := self.key_store:
             try:
-                with _memory_file(store.key_pem + store.chain_pem) as path:
+                with memory_file((store.key_pem + store.chain_pem).encode()) as path:
                     context.load_cert_chain(path, password="")
             except OSError as error:
                 raise ConfigError(f"{store.source}: {_describe_key_error(error)}") from None
@@ -85,7 +85,7 @@ class TlsConfig:
             self._warn("ssl.client.auth without a trust store accepts certificates of all public authorities")
             return
         is_small = len(self.trust_store.certificates) <= MAX_ANNOUNCED_AUTHORITIES
-        with _memory_file(self.trust_store.pem) as path:
+        with memory_file(self.trust_store.pem.encode()) as path:
             if not (is_small and announce_authorities(context, path)):
                 self._warn("clients are not told the trusted authorities: one with several keys may use the wrong one")
 
@@ -117,11 +117,3 @@ def _describe_key_error(error: OSError) -> str:
     if error.reason in ("EE_KEY_TOO_SMALL", "CA_KEY_TOO_SMALL", "CA_MD_TOO_WEAK"):
         return f"a certificate is too weak: {describe_error(error)}"
     return "the private key or a certificate is damaged"
-
-
-@contextmanager
-def _memory_file(text: str) -> Iterator[str]:
-    with open(os.memfd_create("kstore-tls"), "w", encoding="ascii") as file:
-        file.write(text)
-        file.flush()
-        yield f"/proc/self/fd/{file.fileno()}"
