@@ -9,6 +9,7 @@ The response waits until all live replicas have stored the new log start (rule s
 is their smallest log start.
 """
 
+from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
@@ -40,8 +41,6 @@ class Deletion(NamedTuple):
 
     offset: int
     error: KafkaError | None = None
-    # The log, if its start is not on the disk yet.
-    unstored: PartitionLog | None = None
 
 
 def handle(context: Context, request: Request) -> object:
@@ -52,26 +51,27 @@ def handle(context: Context, request: Request) -> object:
         for topic in asked.topics
         for part in topic.partitions
     }
-    request.connection.mute()  # The offset -1 must not include the records of a later request.
-    run_for(context, request, delete(context, request, offsets, asked.timeout_ms, kept_body(request)))
+    # All log starts move in this turn, because a later one may find later records or another topic of that name.
+    deletions = {key: begin(context, request, key, offset) for key, offset in offsets.items()}
+    logs = [context.replicas.get(*key).log for key, each in deletions.items() if each.error is None]
+    unstored = [log for log in logs if log.stored_start_offset < log.log_start_offset]
+    body = kept_body(request)
+    go_on = partial(wait_for_followers, context, request, deletions, asked.timeout_ms, body)
+    if not unstored:
+        return go_on()
+    run_for(context, request, store(context, unstored, lambda: complete_request(request, go_on, body)))
     return PENDING
 
 
-async def delete(
-    context: Context, request: Request, offsets: dict[TopicPartition, int], timeout_ms: int, body: bytes | None
-) -> None:
-    """Works in slices, because each partition may write its cleaner notes."""
-    try:
-        begun = await TimeSlices().map(lambda key: begin(context, request, key, offsets[key]), offsets)
-    finally:
-        request.connection.unmute()
-    deletions = dict(zip(offsets, begun, strict=True))
-    wait = partial(wait_for_followers, context, request, deletions, timeout_ms, body)
-    go_on = partial(complete_request, request, wait, body)
-    if unstored := [each.unstored for each in begun if each.unstored is not None]:
-        context.log_starts.store(unstored, go_on)
-    else:
-        go_on()
+async def store(context: Context, logs: list[PartitionLog], on_done: Callable[[], None]) -> None:
+    """Writes the cleaner notes in slices, because each log has its own file, and then the log starts."""
+    slices = TimeSlices()
+    for log in logs:
+        partition = context.replicas.partitions.get(log.topic_partition)
+        if partition is not None and partition.log is log:
+            deleted_head.note(log, context.clock.now_ms())
+        await slices.give_way()
+    context.log_starts.store(logs, on_done)
 
 
 def wait_for_followers(
@@ -101,16 +101,11 @@ def begin(context: Context, request: Request, key: TopicPartition, offset: int) 
             raise UnknownTopicOrPartitionError(f"there is no partition {key}")
         if key.topic in INTERNAL_TOPICS:
             raise InvalidTopicError(f"{key.topic!r} is internal, its records are not deleted by request")
-        partition = context.replicas.get(*key)
-        start, effects = partition.delete_records(offset)
+        start, effects = context.replicas.get(*key).delete_records(offset)
     except KafkaError as error:
         return Deletion(offset, error)
     context.effects.deliver(effects)
-    log = partition.log
-    if log.stored_start_offset == log.log_start_offset:
-        return Deletion(start)
-    deleted_head.note(log, context.clock.now_ms())
-    return Deletion(start, unstored=log)
+    return Deletion(start)
 
 
 def state_of(context: Context, key: TopicPartition, deletion: Deletion) -> int | KafkaError:

@@ -96,21 +96,23 @@ def test_several_partitions_are_answered_each(client):
     assert codes == {0: OUT_OF_RANGE, 1: NONE, 2: OUT_OF_RANGE, 3: UNKNOWN_TOPIC}
 
 
-def test_loop_runs_between_the_files_of_many_partitions(start_broker, monkeypatch):
+def test_log_starts_move_at_once_and_the_loop_runs_between_their_files(start_broker, monkeypatch):
     def write_notes(*_):
-        events.append("write")
+        events.append([log.log_start_offset for log in logs])
         asyncio.get_running_loop().call_soon(events.append, "other request")
 
-    events, client = [], start_broker().connect()
+    events, broker = [], start_broker()
+    client = broker.connect()
     wanted = [DeleteRecordsRequest.DeleteRecordsPartition(partition_index=0, offset=1)]
     topics = [DeleteRecordsRequest.DeleteRecordsTopic(name=name, partitions=wanted) for name in ("one", "two")]
     for topic in topics:
         filled(client, topic.name)
+    logs = broker.call(lambda app: [app.context.replicas.get(topic.name, 0).log for topic in topics])
     monkeypatch.setattr("kstore.server.time_slices.SLICE_S", -1)
     monkeypatch.setattr("kstore.log.partition.partition_log.write_notes", write_notes)
     response = client.ask(DeleteRecordsRequest(topics=topics), 2)
     assert [topic.partitions[0].low_watermark for topic in response.topics] == [1, 1]
-    assert events == 2 * ["write", "other request"]
+    assert events == 2 * [[1, 1], "other request"]
 
 
 def test_deleted_records_stay_deleted_after_a_restart(start_broker):
