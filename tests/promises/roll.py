@@ -4,6 +4,7 @@ The name of the file keeps pytest from collecting it with the other tests, becau
 """
 
 import os
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -46,12 +47,12 @@ def test_upgrade_and_rollback_lose_no_record_transaction_or_job(tmp_path, kind, 
         Story(cluster, "transactions", load=transactional_load) as transactions,
         ShareStory(cluster, "jobs") as jobs,
     ):
-        for checkout in (REPOSITORY, earlier, REPOSITORY):
+        for running, checkout in pairwise(2 * [earlier, REPOSITORY]):
             for broker in cluster.brokers.values():
+                assert_runs_code_of(broker, running)
                 cluster.stop(broker.id)
                 install(cluster, broker, checkout)
                 cluster.bring_up(broker.id)
-                assert_runs_code_of(broker, checkout)
                 cluster.wait_until_in_sync(120)
                 for story, count in ((orders, 500), (transactions, 10), (jobs, 100)):
                     story.wait_for_progress(count, timeout=90)
