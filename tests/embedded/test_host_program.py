@@ -35,6 +35,9 @@ PROGRAMS += [(open_shared_log, 5), slow(open_shared_log, 200)]
 if EXHAUSTIVE:
     PROGRAMS = [(open_log, None), (open_store, None), (open_broker, None), (open_shared_log, None)]
 
+# The library defers signals during a step, so only a thread can end a test that hangs there.
+pytestmark = pytest.mark.timeout(3600 if EXHAUSTIVE else 600, method="thread")
+
 
 @pytest.fixture
 def directory() -> Iterator[str]:
@@ -90,7 +93,6 @@ def check_signals(directory: str, open_it: Open, samples: int | None, handler: s
         assert {type(error) for error in program.refusals} <= allowed, (place, program.refusals)
 
 
-@pytest.mark.timeout(3600 if EXHAUSTIVE else 600)
 @pytest.mark.usefixtures("keep_handler")
 @pytest.mark.parametrize("handler", HANDLERS)
 @pytest.mark.parametrize(("open_it", "samples"), PROGRAMS)
@@ -101,7 +103,6 @@ def test_signal_at_any_line_leaves_the_log_usable(
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(3600 if EXHAUSTIVE else 600)
 @pytest.mark.usefixtures("keep_handler")
 @pytest.mark.parametrize("handler", HANDLERS)
 def test_signal_at_any_line_beside_appenders_and_the_background_thread(
@@ -113,7 +114,6 @@ def test_signal_at_any_line_beside_appenders_and_the_background_thread(
 
 # An exception at the end of a `with` block skips its exit. No signal does that, but this test does.
 @pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
-@pytest.mark.timeout(3600 if EXHAUSTIVE else 600)
 @pytest.mark.parametrize("handler", HANDLERS)
 @pytest.mark.parametrize(("open_it", "samples"), PROGRAMS)
 def test_disturbance_that_cannot_be_deferred_loses_no_record(

@@ -102,6 +102,14 @@ def test_flush_in_the_writer_of_a_batch_is_refused(writer: kstore.Log) -> None:
     assert batch.append(b"value").result(20) == 0
 
 
+def test_fsync_of_a_shared_log_cannot_wait_for_a_batch(tmp_path: Path) -> None:
+    with open_log(tmp_path, shared=True, flush_messages=1) as log, log.batch() as batch:
+        owner: Any = log._host
+        with pytest.raises(kstore.ReentrantCallError):
+            owner._syncing.run_step(lambda: batch.append(b"value").result(5))
+    assert stored(tmp_path) == [b"value"]
+
+
 def test_append_that_waits_for_an_fsync_returns_although_the_log_is_closed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

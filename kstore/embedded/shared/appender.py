@@ -211,6 +211,11 @@ class Appender(Guard, AppenderCore):
         if self._synced_offset < end_offset:
             self._syncing.run_step(self._sync, end_offset)
 
+    def check_not_in_step(self) -> None:
+        """An fsync counts too, because the writer of a batch and the keeper wait for it."""
+        super().check_not_in_step()
+        self._syncing.check_not_in_step()
+
     def _sync(self, end_offset: int) -> None:
         if self._synced_offset >= end_offset:
             return
