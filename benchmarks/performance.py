@@ -37,6 +37,8 @@ cluster, which runs on ZooKeeper.
   broker.
 - The p99 is that of the producer's acknowledgements. Without a rate limit it includes the wait in the producer's
   buffer.
+- The highest rate comes from runs of 3 s. Kafka's is low because three JVMs saturate two vCPUs, so that ratio does not
+  hold for a machine per broker.
 - Kafka is warmed up first, except for the start and compaction. A row says if that did not suffice; it then favours
   kstore.
 """
