@@ -13,12 +13,12 @@ from tests.cli.run import Kstore, Ran
 from tests.judge.java import free_port
 from tests.judge.kafka import ZooKeeper
 from tests.marks import slow
-from tests.zk.zk_brokers import Ledger, Member, create_topic, eventually, kafka_member, kstore_member
+from tests.zk.zk_brokers import STILL, Ledger, Member, create_topic, eventually, kafka_member, kstore_member
 
 pytestmark = pytest.mark.kafka
 
 IDS = (1, 2, 3)
-MAKERS: dict[str, Callable[[Path, int, ZooKeeper], Member]] = {"kstore": kstore_member, "kafka": kafka_member}
+MAKERS: dict[str, Callable[..., Member]] = {"kstore": kstore_member, "kafka": kafka_member}
 
 
 class Cluster:
@@ -47,7 +47,7 @@ def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     directory = tmp_path_factory.mktemp(f"{request.param}-cluster")
     with ExitStack() as stack:
         zookeeper = stack.enter_context(ZooKeeper(directory / "zookeeper"))
-        members = {number: MAKERS[request.param](directory, number, zookeeper) for number in IDS}
+        members = {number: MAKERS[request.param](directory, number, zookeeper, STILL) for number in IDS}
         for member in members.values():
             stack.enter_context(member)
         yield Cluster(members, zookeeper)

@@ -57,7 +57,8 @@ def test_the_walk_on_one_machine_shows_what_it_says(tmp_path: Path) -> None:
             return re.sub(r":(?:909[234]|2181)\b", lambda found: ports[found[0]], text)
 
         (file,) = blocks("properties", WALK)
-        (tmp_path / "node1.properties").write_text(here(file))
+        # A new controller elects the preferred replicas after 5 s. Only a test restarts a broker that quickly.
+        (tmp_path / "node1.properties").write_text(f"{here(file)}auto.leader.rebalance.enable=false\n")
         environment = os.environ | {
             "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
             "PYTHONPATH": str(ROOT),

@@ -7,6 +7,7 @@ import pytest
 from tests.judge.kafka import ZooKeeper
 from tests.zk.admin_requests import elect, elected, json_at, znodes
 from tests.zk.zk_brokers import (
+    STILL,
     Ledger,
     consumed,
     create_topic,
@@ -24,7 +25,7 @@ PREFERRED_NOT_AVAILABLE = 80
 
 def test_failed_directory_loses_its_leaders(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     """kstore is the controller, and the failed directory belongs to Kafka."""
-    kstore = kstore_member(tmp_path, 1, empty_zookeeper, {"auto.leader.rebalance.enable": "false"})
+    kstore = kstore_member(tmp_path, 1, empty_zookeeper, STILL)
     kafka = kafka_member(tmp_path, 2, empty_zookeeper)
     directories = [kafka.log_directory, tmp_path / "second"]
     kafka.overrides |= {

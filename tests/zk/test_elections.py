@@ -9,6 +9,7 @@ from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
 from tests.zk.admin_requests import elect, elected, json_at, set_configs, write, znodes
 from tests.zk.zk_brokers import (
+    STILL,
     Ledger,
     consumed,
     create_topic,
@@ -23,8 +24,6 @@ pytestmark = pytest.mark.kafka
 
 NOT_CONTROLLER, UNKNOWN_TOPIC, PREFERRED_NOT_AVAILABLE, NOT_NEEDED = 41, 3, 80, 84
 PREFERRED, UNCLEAN = 0, 1
-# Disables automatic preferred elections.
-STILL = {"auto.leader.rebalance.enable": "false"}
 
 
 @pytest.fixture

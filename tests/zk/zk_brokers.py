@@ -24,6 +24,8 @@ QUICK = {
     "offsets.topic.num.partitions": "4",
     "transaction.state.log.num.partitions": "4",
 }
+# Otherwise a new controller elects the preferred replicas after 5 s, in the middle of a test.
+STILL = {"auto.leader.rebalance.enable": "false"}
 
 
 def kstore_member(
@@ -33,9 +35,11 @@ def kstore_member(
     return KstoreServer(directory / f"kstore-{broker_id}", overrides=QUICK | identity | dict(overrides or {}))
 
 
-def kafka_member(directory: Path, broker_id: int, zookeeper: ZooKeeper) -> KafkaBroker:
-    name = directory / f"kafka-{broker_id}"
-    return KafkaBroker("3.9.1", name, zookeeper=zookeeper, node_id=broker_id, overrides=QUICK, heap="256m")
+def kafka_member(
+    directory: Path, broker_id: int, zookeeper: ZooKeeper, overrides: Mapping[str, str] | None = None
+) -> KafkaBroker:
+    name, settings = directory / f"kafka-{broker_id}", QUICK | dict(overrides or {})
+    return KafkaBroker("3.9.1", name, zookeeper=zookeeper, node_id=broker_id, overrides=settings, heap="256m")
 
 
 def eventually(
