@@ -9,11 +9,14 @@ import pytest
 from tests.chaos.disk import fill, small_disk, why_no_small_disk
 from tests.judge.home import KAFKA_4
 from tests.kraft.kraft_brokers import admin_of, errors_of, kstore_member, running
-from tests.marks import slow
 from tests.zk.test_full_disk import HANDOVER_S, written
 from tests.zk.zk_brokers import consumed, create_topic, eventually, partition_of, wait_for_isr, wait_for_leader
 
-pytestmark = [pytest.mark.kafka, pytest.mark.skipif(why_no_small_disk() is not None, reason=str(why_no_small_disk()))]
+pytestmark = [
+    pytest.mark.kafka,
+    pytest.mark.slow,
+    pytest.mark.skipif(why_no_small_disk() is not None, reason=str(why_no_small_disk())),
+]
 
 HEARTBEAT_S = 0.5
 
@@ -29,7 +32,7 @@ def members(start_quorum, tmp_path, version):
         yield stack.enter_context(running(*found))
 
 
-@pytest.mark.parametrize("version", [KAFKA_4, slow("3.9.1")])
+@pytest.mark.parametrize("version", [KAFKA_4, "3.9.1"])
 def test_full_broker_hands_over_in_time_and_returns(members):
     for topic, replicas in {"led": [3, 1, 2], "followed": [2, 3, 1], "alone": [3], "large": [3]}.items():
         create_topic(members, topic, [replicas], min_insync_replicas=str(min(2, len(replicas))))
@@ -52,7 +55,6 @@ def test_full_broker_hands_over_in_time_and_returns(members):
     assert errors_of(*members[:2]) == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("version", [KAFKA_4, "3.9.1"])
 def test_disks_that_fill_together_keep_a_leader(members):
     create_topic(members, "orders", [[2, 3]] * 8, min_insync_replicas="2")
@@ -66,7 +68,6 @@ def test_disks_that_fill_together_keep_a_leader(members):
     assert consumed(members, "orders", 10) == ledger.acknowledged
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("version", [KAFKA_4])
 def test_full_broker_leads_again_if_the_other_replica_dies_during_the_handover(members):
     """Broker 2 is paused while the controller takes it for alive, and after it was heard from."""

@@ -15,6 +15,7 @@ from tests.log.conftest import MakeManager
 LATER = 10 * 60_000
 
 
+@pytest.mark.slow
 @pytest.mark.fuse
 def test_directory_of_a_deleted_topic_is_removed_after_its_last_reader_closes(
     mount_fuse: Mount, managers: MakeManager
@@ -54,6 +55,7 @@ def test_only_a_broken_disk_goes_offline_when_a_directory_cannot_be_deleted(
     assert bool(left) == (code in DISK_FAILURE_ERRNOS)
 
 
+@pytest.mark.slow
 @pytest.mark.fuse
 def test_files_outside_of_the_page_cache_are_read_directly(mount_fuse: Mount) -> None:
     """No thread could bring them into the cache."""

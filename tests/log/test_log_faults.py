@@ -195,6 +195,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", "-l", str(mount)], check=True)
 
 
+@pytest.mark.slow
 def test_real_file_system_that_fills_up(small_disk: Path) -> None:
     if not os.path.ismount(small_disk):
         pytest.skip("only root can mount a small file system")

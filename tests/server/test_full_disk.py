@@ -21,7 +21,7 @@ from tests.fix_broker import Client, batch
 from tests.judge.kstore import KstoreServer
 from tests.zk.zk_brokers import eventually
 
-pytestmark = pytest.mark.skipif(why_no_small_disk() is not None, reason=str(why_no_small_disk()))
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(why_no_small_disk() is not None, reason=str(why_no_small_disk()))]
 
 NONE, STORAGE_ERROR = 0, 56
 TOPIC_RESOURCE = 2

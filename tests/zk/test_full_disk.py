@@ -25,9 +25,13 @@ from tests.zk.zk_brokers import (
     partition_of,
 )
 
-pytestmark = [pytest.mark.kafka, pytest.mark.skipif(why_no_small_disk() is not None, reason=str(why_no_small_disk()))]
+pytestmark = [
+    pytest.mark.kafka,
+    pytest.mark.slow,
+    pytest.mark.skipif(why_no_small_disk() is not None, reason=str(why_no_small_disk())),
+]
 
-CONTROLLERS = ["kstore", pytest.param("kafka", marks=pytest.mark.slow)]
+CONTROLLERS = ["kstore", "kafka"]
 HANDOVER_S = 5
 # With the default lag time, only the handover can shrink an ISR in time.
 DEFAULTS = {
@@ -113,7 +117,6 @@ def test_full_broker_hands_over_in_time_and_returns(
         assert consumed(members, "followed", 60) == ledgers[1].acknowledged
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("controller", ["kstore", "kafka"])
 def test_disks_that_fill_together_keep_a_leader_and_a_topic_can_be_deleted(
     empty_zookeeper: ZooKeeper, tmp_path: Path, controller: str

@@ -10,7 +10,7 @@ from kstore.embedded.queues import queue_file
 from tests.chaos.disk import small_disk, why_no_small_disk
 from tests.embedded.logs import open_log
 
-pytestmark = pytest.mark.skipif(why_no_small_disk() is not None, reason=why_no_small_disk() or "")
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(why_no_small_disk() is not None, reason=why_no_small_disk() or "")]
 
 
 @pytest.mark.parametrize("shared", [False, True])

@@ -10,6 +10,7 @@ from kstore.log.storage.lost_pages import FAILED_FILE
 from tests.chaos.disk import fill, small_disk, why_no_ext4
 
 
+@pytest.mark.slow
 def test_records_of_a_failed_flush_reach_the_disk_at_the_next_start(tmp_path):
     if why_not := why_no_ext4():
         pytest.skip(why_not)

@@ -99,6 +99,7 @@ def test_system_without_the_means_leaves_all_to_the_kernel(log_dir, tmp_path, mo
     assert (log_dir.writeback.backlog_bytes, log_dir.failure) == (0, None)
 
 
+@pytest.mark.slow
 def test_lost_page_takes_the_directory_offline_and_fails_the_flush(log_dir, tmp_path):
     if why_not := why_no_ext4():
         pytest.skip(why_not)
