@@ -14,7 +14,7 @@ from kstore.protocol.headers import encode_request_header
 from kstore.protocol.messages import schema
 from kstore.server.apis import APIS
 from tests.fuzz.target import ask, receive_frame, send_and_leave
-from tests.marks import slow
+from tests.marks import amount, slow
 from tests.protocol.slow_codec import SlowEncoder
 from tests.protocol.test_hostile import TYPICAL_REQUESTS, bombs, crowds, mutate
 from tests.protocol.values import random_message
@@ -59,7 +59,7 @@ def test_a_request_that_is_cut_short_closes_the_connection(target, api_key):
         for version in versions(api_key):
             rng = random.Random(f"{api_key}/{version}/cut")
             data = a_request(api_key, version, rng).encode(version)
-            step = max(1, len(data) // 40)
+            step = max(1, len(data) // amount(15, long=40))
             for size in range(0, len(data), step):
                 assert ask(target, framed(api_key, version, data[:size])) is None, size
 
@@ -69,7 +69,7 @@ def test_mutated_requests_are_survived(target, api_key):
     with target.bounded(32):
         for version in versions(api_key):
             rng = random.Random(f"{api_key}/{version}/mutate")
-            for _ in range(25):
+            for _ in range(amount(8, long=25)):
                 data = a_request(api_key, version, rng).encode(version)
                 send_and_leave(target, framed(api_key, version, data))
                 send_and_leave(target, framed(api_key, version, mutate(data, rng)))

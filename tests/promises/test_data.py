@@ -46,7 +46,7 @@ def copy_of(name: str, tmp_path: Path) -> Path:
 def read(bootstrap: str, topic: str, last_offset: int) -> dict[int, Written]:
     """Offset -> record, up to `last_offset`."""
     options = {"group.id": "reader", "enable.auto.commit": False, "auto.offset.reset": "earliest"}
-    consumer = Consumer({"bootstrap.servers": bootstrap, **options})
+    consumer = Consumer({"bootstrap.servers": bootstrap, "fetch.wait.max.ms": 10, **options})
     consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
     found: dict[int, Written] = {}
     try:

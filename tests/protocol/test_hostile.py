@@ -52,7 +52,7 @@ def decode(message: type[Message], data: bytes, version: int) -> Message | None:
 def test_an_encoder_in_plain_python_writes_the_same_bytes(message: type[Message]) -> None:
     for version in versions(message):
         rng = rng_for(message, version, "slow")
-        for _ in range(20):
+        for _ in range(amount(6, long=20)):
             value = random_message(message, version, rng)
             assert SlowEncoder(message, version).encode(value) == value.encode(version)
 
@@ -82,7 +82,7 @@ def test_mutated_bytes_are_refused_or_are_another_message(message: type[Message]
     for version in versions(message):
         rng = rng_for(message, version, "mutate")
         data = random_message(message, version, rng).encode(version)
-        for _ in range(amount(50, long=300)):
+        for _ in range(amount(25, long=300)):
             mutated = mutate(data, rng)
             read = decode(message, mutated, version)
             if read is not None:

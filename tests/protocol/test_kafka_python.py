@@ -63,7 +63,7 @@ def is_same_name(ours: str, theirs: str) -> bool:
 def test_kafka_python_reads_and_writes_the_same_bytes(api_key: int, version: int, direction: str) -> None:
     message = messages.schema(api_key)[direction == "Response"]
     theirs_class = their_class(api_name(api_key) + direction)
-    for seed in range(amount(10, long=80)):
+    for seed in range(amount(5, long=80)):
         ours = random_message(message, version, random.Random(f"{api_key}/{version}/{direction}/{seed}"))
         if api_key == Api.API_VERSIONS and direction == "Response":
             ours.error_code = 0  # kafka-python reads an answer with an error as version 0

@@ -64,7 +64,7 @@ def test_kio_reads_and_writes_the_same_bytes(api_key: int, version: int, directi
     message = messages.schema(api_key)[direction == "response"]
     schema = (load_response_schema if direction == "response" else load_request_schema)(api_key, version)
     read, write = entity_reader(schema), entity_writer(schema)
-    for seed in range(amount(10, long=80)):
+    for seed in range(amount(5, long=80)):
         ours = random_message(message, version, random.Random(f"{api_key}/{version}/{direction}/{seed}"))
         data = ours.encode(version)
         theirs, size = read(data, 0)

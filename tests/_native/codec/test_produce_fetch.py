@@ -126,7 +126,7 @@ def test_requests_are_read_as_the_tables_read_them(request_class: type[Message],
 def test_refusals_are_those_of_the_tables(request_class: type[Message], version: int) -> None:
     rng = random.Random(f"{request_class.__name__}{version}")
     verdicts = set()
-    for _ in range(amount(8, long=50)):
+    for _ in range(amount(4, long=50)):
         data = random_message(request_class, version, rng).encode(version)
         for damaged in [
             *(data[:size] for size in range(len(data))),

@@ -30,7 +30,7 @@ from tests.marks import amount, slow
 from tests.oracle import compaction as oracle
 from tests.oracle.record_batch import OracleBatch, OracleRecord, read_batch, write_records
 
-EXAMPLES = int(os.environ.get("KSTORE_EXAMPLES", amount(60, long=300)))
+EXAMPLES = int(os.environ.get("KSTORE_EXAMPLES", amount(40, long=300)))
 MANY = settings(max_examples=EXAMPLES, deadline=None)
 NOW = 1_000_000
 RULES = Rules(log_start_offset=0, now_ms=NOW, new_horizon=NOW + 500, expiry_end_offset=0, round_last_offset=-1)

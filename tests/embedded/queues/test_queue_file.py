@@ -17,6 +17,7 @@ from kstore.embedded.queues import queue_file
 from tests.embedded.host_program import Lines
 from tests.embedded.logs import fill, flip, open_log
 from tests.embedded.queues.jobs import drain, failures
+from tests.marks import slow
 
 SECTOR = 512
 WORKER = """
@@ -172,7 +173,7 @@ def use(queue):
         queue.failed()
 
 
-@pytest.mark.parametrize("handler", [interrupt, use, kstore.Queue.close])
+@pytest.mark.parametrize("handler", [interrupt, slow(use), slow(kstore.Queue.close)])
 def test_signal_at_any_line_skips_no_job(log, handler, monkeypatch, request):
     monkeypatch.setattr(queue_file, "SMALLEST_BYTES", 256)
     previous = signal.getsignal(signal.SIGUSR1)

@@ -23,7 +23,7 @@ from tests.log.memory_directory import MemoryDirectory
 from tests.log.memory_log import MemoryLog
 from tests.log.test_log_faults import FailNth
 from tests.log.test_power_loss import Moment
-from tests.marks import slow
+from tests.marks import amount, slow
 
 Log = TypeVar("Log", bound=PartitionLog)
 DAY = 24 * 60 * 60 * 1000
@@ -108,8 +108,10 @@ def test_cleaning_without_failures_keeps_the_latest_records() -> None:
     assert log.size_in_bytes < size
 
 
-@pytest.mark.parametrize("code", [errno.EIO, errno.ENOSPC])
-@pytest.mark.parametrize("and_all_after", [False, True])
+@pytest.mark.parametrize(
+    ("code", "and_all_after"),
+    [(errno.EIO, False), slow(errno.EIO, True), slow(errno.ENOSPC, False), (errno.ENOSPC, True)],
+)
 def test_failure_of_any_operation_keeps_the_latest_records(code: int, and_all_after: bool) -> None:
     counted = FailNth(0, 0)
     log = dirty_log()
@@ -190,7 +192,7 @@ def opened(directory: MemoryDirectory, recovery_point: int) -> MemoryLog:
     return log
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", range(amount(4, long=10)))
 def test_power_loss_at_any_moment_of_a_cleaning_keeps_the_latest_records(seed: int) -> None:
     choose = random.Random(seed)
     log = dirty_log()

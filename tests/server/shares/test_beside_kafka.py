@@ -1,6 +1,5 @@
 """Kafka 4.4 and kstore get the same requests, and continue each other's share groups."""
 
-import os
 from random import Random
 
 import pytest
@@ -12,13 +11,14 @@ from tests.judge.kafka import KafkaBroker
 from tests.judge.kraft import Quorum
 from tests.judge.kstore import KstoreServer
 from tests.kraft.kraft_brokers import errors_of, running
+from tests.marks import amount
 from tests.server.access.requests import ask
 from tests.server.shares.share_clients import ACCEPT, GAP, REJECT, RELEASE, RENEW, SMALL, letters, wait
 from tests.zk.zk_brokers import wait_for_isr
 
 pytestmark = pytest.mark.kafka
 
-SEEDS = range(60 if os.environ.get("KSTORE_LONG") else 3)
+SEEDS = range(amount(2, long=60))
 SHARE_GROUPS = "org.apache.kafka.tools.consumer.group.ShareGroupCommand"
 CONSOLE_CONSUMER = "org.apache.kafka.tools.consumer.ConsoleShareConsumer"
 
