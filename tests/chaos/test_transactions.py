@@ -70,6 +70,7 @@ class Scene:
         wait_until(lambda: self.writer.acked >= wanted, timeout=180, what="more transactions are committed")
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(60 * MINUTES + 600)
 def test_late_requests_end_no_transaction_at_version_2(start_kstore: StartKstore) -> None:
     deadline = time.monotonic() + 60 * MINUTES

@@ -16,7 +16,7 @@ def kstore(capfd: pytest.CaptureFixture[str]) -> Kstore:
     params=[
         "kstore_server",
         pytest.param("kafka_39", marks=[pytest.mark.kafka, pytest.mark.slow]),
-        pytest.param("kafka_4", marks=pytest.mark.kafka),
+        pytest.param("kafka_4", marks=[pytest.mark.kafka, pytest.mark.slow]),
     ]
 )
 def bootstrap(request: pytest.FixtureRequest) -> str:

@@ -179,6 +179,7 @@ def test_preferred_election(ask: Callable[..., Ran], cluster: Cluster, topic: st
     ask("topics", "delete", topic)
 
 
+@pytest.mark.slow
 def test_unclean_election_needs_its_own_command(ask: Callable[..., Ran], cluster: Cluster, topic: str) -> None:
     create_topic(cluster.members.values(), topic, [[3, 2]])
     wait_for_order(ask)
@@ -227,6 +228,7 @@ def test_reassign_to_other_brokers(ask: Callable[..., Ran], cluster: Cluster, to
     ask("topics", "delete", topic)
 
 
+@pytest.mark.slow
 def test_reassignments_are_listed_and_cancelled(
     ask: Callable[..., Ran], cluster: Cluster, topic: str, tmp_path: Path
 ) -> None:

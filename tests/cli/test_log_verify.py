@@ -196,6 +196,7 @@ def test_no_damage_is_reported_while_writing(kstore: Kstore, start_kstore: Start
     assert rounds >= 3
 
 
+@pytest.mark.slow
 def test_no_damage_is_reported_while_compacting(kstore: Kstore, start_kstore: StartKstore, tmp_path: Path) -> None:
     overrides = {
         "log.cleaner.backoff.ms": "10",

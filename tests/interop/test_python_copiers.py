@@ -16,7 +16,6 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from tests.fix_kstore import StartKstore
 from tests.judge.copiers import PARTITIONS, expected_copies, fill_input, read_copies
-from tests.marks import slow
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -81,7 +80,8 @@ def copy_with_aiokafka(bootstrap: str, partition: int, is_stopped: Callable[[], 
     asyncio.run(asyncio.wait_for(copy(bootstrap, partition, is_stopped), 30))
 
 
-@pytest.mark.parametrize("copy_once", [copy_with_librdkafka, slow(copy_with_aiokafka)])
+@pytest.mark.slow
+@pytest.mark.parametrize("copy_once", [copy_with_librdkafka, copy_with_aiokafka])
 def test_every_record_is_copied_exactly_once(
     start_kstore: StartKstore, copy_once: Callable[[str, int, Callable[[], bool]], None]
 ) -> None:

@@ -12,7 +12,6 @@ from tests.judge.copiers import Copiers, copy_during, expected_copies, fill_inpu
 from tests.judge.features import set_transaction_version
 from tests.judge.home import KAFKA_4
 from tests.judge.java import java_command
-from tests.marks import slow
 from tests.server.access.scene import until_success
 from tests.server.transactions.test_transactions import committed_values
 
@@ -21,7 +20,8 @@ pytestmark = [pytest.mark.kafka, pytest.mark.timeout(300)]
 RECORDS = 15_000
 
 
-@pytest.mark.parametrize(("client", "level"), [slow("3.9.1", 0), (KAFKA_4, 2)])
+@pytest.mark.slow
+@pytest.mark.parametrize(("client", "level"), [("3.9.1", 0), (KAFKA_4, 2)])
 def test_every_record_is_copied_exactly_once_while_the_broker_is_killed(
     start_kstore: StartKstore, client: str, level: int
 ) -> None:

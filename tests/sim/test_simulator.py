@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.marks import amount, slow
+from tests.marks import amount
 from tests.sim import __main__ as command
 from tests.sim.mutants.checks import first_violation
 from tests.sim.mutants.rules import MUTANTS
@@ -50,7 +50,8 @@ def trace_in_another_process(seed: int, hash_seed: str) -> str:
     return run.stdout.strip()
 
 
-@pytest.mark.parametrize(("seed", "transactional_ids"), [slow(5, 0), (0, 2)])
+@pytest.mark.slow
+@pytest.mark.parametrize(("seed", "transactional_ids"), [(5, 0), (0, 2)])
 def test_the_same_seed_gives_the_same_trace_with_any_hash_seed(seed: int, transactional_ids: int) -> None:
     assert plan_of(seed).transactional_ids == transactional_ids
     here = simulate(plan_of(seed))

@@ -125,7 +125,7 @@ def assert_others_repair_it(site):
     site.assert_all_replicas_have_all_records()
 
 
-@cases(ALL, KEEPING, short=[(KRAFT, "not mounted"), (ZOOKEEPER, "failed start and reboot")])
+@cases(ALL, KEEPING, short=[(ZOOKEEPER, "failed start and reboot")])
 def test_complete_replica_leads_again(site, name):
     site.stop_at_the_worst_moment()
     KEEPING[name](site)
@@ -141,21 +141,21 @@ def test_directory_of_another_broker_is_refused_and_costs_nothing(site, name):
     assert_leads_at_once(site)
 
 
-@cases(ALL, ["kill -9"], short=[(KRAFT, "kill -9")])
+@cases(ALL, ["kill -9"])
 def test_killed_replica_leads_again(site, name):
     site.stop_at_the_worst_moment(is_killed=True)
     site.victim.start(90)
     assert_leads_at_once(site)
 
 
-@cases(ALL, ["stopped", "killed"], short=[(ALONE, "stopped")])
+@cases(ALL, ["stopped", "killed"])
 def test_start_that_is_killed_at_each_step_keeps_the_proof(site, name):
     site.stop_at_the_worst_moment(is_killed=name == "killed")
     site.victim.start_after_kills_at_each_step()
     assert_leads_at_once(site)
 
 
-@cases(CLUSTERS, LOSING, short=[(KRAFT, "last segment cut"), (ZOOKEEPER, "middle segment removed")])
+@cases(CLUSTERS, LOSING, short=[(KRAFT, "last segment cut")])
 def test_replica_that_has_lost_records_does_not_lead(site, name):
     site.stop_at_the_worst_moment()
     LOSING[name](site)

@@ -10,7 +10,7 @@ from tests.judge.kraft import Quorum
 from tests.server.access.requests import ask
 from tests.server.shares.share_clients import ACCEPT, Queue
 from tests.slips.cases import ALL, cases
-from tests.slips.site import ALONE, KRAFT
+from tests.slips.site import ALONE
 from tests.slips.test_topics import replace_topic_while_away
 from tests.zk.zk_brokers import partition_of
 
@@ -34,7 +34,7 @@ def take_and_accept(site):
     return ranges
 
 
-@cases(ALL, ["its log", "a log without an id"], short=[(ALONE, "a log without an id"), (KRAFT, "its log")])
+@cases(ALL, ["its log", "a log without an id"], short=[(ALONE, "a log without an id")])
 def test_new_topic_inherits_no_share_state(site, name):
     site.create_topic()
     site.write(5)

@@ -65,7 +65,7 @@ def replace_topic_while_away(site, name, *, new_records):
     assert_only_new_records(site)
 
 
-@cases(ALL, LEFT_BEHIND, short=[(ALONE, "a damaged log"), (KRAFT, "a log without an id")])
+@cases(ALL, LEFT_BEHIND, short=[(ALONE, "a damaged log")])
 def test_new_topic_inherits_nothing_from_a_leader_that_was_away(site, name):
     site.create_topic()
     site.write(20)
@@ -102,7 +102,7 @@ def alter(site, name, values):
     future.result(30)
 
 
-@cases(ALL, ["cleaner and retention"], short=[(ZOOKEEPER, "cleaner and retention")])
+@cases(ALL, ["cleaner and retention"], short=[(ALONE, "cleaner and retention")])
 def test_changed_keys_hold_after_a_restart_with_a_file_that_contradicts_one(site, name):
     victim, month_ago_ms = site.victim, int(time.time() - 30 * 86400) * 1000
     stored = {"log.retention.ms": "-1", "log.cleaner.backoff.ms": "100", "log.cleaner.threads": "2"}

@@ -44,6 +44,7 @@ def secured_member(directory, number, zookeeper):
     return member
 
 
+@pytest.mark.slow
 def test_cluster_action_is_enough_between_kstore_brokers(zookeeper_with_acl, tmp_path):
     with running(*(secured_member(tmp_path, number, zookeeper_with_acl) for number in (1, 2))) as (leader, follower):
         check_tombstone_waits(leader, follower)

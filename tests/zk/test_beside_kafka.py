@@ -70,6 +70,7 @@ def test_kstore_and_kafka_replicate_from_each_other(
         kafka.kill()
 
 
+@pytest.mark.slow
 def test_kafka_controller_elects_a_leader_after_a_kstore_directory_fails(
     empty_zookeeper: ZooKeeper, tmp_path: Path
 ) -> None:

@@ -77,6 +77,7 @@ def writable(client: KazooClient, path: str = "/") -> list[str]:
     return own + [found for name in children for found in writable(client, f"{path.rstrip('/')}/{name}")]
 
 
+@pytest.mark.slow
 def test_old_znodes_cause_a_warning_until_the_command_closes_them(
     start: Start,
     with_tls: dict[str, str],

@@ -107,6 +107,7 @@ def test_unclean_election_needs_the_topic_config(
         assert "leader_recovery_state" not in json_at(zk, state)
 
 
+@pytest.mark.slow
 def test_unclean_election_by_request(pair: tuple[KstoreServer, KstoreServer]) -> None:
     one, two = pair
     leave_only_broker_2_in_sync(one, two, 10)
@@ -150,6 +151,7 @@ def test_unclean_election_prefers_the_longest_log(empty_zookeeper: ZooKeeper, tm
         }
 
 
+@pytest.mark.slow
 def test_automatic_preferred_election(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     soon = {"leader.imbalance.check.interval.seconds": "1"}
     one, two = (kstore_member(tmp_path, number, empty_zookeeper, soon) for number in (1, 2))

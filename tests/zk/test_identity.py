@@ -47,6 +47,7 @@ def properties_of(broker: KstoreServer) -> dict[str, str]:
 # --- ids ---
 
 
+@pytest.mark.slow
 def test_generated_broker_id_is_unique_and_kept(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     one, two = (
         member_without_id(tmp_path, "one", empty_zookeeper),

@@ -69,6 +69,7 @@ def test_broker_registers_after_its_id_becomes_free(empty_zookeeper: ZooKeeper, 
         wait_for_leader([one], "orders", 1)
 
 
+@pytest.mark.slow
 def test_clean_shutdown_without_zookeeper(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
     one, two = (kstore_member(tmp_path, number, zookeeper_of_its_own) for number in (1, 2))
     with one, two:

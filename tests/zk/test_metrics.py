@@ -90,6 +90,7 @@ def test_leader_counts_and_one_active_controller(pair: Pair) -> None:
         assert broker.metrics()[f"{SESSION}_zookeepersyncconnects_total"] == 1
 
 
+@pytest.mark.slow
 def test_metrics_after_a_follower_is_killed_and_restarted(pair: Pair) -> None:
     one, two = pair
     create_topic(pair, "orders", [[1, 2]], min_insync_replicas="2")
@@ -125,6 +126,7 @@ def test_paused_follower_counts_as_isr_shrink(pair: Pair) -> None:
     wait_for(two, 'kafka_server_replicafetchermanager_maxlag{clientid="Replica"}', lambda value: value == 0)
 
 
+@pytest.mark.slow
 def test_controller_counts_offline_and_imbalanced_partitions(
     zookeeper_of_its_own: ZooKeeper, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:

@@ -12,7 +12,6 @@ from confluent_kafka.admin import AdminClient
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
 from tests.judge.tools import KafkaTools
-from tests.marks import slow
 from tests.zk.admin_requests import json_at, reassign, reassigned, reassignments, write, znodes
 from tests.zk.zk_brokers import (
     Ledger,
@@ -139,6 +138,7 @@ def test_reassignment_by_znode(three: list[KstoreServer], empty_zookeeper: ZooKe
             eventually(lambda: zk.exists(path), wanted=lambda found: found is None)
 
 
+@pytest.mark.slow
 def test_topic_under_reassignment_is_deleted_after_all_brokers_return(
     three: list[KstoreServer], empty_zookeeper: ZooKeeper
 ) -> None:
@@ -189,7 +189,8 @@ def test_reassignment_tool_with_throttle(
     assert consumed(three, "orders", 100) == ledger.acknowledged
 
 
-@pytest.mark.parametrize("controller", ["kstore", slow("kafka")])
+@pytest.mark.slow
+@pytest.mark.parametrize("controller", ["kstore", "kafka"])
 def test_reassignment_between_kafka_and_kstore(empty_zookeeper: ZooKeeper, tmp_path: Path, controller: str) -> None:
     """From kstore to Kafka and back, with each as the controller."""
     one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))

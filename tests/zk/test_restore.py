@@ -40,6 +40,7 @@ def new_producer_id(member):
         return producer(client)
 
 
+@pytest.mark.slow
 def test_restored_zookeeper_loses_no_record_and_repeats_no_producer_id(zookeeper_of_its_own, tmp_path, capsys):
     zookeeper = zookeeper_of_its_own
     members = behind, ahead = [kstore_member(tmp_path, number, zookeeper, OVERRIDES) for number in (1, 2)]

@@ -135,6 +135,7 @@ def outlast(members: list[Member], victim: Member, *, restarts: bool) -> None:
         assert consumer.communicate(timeout=90) == ("after\n", "")
 
 
+@pytest.mark.slow
 def test_commands_outlast_a_restart_of_the_only_broker(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     with kstore_member(tmp_path, 1, empty_zookeeper, DEFAULT_SESSION) as broker:
         create_topic([broker], "orders", [[1]])

@@ -30,6 +30,7 @@ def pair(kafka_39_zookeeper: KafkaBroker, empty_zookeeper: ZooKeeper, tmp_path: 
         pair.close()
 
 
+@pytest.mark.slow
 def test_admin_responses_match_kafka_in_zookeeper_mode(pair: Pair) -> None:
     # In ZooKeeper mode, Kafka has other error codes for filters and features than in KRaft mode.
     for question in tool_questions(without=(DescribeClientQuotasRequest, UpdateFeaturesRequest)):

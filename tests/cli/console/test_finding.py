@@ -113,6 +113,7 @@ def test_schema_id_and_json_are_shown_without_a_registry(browser: Browser, broke
         browser.find(".banner", "schema 4 is unknown without --schema-registry")
 
 
+@pytest.mark.slow
 def test_registry_that_is_down_costs_only_its_records(browser: Browser, broker: EphemeralBroker) -> None:
     with (
         running_registry() as down,
@@ -125,6 +126,7 @@ def test_registry_that_is_down_costs_only_its_records(browser: Browser, broker: 
         browser.find("summary", f'{{"name": "{NAME}"}}')
 
 
+@pytest.mark.slow
 def test_reader_chooses_the_forms(browser: Browser, console: Console) -> None:
     browser.get(f"{console.url}#/topics/numbers")
     for part, form, text in (
@@ -141,6 +143,7 @@ def test_reader_chooses_the_forms(browser: Browser, console: Console) -> None:
     browser.find("summary", '"group":"group-3"', "OffsetCommit", '"offset":3')
 
 
+@pytest.mark.slow
 def test_latest_records_and_their_search_go_from_new_to_old(browser: Browser, console: Console) -> None:
     browser.get(f"{console.url}#/topics/events")
     browser.find("#progress", "Paused: 100 records")
@@ -155,6 +158,7 @@ def test_latest_records_and_their_search_go_from_new_to_old(browser: Browser, co
     assert listed_numbers(browser) == matches
 
 
+@pytest.mark.slow
 def test_back_and_links_restore_the_records(browser: Browser, console: Console) -> None:
     browser.get(f"{console.url}#/topics/events/records?start=offset&place=10&partition=0")
     enter(browser, "field", "rest=3")
@@ -230,6 +234,7 @@ def test_phone_shows_the_value(browser: Browser, console: Console) -> None:
         assert browser.execute_script("return document.documentElement.scrollWidth") == 375
 
 
+@pytest.mark.slow
 def test_topic_lists_its_groups_and_a_broker_its_configuration(browser: Browser, console: Console) -> None:
     browser.get(f"{console.url}#/topics/orders/groups")
     for number in range(5):
@@ -250,6 +255,7 @@ def test_page_is_refused_behind_a_proxy(browser: Browser, console: Console) -> N
         browser.find("body", "X-Forwarded-For shows a proxy")
 
 
+@pytest.mark.slow
 def test_text_that_is_no_json_keeps_its_backslashes(
     browser: Browser, console: Console, broker: EphemeralBroker
 ) -> None:

@@ -27,6 +27,7 @@ def console(kstore_cluster: EphemeralCluster) -> Iterator[Console]:
         yield started
 
 
+@pytest.mark.slow
 def test_overview_shows_a_broker_that_is_down_and_a_cluster_that_is_gone(browser, console, kstore_cluster):
     browser.get(console.url)
     browser.find(".tile", "Healthy")
@@ -96,6 +97,7 @@ def test_records_are_browsed_searched_and_followed(browser, console, kstore_clus
     browser.find("#progress", "4,900 offsets skipped to keep up")
 
 
+@pytest.mark.slow
 def test_groups_show_lag_members_and_open_transactions(browser, console, kstore_cluster):
     producer = Producer({"bootstrap.servers": kstore_cluster.bootstrap_servers, "transactional.id": MARKUP})
     producer.init_transactions(60)
@@ -153,6 +155,7 @@ def test_each_change_needs_a_confirmation(browser, console, kstore_cluster):
     assert kstore_cluster.committed_offsets("billing") == {("orders", 0): 490, ("orders", 1): 490}
 
 
+@pytest.mark.slow
 def test_share_group_has_a_lag_and_can_be_reset(browser, console, kstore_cluster):
     with ShareConsumer({"bootstrap.servers": kstore_cluster.bootstrap_servers, "group.id": "workers"}) as consumer:
         consumer.subscribe(["orders"])
@@ -186,6 +189,7 @@ def test_page_asks_for_the_token_and_has_two_themes(browser, kstore_cluster, tmp
         assert browser.find("body").value_of_css_property("background-color") != light
 
 
+@pytest.mark.slow
 def test_offline_partitions_come_first(browser, console, kstore_cluster):
     kstore_cluster.create_topic("single", partitions=3, replicas=1, min_insync_replicas=1)
     kstore_cluster.faults.stop_broker(kstore_cluster.leader("single", 2))
