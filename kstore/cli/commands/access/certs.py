@@ -1,7 +1,7 @@
 """`kstore certs`: a private certificate authority, and certificates for a few machines and clients.
 
-DIR/ca.pem     the authority's certificate: the trust store of all brokers and clients
-DIR/ca.key     the authority's key
+DIR/ca.pem     the CA's certificate: the trust store of all brokers and clients
+DIR/ca.key     the CA's key
 DIR/NAME.pem   a key and its certificate: the key store of one machine or client
 """
 
@@ -27,19 +27,17 @@ PRIVATE, PUBLIC = 0o600, 0o644
 EXAMPLES = """
 kstore certs localhost,127.0.0.1
 kstore certs kafka1,172.16.0.21 kafka2,172.16.0.22 --client alice
-kstore certs kafka1,172.16.0.21 --replace   a new key and certificate from the same authority
+kstore certs kafka1,172.16.0.21 --replace   a new key and certificate from the same CA
 """
 
 
 def add_commands(commands: Commands) -> None:
-    parser = add_command(
-        commands, "certs", run, summary="make a private authority and TLS certificates", examples=EXAMPLES
-    )
+    parser = add_command(commands, "certs", run, summary="make a private CA and TLS certificates", examples=EXAMPLES)
     parser.add_argument("machines", nargs="*", metavar="HOST[,HOST]", help="all names and addresses of one machine")
     parser.add_argument(
         "--client", action="append", default=[], metavar="NAME", help="a client, User:CN=NAME; repeatable"
     )
-    parser.add_argument("--dir", type=Path, default=Path("certs"), help="its authority is used again (certs)")
+    parser.add_argument("--dir", type=Path, default=Path("certs"), help="its CA is used again (certs)")
     parser.add_argument("--days", type=integer(1, AUTHORITY_DAYS), default=730, metavar="N", help="validity (730)")
     parser.add_argument("--replace", action="store_true", help="overwrite the files of these machines and clients")
 
@@ -53,7 +51,7 @@ def run(options: argparse.Namespace) -> int:
     days_left = (authority.certificate.not_valid_after_utc.date() - now.date()).days
     if options.days > days_left:
         raise CommandError(
-            f"the authority in {options.dir} has {max(days_left, 0)} days left: use fewer --days, or a new --dir"
+            f"the CA in {options.dir} has {max(days_left, 0)} days left: use fewer --days, or a new --dir"
         )
     for name, hosts in subjects.items():
         identity = issue(authority, name, hosts, now=now, days=options.days)
@@ -91,13 +89,13 @@ def open_authority(directory: Path, now: datetime.datetime) -> "Identity":
         try:
             return Identity.from_pem(key.read_bytes(), certificate.read_bytes())
         except ValueError as error:
-            raise UsageError(f"{key} and {certificate} are no authority of this command: {error}") from None
+            raise UsageError(f"{key} and {certificate} are no CA of this command: {error}") from None
     # Give the authority a random name, so that a trust store can hold an old and a new authority.
     authority = create_authority(f"kstore authority {os.urandom(4).hex()}", now=now, days=AUTHORITY_DAYS)
     directory.mkdir(parents=True, exist_ok=True)
     write_file(key, authority.key_pem, PRIVATE)
     write_file(certificate, authority.certificate_pem, PUBLIC)
-    print(f"{key}: the authority's key; keep it secret\n{certificate}: trust store of all brokers and clients")
+    print(f"{key}: the CA's key; keep it secret\n{certificate}: trust store of all brokers and clients")
     return authority
 
 

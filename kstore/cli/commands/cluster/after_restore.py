@@ -34,7 +34,7 @@ def run(options: argparse.Namespace) -> int:
 
     config = read_server_config(options.server_config)
     if not config.zookeeper_connect:
-        raise UsageError(f"{options.server_config} has no zookeeper.connect; a broker on its own needs no such step")
+        raise UsageError(f"{options.server_config} has no zookeeper.connect; a standalone broker needs no such step")
     count = in_session_of_broker(
         lambda session: mark_restored(session, now_ms=time.time_ns() // 1_000_000), config, TIMEOUT_S
     )
