@@ -23,6 +23,7 @@ from tests.fix_kstore import StartKstore
 from tests.golden.golden import golden
 from tests.judge.home import KAFKA_4
 from tests.judge.tools import KafkaTools
+from tests.marks import slow
 
 NOW = 1_700_000_000_000
 BITS = {"int": 31, "long": 63}
@@ -124,9 +125,8 @@ def take_snapshot(directory: Path) -> None:
     metadata.close(now_ms=NOW)
 
 
-@pytest.mark.slow
 @pytest.mark.kafka
-@pytest.mark.parametrize(("version", "has_snapshot"), [("3.9.1", False), (KAFKA_4, False), (KAFKA_4, True)])
+@pytest.mark.parametrize(("version", "has_snapshot"), [slow("3.9.1", False), slow(KAFKA_4, False), (KAFKA_4, True)])
 def test_kafka_starts_with_extreme_values_of_each_key(
     start_kafka: StartKafka, tmp_path: Path, tools_39: KafkaTools, version: str, has_snapshot: bool
 ) -> None:

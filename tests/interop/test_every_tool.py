@@ -215,7 +215,7 @@ def in_order(value: Any) -> Any:
     return sorted(map(in_order, value), key=repr) if isinstance(value, list) else value
 
 
-@pytest.fixture(params=[slow("3.9.1"), slow(KAFKA_4)])
+@pytest.fixture(params=[slow("3.9.1"), KAFKA_4])
 def tools(request: pytest.FixtureRequest) -> KafkaTools:
     found: KafkaTools = request.getfixturevalue({"3.9.1": "tools_39", KAFKA_4: "tools_4"}[request.param])
     return found

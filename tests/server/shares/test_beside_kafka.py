@@ -18,7 +18,7 @@ from tests.zk.zk_brokers import wait_for_isr
 
 pytestmark = pytest.mark.kafka
 
-SEEDS = range(amount(2, long=60))
+SEEDS = range(amount(3, long=60))
 SHARE_GROUPS = "org.apache.kafka.tools.consumer.group.ShareGroupCommand"
 CONSOLE_CONSUMER = "org.apache.kafka.tools.consumer.ConsoleShareConsumer"
 
