@@ -205,7 +205,7 @@ class Log(WritableLog):
         return self._host.append(self._partition, data, now_ms, expected_offset).first_offset
 
     def _batch_writer(self) -> tuple[Monitor, Callable[[bytearray], int]]:
-        host, partition = self._host, self._partition
+        host, partition = self._owner, self._partition
         return cast("Monitor", host), lambda data: host.append(partition, data, host.clock.now_ms(), None).first_offset
 
     def _add_batch(self, batch: Batch) -> None:

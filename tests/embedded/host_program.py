@@ -1,6 +1,7 @@
 """A program that uses the library and is disturbed at one line of kstore's Python code. It keeps a model of its log."""
 
 import os
+import signal
 import sys
 import threading
 from collections.abc import Callable, Iterator
@@ -11,6 +12,7 @@ from types import FrameType
 from typing import Any, NamedTuple
 
 import kstore
+from kstore._native.signals import Deferral
 
 KSTORE = os.path.dirname(kstore.__file__)
 # A segment has room for three single records.
@@ -87,6 +89,19 @@ class Lines:
                 sys.settrace(None)
                 self._disturb()
         return self._on_line
+
+
+class UnguardedLines(Lines):
+    """Finds the lines at which a handler of SIGUSR1 runs at once, and the number at which each is first reached."""
+
+    def __init__(self) -> None:
+        super().__init__(0, lambda: None)
+        self.numbers: dict[tuple[str, int], int] = {}
+
+    def _on_line(self, frame: FrameType, event: str, argument: object) -> Any:
+        if event == "line" and not isinstance(signal.getsignal(signal.SIGUSR1), Deferral):
+            self.numbers.setdefault((frame.f_code.co_filename, frame.f_lineno), self.count + 1)
+        return super()._on_line(frame, event, argument)
 
 
 def _is_in_del(frame: FrameType | None) -> bool:

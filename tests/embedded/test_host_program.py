@@ -20,6 +20,7 @@ from tests.embedded.host_program import (
     Lines,
     Open,
     Program,
+    UnguardedLines,
     open_broker,
     open_compacted_log,
     open_log,
@@ -29,6 +30,8 @@ from tests.embedded.host_program import (
 from tests.marks import slow
 
 EXHAUSTIVE = os.environ.get("KSTORE_INTERRUPTS") == "all"
+# In place of a number of samples: each line at which a signal is not deferred, once.
+UNGUARDED = 0
 HANDLERS = ["interrupt", "use", "close", "close_and_leave"]
 PROGRAMS = [(open_log, 30), (open_store, 6), slow(open_log, 300), slow(open_store, 100), slow(open_broker, 40)]
 PROGRAMS += [(open_shared_log, 5), slow(open_shared_log, 200)]
@@ -63,9 +66,10 @@ def disturbed_runs(
 ) -> Iterator[tuple[Program, str]]:
     """Runs the program once for each line, compares it with its model, and yields it with the place of the line."""
 
-    def run(number: int) -> tuple[Program, Lines]:
+    def run(number: int, lines: Lines | None = None) -> tuple[Program, Lines]:
         program = kind(path := os.path.join(directory, str(number)), open_it)
-        lines = Lines(number, disturbance(program))
+        disturb = disturbance(program)
+        lines = lines or Lines(number, disturb)
         try:
             with lines.counted():
                 program.run()
@@ -77,8 +81,9 @@ def disturbed_runs(
         return program, lines
 
     run(0)  # It imports modules and fills caches.
-    total = run(0)[1].count
-    for number in range(1, total + 1, 1 if samples is None else max(1, total // samples)):
+    run(0, found := UnguardedLines())
+    evenly = range(1, found.count + 1, max(1, found.count // samples) if samples else 1)
+    for number in found.numbers.values() if samples == UNGUARDED else evenly:
         program, lines = run(number)
         yield program, lines.place
 
@@ -100,6 +105,14 @@ def test_signal_at_any_line_leaves_the_log_usable(
     directory: str, open_it: Open, samples: int | None, handler: str
 ) -> None:
     check_signals(directory, open_it, samples, handler, Program)
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("keep_handler")
+@pytest.mark.parametrize("open_it", [open_log, open_shared_log])
+def test_close_between_any_two_steps_of_a_call_raises_closed_error(directory: str, open_it: Open) -> None:
+    """A sample seldom has these lines, because most lines run within a step."""
+    check_signals(directory, open_it, UNGUARDED, "close", Program)
 
 
 @pytest.mark.slow
