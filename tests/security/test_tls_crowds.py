@@ -18,7 +18,8 @@ from tests.fuzz.target import Target
 from tests.judge.java import wait_until
 from tests.judge.secured_listeners import Pki, free_ports, secured_config
 
-pytestmark = [pytest.mark.slow, pytest.mark.full]
+# 2,000 handshakes in a row take half a minute, and ten times as long on a saturated machine.
+pytestmark = [pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(900)]
 
 CROWD = 2000
 MAX_MB = 128
