@@ -168,7 +168,7 @@ class ClusterMember:
         brokers = await self.store.brokers()
         await check_peers(brokers.values(), self._context.config, self._context.client_security)
         names = await self.store.topic_names()
-        self.first_metadata.has_topics = bool(names)
+        self.first_metadata.has_topics = bool(set(names) - set(await self.store.topics_to_delete()))
         log_lost(lost := await self._lost_logs(logs, names))
         claim = self.incarnation.judge(has_loss=bool(lost))
         self._incarnation_id = claim.incarnation

@@ -37,7 +37,7 @@ Dispatch = Callable[[Request], object]
 
 
 class FirstMetadata:
-    """`has_topics` is true if ZooKeeper had topics before the registration."""
+    """`has_topics` is true if ZooKeeper had topics before the registration, apart from those being deleted."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, end_turn: Callable[[], None]) -> None:
         self._loop = loop

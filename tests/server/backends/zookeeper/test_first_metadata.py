@@ -25,9 +25,13 @@ Restarted = tuple[Broker, Callable[[], None]]
 
 
 @pytest.fixture
-def restarted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Restarted]:
+def tree() -> ZnodeTree:
+    return ZnodeTree(SystemClock().now_ms)
+
+
+@pytest.fixture
+def restarted(tree: ZnodeTree, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Restarted]:
     """A broker with the topic `orders`, and a function that ends the session of the silent controller."""
-    tree = ZnodeTree(SystemClock().now_ms)
     overrides = ["zookeeper.connect=memory:2181", "broker.id=1", "controlled.shutdown.enable=false"]
     broker = Broker(ServerConfig.from_arguments(str(tmp_path), 0, overrides))
     monkeypatch.setattr(fix_broker, "App", lambda config, clock: App(config, zookeeper=MemoryClient(tree)))
@@ -85,3 +89,15 @@ def test_update_without_topics_is_not_the_first_metadata(restarted: Restarted, m
     wait_for_held(broker, 1)
     end_controller()
     assert client.receive().topics[0].error_code == NONE
+
+
+def test_requests_do_not_wait_for_topics_that_are_being_deleted(
+    restarted: Restarted, tree: ZnodeTree, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    broker, end_controller = restarted
+    monkeypatch.setattr(first_metadata, "TOPICS_FOLLOW_S", 600)
+    broker.stop()
+    tree.do(Session(tree.new_session_id()), Operation("create", znodes.deletion("orders"), b""))
+    broker.start()
+    end_controller()
+    assert not broker.connect().ask(MetadataRequest(topics=None), 12).topics
