@@ -18,6 +18,9 @@ REMEMBERED_BATCHES = 4096
 
 
 class TruncationWatch(Protocol):
+    # True if the last `check` could not rule out a truncation, because the batch that it compares has lost records.
+    is_in_doubt: bool
+
     @property
     def on_batch(self) -> Callable[[RecordBatch], None] | None:
         """To be called for each batch that the follower has read. None if the watch does not need them."""
@@ -42,6 +45,7 @@ class OwnTruncations:
     log does not change."""
 
     on_batch = None
+    is_in_doubt = False
 
     def __init__(self, name: TopicPartition, ends: list[int], do: Callable[[Callable[[], list[int]]], list[int]]):
         self._name = name
@@ -79,6 +83,7 @@ class ChangedBatches:
         self._name = name
         self._fetch = fetch
         self._bounds = bounds
+        self.is_in_doubt = False
         self._read: deque[ReadBatch] = deque(maxlen=REMEMBERED_BATCHES)
         before = self._batch_from(offset - 1)
         if before is not None and before.base_offset < offset:
@@ -105,6 +110,7 @@ class ChangedBatches:
     def _is_changed(self, read: ReadBatch, start_offset: int) -> bool:
         """True if other records have the offsets of a batch. Retention and compaction only remove records."""
         found = self._batch_from(max(read.base_offset, start_offset))
+        self.is_in_doubt = found is None or (found.base_offset, found.crc) != (read.base_offset, read.crc)
         if found is None or found.base_offset >= read.next_offset:
             return False
         if (found.base_offset, found.next_offset) != (read.base_offset, read.next_offset):

@@ -41,6 +41,18 @@ def test_table_follows_appends_compaction_deletion_and_truncation(tmp_path, kind
                 log.truncate_to(offsets.start)
 
 
+@pytest.mark.parametrize("later_keys", ["c", "cd"], ids=["smaller batch", "no batch"])
+def test_readonly_table_notices_a_truncation_whose_new_records_were_compacted(tmp_path, later_keys):
+    with open_log(tmp_path, **OPTIONS) as log, kstore.Log.open(tmp_path, readonly=True) as reader:
+        log.extend(kstore.Message("old", key) for key in "ab")
+        table = reader.table()
+        log.truncate_to(0)
+        for keys in ("cd", later_keys):
+            log.extend(kstore.Message("new", key) for key in keys)
+        log.compact()
+        assert (len(table), table.get("d")) == (2, b"new")
+
+
 def test_iteration_gives_the_table_of_its_start(tmp_path):
     with open_log(tmp_path, **OPTIONS) as log:
         for key in KEYS:

@@ -97,11 +97,11 @@ class Table(TableCore, Mapping[bytes, bytes]):
         return self._keys
 
     def _read_on(self) -> bool:
-        """False if the log does not continue the records that were read."""
+        """False if the log may not continue the records that were read."""
         log, had_keys = self._log, bool(self._keys)
         try:
             offset, until, hold = log._held_range(self._end_offset, None, is_stable=True)
-            if self._watch.check(offset):
+            if self._watch.check(offset) or self._watch.is_in_doubt:
                 return False
             self._end_offset, watch = LOST, log._truncation_watch(until)
             progress = Progress(log, offset, until, self._find_committed, hold=hold)
