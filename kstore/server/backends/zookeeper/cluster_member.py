@@ -167,8 +167,8 @@ class ClusterMember:
         logs = self._context.replicas.logs
         brokers = await self.store.brokers()
         await check_peers(brokers.values(), self._context.config, self._context.client_security)
-        names = await self.store.topic_names()
-        self.first_metadata.has_topics = bool(set(names) - set(await self.store.topics_to_delete()))
+        names = sorted(set(await self.store.topic_names()) - set(await self.store.topics_to_delete()))
+        self.first_metadata.has_topics = bool(names)
         log_lost(lost := await self._lost_logs(logs, names))
         claim = self.incarnation.judge(has_loss=bool(lost))
         self._incarnation_id = claim.incarnation
@@ -187,7 +187,6 @@ class ClusterMember:
         }
         if not incomplete:
             return []
-        incomplete -= set(await self.store.topics_to_delete())
         return lost_logs(logs, (await self.store.topics(sorted(incomplete))).values())
 
     async def join(self) -> None:
