@@ -68,7 +68,7 @@ class Log(WritableLog):
         siblings: "OpenLogs | None" = None,
     ) -> None:
         QueueSource.__init__(self, partition.topic_partition)
-        # `_host` is replaced when the log is closed.
+        # `_host` is replaced when the log is closed, at any moment. `_owner` stays.
         self._host = self._owner = host
         self._partition = partition
         self._prepare_writing(compression, level, host.warnings_given)
