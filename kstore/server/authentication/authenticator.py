@@ -112,9 +112,9 @@ class Authenticator:
         self._tasks.add(task)
         task.add_done_callback(partial(self._on_handshake_end, arrival))
 
-    def sweep(self) -> None:
-        self._client_places.sweep()
-        self._broker_places.sweep()
+    def sweep(self, interval_ms: int) -> None:
+        self._client_places.sweep(interval_ms)
+        self._broker_places.sweep(interval_ms)
 
     def close(self) -> None:
         for task in self._tasks:

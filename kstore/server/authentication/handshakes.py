@@ -58,7 +58,7 @@ class Handshakes:
             place.evict = lambda: None if timeout.expired() else timeout.reschedule(0)
             await place.take()
             try:
-                return await self._exchange(client, context, hello)
+                return await self._exchange(client, context, place, hello)
             except ssl.SSLError:
                 if not hello.startswith(HELLO_STARTS):
                     raise HandshakeError("the client does not use TLS; check its security.protocol") from None
@@ -67,7 +67,7 @@ class Handshakes:
     def close(self) -> None:
         self._threads.close()
 
-    async def _exchange(self, client: socket.socket, context: ssl.SSLContext, data: bytes) -> Established:
+    async def _exchange(self, client: socket.socket, context: ssl.SSLContext, place: Place, data: bytes) -> Established:
         incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         session = context.wrap_bio(incoming, outgoing, server_side=True)
         received = 0
@@ -75,7 +75,9 @@ class Handshakes:
             received += incoming.write(data)
             if received > MAX_RECEIVED_BYTES:
                 raise HandshakeError(f"the handshake has more than {MAX_RECEIVED_BYTES} bytes")
+            place.is_computing = True
             step = await self._loop.run_in_executor(self._threads, _advance, session)
+            place.is_computing = False
             if step.error is not None:
                 with suppress(OSError):
                     client.send(outgoing.read(), socket.MSG_NOSIGNAL)  # the alert with the reason

@@ -1,15 +1,17 @@
 """Limits the number of clients that have memory of OpenSSL but no principal yet.
 
 The latest client gets the next free place, so that it need not wait for a whole crowd of stalled ones.
+
+A client loses its place only for its own delay. Otherwise a slow broker would close most clients of a crowd after it
+has computed their signatures, and they would all come back.
 """
 
 import asyncio
-import time
 from collections.abc import Callable
 
 MAX_PLACES = 256
-# While others wait, a client loses its place after this time.
-CONTENDED_TIMEOUT_S = 3
+# While others wait, a client loses its place after the broker has waited for it for this time.
+CONTENDED_TIMEOUT_MS = 3000
 
 
 class Place:
@@ -17,6 +19,8 @@ class Place:
         # Ends the handshake or login, which then releases the place.
         self.evict: Callable[[], None] = lambda: None
         self.granted = asyncio.Event()
+        # True while the handshake waits for the broker's threads.
+        self.is_computing = False
         self._places = places
 
     async def take(self) -> None:
@@ -28,7 +32,7 @@ class Place:
         """Gives up the place, or the wait for it, and lets the next client in. May be called in any state."""
         self.evict = lambda: None
         self._places.waiting.pop(self, None)
-        self._places.taken_at.pop(self, None)
+        self._places.stalled_ms.pop(self, None)
         self._places.grant()
 
 
@@ -36,15 +40,19 @@ class Places:
     def __init__(self) -> None:
         # Both have the oldest first.
         self.waiting: dict[Place, None] = {}
-        self.taken_at: dict[Place, float] = {}
+        self.stalled_ms: dict[Place, int] = {}  # for each place that is taken
 
     def grant(self) -> None:
-        if self.waiting and len(self.taken_at) < MAX_PLACES:
+        if self.waiting and len(self.stalled_ms) < MAX_PLACES:
             place, _ = self.waiting.popitem()
-            self.taken_at[place] = time.monotonic()
+            self.stalled_ms[place] = 0
             place.granted.set()
 
-    def sweep(self) -> None:
-        for place, taken_at in list(self.taken_at.items())[: len(self.waiting)]:
-            if time.monotonic() - taken_at >= CONTENDED_TIMEOUT_S:
-                place.evict()
+    def sweep(self, interval_ms: int) -> None:
+        """Counts intervals and reads no clock, because a late sweep means that the event loop was slow."""
+        stalled = [place for place in self.stalled_ms if not place.is_computing]
+        overdue = [place for place in stalled if self.stalled_ms[place] >= CONTENDED_TIMEOUT_MS]
+        for place in stalled:
+            self.stalled_ms[place] += interval_ms
+        for place in overdue[: len(self.waiting)]:
+            place.evict()

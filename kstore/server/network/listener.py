@@ -193,7 +193,7 @@ class Listeners:
         """Frees idle buffers, and closes idle and stalled connections. To be called every SWEEP_MS."""
         self._look_up_hosts()
         if self.authenticator is not None:
-            self.authenticator.sweep()
+            self.authenticator.sweep(SWEEP_MS)
         if self._warnings > WARNINGS_A_SWEEP:
             log.warning("closed %d more connections", self._warnings - WARNINGS_A_SWEEP)
         self._warnings = 0

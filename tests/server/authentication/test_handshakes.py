@@ -4,13 +4,15 @@ import os
 import random
 import ssl
 import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
-from kstore.server.authentication import places
-from tests.fix_broker import batch, fetch_request, frame, produce_request, records_in
+from kstore.server.authentication import handshakes, places
+from tests.fix_broker import TIMEOUT_S, batch, fetch_request, frame, produce_request, records_in
 from tests.fix_cold import evict_file
 from tests.fix_tls import StartSecured, connect, is_served, log_in, principal
 from tests.judge.secured_listeners import Pki
@@ -52,18 +54,44 @@ def test_stalled_handshake_loses_its_place(
     start_secured: StartSecured, pki: Pki, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(places, "MAX_PLACES", 1)
-    monkeypatch.setattr(places, "CONTENDED_TIMEOUT_S", 0)
+    monkeypatch.setattr(places, "CONTENDED_TIMEOUT_MS", 0)
     monkeypatch.setattr("kstore.server.authentication.authenticator.TIMEOUT_MS", 300_000)
     broker = start_secured()
     with connect(broker, "SSL") as stalled:
         stalled.socket.sendall(b"\x16\x03")
-        broker.wait_for(lambda app: bool(app.listeners.authenticator._client_places.taken_at))
+        broker.wait_for(lambda app: bool(app.listeners.authenticator._client_places.stalled_ms))
         with connect(broker, "SSL", pki.context(pki.alice)) as client:
             assert is_served(client)
         assert stalled.is_closed_by_the_broker()
     with connect(broker, "SASL_SSL", pki.context()) as stalled, connect(broker, "OPTIONAL", pki.context()) as client:
         assert is_served(client)
         assert stalled.is_closed_by_the_broker()
+
+
+def test_handshake_keeps_its_place_while_the_broker_is_slow(
+    start_secured: StartSecured, pki: Pki, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    has_begun, may_compute, advance = threading.Event(), threading.Event(), handshakes._advance
+
+    def advance_late(session: ssl.SSLObject) -> object:
+        has_begun.set()
+        may_compute.wait(TIMEOUT_S)
+        return advance(session)
+
+    monkeypatch.setattr(handshakes, "_advance", advance_late)
+    monkeypatch.setattr(places, "MAX_PLACES", 1)
+    monkeypatch.setattr(places, "CONTENDED_TIMEOUT_MS", 300_000)
+    broker = start_secured()
+    with ThreadPoolExecutor(1) as thread, connect(broker, "SSL") as waiting:
+        connecting = thread.submit(connect, broker, "OPTIONAL", pki.context())
+        assert has_begun.wait(TIMEOUT_S)
+        waiting.socket.sendall(b"\x16\x03")
+        broker.wait_for(lambda app: bool(app.listeners.authenticator._client_places.waiting))
+        for _ in range(2):
+            broker.call(lambda app: app.listeners.authenticator.sweep(places.CONTENDED_TIMEOUT_MS))
+        may_compute.set()
+        with connecting.result() as client:
+            assert is_served(client)
 
 
 def test_endless_handshake_is_refused(start_secured: StartSecured, caplog: pytest.LogCaptureFixture) -> None:
