@@ -1,6 +1,7 @@
 """The memory of a broker with thousands of idle, unfinished or refused connections. `pytest -s` prints the figures."""
 
 import os
+import socket
 import ssl
 import struct
 import time
@@ -88,6 +89,13 @@ def client_hello(pki: Pki) -> bytes:
     return outgoing.read()
 
 
+def wait_until_accepted(ports: Ports, listener: str) -> None:
+    """A listener accepts in order, and closes a connection that ends without a byte."""
+    with connect(ports, listener) as last:
+        last.socket.shutdown(socket.SHUT_WR)
+        assert last.is_closed_by_the_broker()
+
+
 @pytest.mark.parametrize("kind", ["hello", "huge hello", "no hello", "huge login"])
 def test_unfinished_connections_are_bounded(server: Target, ports: Ports, pki: Pki, kind: str) -> None:
     listener, data = {
@@ -99,6 +107,7 @@ def test_unfinished_connections_are_bounded(server: Target, ports: Ports, pki: P
     with ExitStack() as stack:
         for _ in range(CROWD):
             stack.enter_context(connect(ports, listener)).socket.sendall(data)
+        wait_until_accepted(ports, listener)  # because later members of the crowd get their places before the login
         began = time.monotonic()
         server.serves()
         with connect(ports, "SASL_SSL", pki.context()) as client:
