@@ -18,6 +18,8 @@ from kstore.server.lazy_threads import LazyThreads
 THREADS = 2
 MAX_RECEIVED_BYTES = 64 * 1024
 READ_BYTES = 4096
+# A handshake takes two to five reads. Later steps count as the client's delay, so single bytes cannot hold a place.
+MAX_EXCUSED_STEPS = 8
 # The first byte of a handshake record, and of a hello in the format of SSL 2.
 HELLO_STARTS = (b"\x16", b"\x80")
 
@@ -70,12 +72,13 @@ class Handshakes:
     async def _exchange(self, client: socket.socket, context: ssl.SSLContext, place: Place, data: bytes) -> Established:
         incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         session = context.wrap_bio(incoming, outgoing, server_side=True)
-        received = 0
+        received = steps = 0
         while data:
             received += incoming.write(data)
             if received > MAX_RECEIVED_BYTES:
                 raise HandshakeError(f"the handshake has more than {MAX_RECEIVED_BYTES} bytes")
-            place.is_computing = True
+            steps += 1
+            place.is_computing = steps <= MAX_EXCUSED_STEPS
             step = await self._loop.run_in_executor(self._threads, _advance, session)
             place.is_computing = False
             if step.error is not None:

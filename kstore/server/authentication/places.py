@@ -2,8 +2,8 @@
 
 The latest client gets the next free place, so that it need not wait for a whole crowd of stalled ones.
 
-A client loses its place only for its own delay. Otherwise a slow broker would close most clients of a crowd after it
-has computed their signatures, and they would all come back.
+The wait for the broker's threads costs no client its place. Otherwise a slow broker would close most clients of a crowd
+after it has computed their signatures, and they would all come back.
 """
 
 import asyncio
@@ -51,6 +51,7 @@ class Places:
     def sweep(self, interval_ms: int) -> None:
         """Counts intervals and reads no clock, because a late sweep means that the event loop was slow."""
         stalled = [place for place in self.stalled_ms if not place.is_computing]
+        # Before the addition, because the first interval of a place is incomplete.
         overdue = [place for place in stalled if self.stalled_ms[place] >= CONTENDED_TIMEOUT_MS]
         for place in stalled:
             self.stalled_ms[place] += interval_ms

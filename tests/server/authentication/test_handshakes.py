@@ -7,6 +7,7 @@ import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from queue import SimpleQueue
 
 import pytest
 
@@ -92,6 +93,24 @@ def test_handshake_keeps_its_place_while_the_broker_is_slow(
         may_compute.set()
         with connecting.result() as client:
             assert is_served(client)
+
+
+def test_hello_in_single_bytes_cannot_hold_a_place(
+    start_secured: StartSecured, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    excused, advance = SimpleQueue(), handshakes._advance
+
+    def note_step(session: ssl.SSLObject) -> object:
+        (place,) = broker.app.listeners.authenticator._client_places.stalled_ms
+        excused.put(place.is_computing)
+        return advance(session)
+
+    monkeypatch.setattr(handshakes, "_advance", note_step)
+    broker = start_secured()
+    with connect(broker, "SSL") as client:
+        for step, byte in enumerate(b"\x16\x03\x01\x10\x00".ljust(12)):
+            client.socket.sendall(bytes([byte]))
+            assert excused.get(timeout=TIMEOUT_S) == (step < handshakes.MAX_EXCUSED_STEPS)
 
 
 def test_endless_handshake_is_refused(start_secured: StartSecured, caplog: pytest.LogCaptureFixture) -> None:
