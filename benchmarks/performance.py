@@ -46,7 +46,8 @@ SUMMARY = """**Beside Apache Kafka** (4.4; 3.9.1 for the cluster), on 2 vCPUs th
 
 {}
 The cluster has three brokers, three replicas, and keyed records in 120 partitions. Kafka's brokers have a heap of
-512 MB there. These are medians of interleaved runs of one commit.
+512 MB there. These are medians of interleaved pairs of runs, from one commit. A ratio is the median of the pairs'
+ratios, so it can differ from the quotient of its row.
 """
 
 
