@@ -55,7 +55,7 @@ def wait_for_replicas(members: Sequence[Member], topic: str, replicas: list[int]
 def test_reassignment_under_load(three: list[KstoreServer], empty_zookeeper: ZooKeeper) -> None:
     one, two, three_ = three
     create_topic(three, "orders", [[1, 2]])
-    ledger = Ledger(three, "orders")
+    ledger = Ledger(three, "orders", **{"enable.idempotence": True})  # The new leader may have a batch that is retried.
     ledger.produce(500)
     ledger.flush()
     assert reassign(two.port, "orders", {0: [3, 2]}).error_code == NOT_CONTROLLER
