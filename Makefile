@@ -98,7 +98,7 @@ test-python: ## the tests of the library, the fixtures and TLS on the newest Pyt
 	rm -rf build/python && mkdir -p build/python && git ls-files -z | xargs -0 cp --parents -t build/python
 	$(MAKE) -C build/python PYTHON=$(NEWEST) $(VENV)/.test
 	cd build/python && $(PARALLEL_PYTEST) -m "not (slow or kafka or kcat)" tests/embedded tests/testing tests/docs/test_readme.py \
-	    tests/server/authentication/test_secured_listeners.py
+	    tests/server/authentication/test_secured_listeners.py tests/server/test_app.py
 
 .PHONY: roll-test
 roll-test: peers ## a cluster under load from an earlier release to this code and back: FROM=its built checkout

@@ -284,7 +284,8 @@ class App:
         await self.tasks.stop()
         self.context.batch_checks.close()
         while self._background:
-            await asyncio.gather(*self._background, return_exceptions=True)
+            # Not `gather`: from Python 3.12 on it does not yield for ended tasks, so their callbacks would never run.
+            await asyncio.wait(self._background)
         await self.context.disk_threads.close()
         self.context.cold_reads.close()
         errors = self.context.backend.close() + self.logs.close(self.clock.now_ms())

@@ -239,7 +239,7 @@ class Tasks:
             await self.clean_logs()
             if not self._cleanings:
                 return
-            await asyncio.gather(*self._cleanings, return_exceptions=True)
+            await asyncio.wait(self._cleanings)  # Unlike `gather` it always yields, so ended tasks leave the set.
 
     async def clean_logs(self) -> None:
         """Starts as many cleanings as allowed. They run beside the other tasks."""

@@ -1,6 +1,8 @@
 """Starts that fail, and stops while something is at work."""
 
+import asyncio
 import threading
+from types import SimpleNamespace
 
 import pytest
 
@@ -37,6 +39,38 @@ def test_probable_mistakes_are_logged_once(start_broker, caplog, monkeypatch):
     broker = start_broker(overrides={"listeners": "PLAINTEXT://:0"})
     broker.call(lambda app: app.config.with_dynamic({"max.connections": "5"}, {}))
     assert caplog.text.count("nowhere, does not resolve") == 1
+
+
+def test_stop_ends_beside_a_task_that_has_just_ended(start_broker, monkeypatch):
+    broker = start_broker()
+    app, stop_tasks = broker.app, broker.app.tasks.stop
+
+    async def stop_and_end_a_task():
+        await stop_tasks()
+        task = app.context.start_task(asyncio.Event().wait())
+        task.cancel()
+        await asyncio.sleep(0)
+        assert task.done()
+        assert task in app._background
+
+    monkeypatch.setattr(app.tasks, "stop", stop_and_end_a_task)
+    broker.stop()
+    assert not app._background
+
+
+def test_due_work_ends_beside_a_cleaning_that_has_just_ended(start_broker, monkeypatch):
+    broker = start_broker(overrides={"log.cleaner.enable": "false"})
+    tasks, cleanings = broker.app.tasks, [SimpleNamespace(done=True)]
+
+    async def end_a_cleaning():
+        if cleanings:
+            tasks._start_cleaning(cleanings.pop())
+            await asyncio.sleep(0)
+
+    monkeypatch.setattr(broker.app.context.backend, "answer_cleaner", end_a_cleaning)
+    due = broker.call(lambda app: app.context.loop.create_task(tasks.do_all_that_is_due()))
+    broker.wait_for(lambda _app: due.done())
+    assert (due.exception(), cleanings, tasks._cleanings) == (None, [], set())
 
 
 def test_a_change_that_is_at_work_when_the_broker_stops_is_completed(start_broker, monkeypatch):
