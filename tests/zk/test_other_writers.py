@@ -35,7 +35,7 @@ def test_topic_created_changed_and_deleted_by_znodes(empty_zookeeper: ZooKeeper,
         wait_for_isr([one, two], "orders", {1, 2})
         assert json_at(zk, path)["topic_id"]
         assert configs_of(two.port, "orders", "retention_ms") == {"retention.ms": "7000"}
-        ledger = Ledger([one, two], "orders")
+        ledger = Ledger([one, two], "orders", **{"allow.auto.create.topics": False})
         ledger.produce(10)
         ledger.flush()
         for count in (2, 3):  # the watch is set again
