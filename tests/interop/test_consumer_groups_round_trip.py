@@ -136,7 +136,8 @@ def test_members_keep_their_partitions_from_kstore_to_kafka_and_back(start_kstor
         assert members.owners() == owners
         members.stop(first[1])
         members.settle()
-    assert not re.search("ERROR.*Coordinator", kafka.log_text())
+    # Kafka resigns its partitions once at its start, which may end a first load.
+    assert not re.search("ERROR(?!.*is no longer the leader).*Coordinator", kafka.log_text())
 
 
 @pytest.mark.slow
