@@ -27,10 +27,10 @@ from benchmarks.side_by_side.contests import (
 from benchmarks.side_by_side.load import Placement
 from benchmarks.side_by_side.partitions import contest as partitions
 from benchmarks.side_by_side.partitions import steps
-from benchmarks.side_by_side.partitions.loads import BUSY_LOADS, EVERYDAY_LOADS, LOADS
+from benchmarks.side_by_side.partitions.loads import BUSY_LOADS, EVERYDAY_LOADS, FIXED_RATE_LOADS, LOADS
 from benchmarks.side_by_side.report import verdict, write
 from benchmarks.side_by_side.slow_disk import Disk
-from benchmarks.side_by_side.workloads import CLUSTER_WORKLOADS, WORKLOADS
+from benchmarks.side_by_side.workloads import CLUSTER_WORKLOADS, SMALL_BATCH_WORKLOADS, WORKLOADS
 from tests.judge import home
 
 OTHERS = {"start": start_times, "memory": memory, "recovery": recovery}
@@ -38,6 +38,7 @@ PARTITION_CELLS = [*EVERYDAY_LOADS, *steps.STEPS]
 # These run only by name, because the workloads have the same figures.
 ALSO_WORKLOADS = ("fetch", "java-produce-16k")
 GROUPS = {"partitions": PARTITION_CELLS, "steps": list(steps.STEPS), "busy": list(BUSY_LOADS)}
+GROUPS |= {"fixed-rate": FIXED_RATE_LOADS, "small-batches": [workload.name for workload in SMALL_BATCH_WORKLOADS]}
 
 
 def chosen(only: str | None, kafka: str) -> list[str]:

@@ -94,6 +94,10 @@ def cpu_per_record(run: Run) -> float:
     return run.cpu_us_per_record
 
 
+def cpu_without_compilers(run: Run) -> float:
+    return (run.broker_cpu - run.compiler_cpu) / run.records * 1e6
+
+
 def ack_p99_ms(run: Run) -> float:
     return run.latency_us["p99"] / 1000
 

@@ -40,9 +40,10 @@ class Run(NamedTuple):
     latency_us: dict[str, int]
     sum: str
     sendfile_cpu: float = 0.0  # of a bare sendfile of the same bytes, where a cell measures it
+    compiler_cpu: float = 0.0  # the part of the brokers' CPU time that the JVM's compilers took, likewise
     # Only the loads in `partitions` measure these.
-    compiler_cpu: float = 0.0  # the part of the brokers' CPU time that the JVM's compilers took
     requests: int = 0
+    fetches: int = 0  # a part of the requests
     resident_mb: float = 0.0  # of the largest broker, at the end
 
     @property

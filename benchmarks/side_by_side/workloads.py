@@ -11,6 +11,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any, NamedTuple
 
+from benchmarks.side_by_side import small_batches
 from benchmarks.side_by_side.brokers import Broker, produce_error_position, produce_frame, topic, warm_up_seconds
 from benchmarks.side_by_side.cells import (
     BATCH_1M,
@@ -21,12 +22,14 @@ from benchmarks.side_by_side.cells import (
     Figure,
     cpu_per_gb,
     cpu_per_record,
+    cpu_without_compilers,
     merged,
 )
 from benchmarks.side_by_side.cluster import Cluster, rotated
 from benchmarks.side_by_side.crowd import Crowd
 from benchmarks.side_by_side.idle import FETCH_WAIT_MS, MEMBERS_OF_GROUP, join_groups, requests_of
 from benchmarks.side_by_side.load import Run, java_producer, load, settle_disk
+from benchmarks.side_by_side.partitions.counters import compiler_seconds
 from benchmarks.side_by_side.sendfile import sendfile_cpu
 from benchmarks.side_by_side.transactions import PARTITIONS as TRANSACTION_PARTITIONS
 from benchmarks.side_by_side.transactions import (
@@ -94,6 +97,7 @@ class Workload(NamedTuple):
     value: Callable[[Run], float]
     prepare: Callable[[Preparation], AbstractContextManager[RunOnce]]
     p99_reach: float = 1.0
+    share: float = 1.0  # of the scale's seconds of each run
 
 
 def java(*settings: str) -> Callable[[Preparation], AbstractContextManager[RunOnce]]:
@@ -133,6 +137,32 @@ def single_requests(given: Preparation) -> Iterator[RunOnce]:
                 return found
 
             yield run
+
+
+def compressed(codec: str) -> Callable[[Preparation], AbstractContextManager[RunOnce]]:
+    """Each connection sends one small batch for each partition, and waits for the response. A run counts batches."""
+
+    @contextmanager
+    def prepare(given: Preparation) -> Iterator[RunOnce]:
+        broker, partitions = given.broker, small_batches.PARTITIONS
+        with topic(broker, codec, partitions) as where:
+            request = Request(small_batches.produce_frame(where, codec), produce_error_position(where))
+            connections = [(each, request) for each in connect(broker.port, small_batches.CONNECTIONS)]
+            with WireLoad(broker, given.directory / codec, connections) as load:
+
+                def run(seconds: float) -> Run:
+                    stored, compiler = records_in(broker, where, partitions), compiler_seconds([broker.pid])
+                    found = load.run(seconds)
+                    # The sum falls when the JVM ends a compiler thread.
+                    compiler = max(compiler_seconds([broker.pid]) - compiler, 0)
+                    batches = found.records * partitions
+                    stored = records_in(broker, where, partitions) - stored
+                    assert stored == batches * small_batches.RECORDS, "the broker lost records"
+                    return found._replace(records=batches, compiler_cpu=compiler)
+
+                yield run
+
+    return prepare
 
 
 @contextmanager
@@ -197,6 +227,19 @@ def records_in(broker: Broker, topic_name: str, partitions: int) -> int:
 
 PER_RECORD = "broker CPU us per record"
 DAY_TITLE = "100 producers send 2,000 records of 200 B a second, 5 groups of 20 consumers read them"
+SMALL_BATCH_WORKLOADS = [
+    Workload(
+        f"{codec}-small",
+        f"{codec}: batches of {small_batches.RECORDS} JSON records, {small_batches.PARTITIONS} in a request",
+        "broker CPU us per batch, without the JIT compilers",
+        reach,
+        reach / 2,
+        cpu_without_compilers,
+        compressed(codec),
+        share=1 / 3,
+    )
+    for codec, reach in (("lz4", 0.6), ("snappy", 0.6), ("zstd", 0.6), ("gzip", 0.8))
+]
 WORKLOADS = [
     Workload(
         "java-acks1",
@@ -246,6 +289,7 @@ WORKLOADS = [
         transactions,
         p99_reach=0.5,
     ),
+    *SMALL_BATCH_WORKLOADS,
 ]
 CLUSTER_WORKLOADS = [
     Workload(
@@ -283,7 +327,7 @@ class WorkloadContest:
                 self.warm_up(loads[side], self.warm_up_seconds(side))
             for number in range(self.scale.pairs):
                 for side in SIDES if number % 2 == 0 else reversed(SIDES):
-                    found[side].append(self.quiet_run(loads[side]))
+                    found[side].append(self.quiet_run(loads[side], workload.share * self.scale.seconds))
                 self.say(f"{workload.name} {number + 1}/{self.scale.pairs}: {self.last(workload, found)}")
         self.runs[workload.name] = found
         return figures(workload, found)
@@ -298,10 +342,10 @@ class WorkloadContest:
         while (left := deadline - time.monotonic()) > 0:
             run(min(left, self.scale.seconds))
 
-    def quiet_run(self, run: RunOnce) -> Run:
+    def quiet_run(self, run: RunOnce, seconds: float) -> Run:
         """Repeated once if the host took more than 1 % of the machine away."""
         for _ in range(2):
-            found = run(self.scale.seconds)
+            found = run(seconds)
             if found.stolen_part <= STOLEN_LIMIT:
                 break
             self.discarded += 1
@@ -319,8 +363,9 @@ class WorkloadContest:
 def figures(workload: Workload, found: Mapping[str, list[Run]]) -> list[Figure]:
     """Broker CPU, p50 and p99."""
     rates = {side: max(run.records / run.seconds for run in runs) for side, runs in found.items()}
-    counted = next((word for word in ("request", "transaction") if word in workload.unit), "record")
-    notes = f"{counted}s/s: {', '.join(f'{side} {rate:,.0f}' for side, rate in rates.items())}"
+    plurals = {"request": "requests", "transaction": "transactions", "batch": "batches"}
+    counted = next((plural for word, plural in plurals.items() if word in workload.unit), "records")
+    notes = f"{counted}/s: {', '.join(f'{side} {rate:,.0f}' for side, rate in rates.items())}"
     values = ([workload.value(run) for run in found[side]] for side in SIDES)
     of_cpu = Figure(workload.name, workload.title, workload.unit, *values, workload.reach, workload.aim, notes=notes)
     of_latency = [latency_figure(workload, found, key) for key in latency_keys(found)]

@@ -19,6 +19,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
  * connect OPTIONS           key=value with tabs between them. A key with a dot is a setting of the clients
  * run SECONDS RATE WINDOW   records per second and unacknowledged records, 0 for no limit
  * close
+ * use NAME                  the next commands are for this set of clients; the other sets stay connected
  * </pre>
  *
  * The response to a run is JSON. A run ends when all its records are acknowledged and read.
@@ -27,8 +28,8 @@ public abstract class Clients {
     static final int LATENCY_SAMPLES = 1 << 21;
 
     final Properties options;
-    final String topic;
-    final int partitions;
+    final String topic; // for the work `records` also several, with commas between them
+    final int partitions; // of each topic
 
     Clients(Properties options) {
         this.options = options;
@@ -102,15 +103,17 @@ public abstract class Clients {
         PrintStream responses = System.out;
         System.setOut(System.err); // for the log of the clients
         BufferedReader commands = new BufferedReader(new InputStreamReader(System.in));
-        Clients clients = null;
+        Map<String, Clients> sets = new HashMap<>();
+        String used = "";
         for (String line; (line = commands.readLine()) != null; ) {
             String[] words = line.split(" ");
             String response = "done";
             switch (words[0]) {
-                case "connect" -> clients = connect(line.substring("connect ".length()));
-                case "run" -> response =
-                    clients.run(Double.parseDouble(words[1]), Long.parseLong(words[2]), Integer.parseInt(words[3]));
-                case "close" -> clients.close();
+                case "connect" -> sets.put(used, connect(line.substring("connect ".length())));
+                case "run" -> response = sets.get(used)
+                    .run(Double.parseDouble(words[1]), Long.parseLong(words[2]), Integer.parseInt(words[3]));
+                case "close" -> sets.remove(used).close();
+                case "use" -> used = words[1];
                 default -> throw new IllegalArgumentException(line);
             }
             responses.println(response);

@@ -11,7 +11,7 @@ class KeyedClients extends Clients {
 
     KeyedClients(Properties options) {
         super(options);
-        producer.partitionsFor(topic);
+        for (String name : topic.split(",")) producer.partitionsFor(name);
         records = new Records(this, Map.of());
     }
 

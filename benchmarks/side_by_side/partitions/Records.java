@@ -14,7 +14,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.errors.WakeupException;
 
 /**
- * Makes records with random keys. Each of its consumers reads the whole topic, and compares count and sum with them.
+ * Makes records with random keys. Each of its consumers reads all topics, and compares count and sum with them.
  * The option `values` is `random` or `json`.
  */
 class Records {
@@ -26,16 +26,16 @@ class Records {
     final SplittableRandom random = new SplittableRandom(1);
     final byte[] pool = new byte[POOL_BYTES + VALUE_BYTES];
     final List<Reader> readers = new ArrayList<>();
-    final String topic;
+    final String[] topics;
     long made;
     long madeSum;
 
     Records(Clients clients, Map<String, String> consumerSettings) {
-        topic = clients.topic;
+        topics = clients.topic.split(",");
         if (clients.options.getProperty("values").equals("json")) fillWithJson();
         else random.nextBytes(pool);
         for (int number = 0; number < clients.number("consumers"); number++)
-            readers.add(new Reader(clients.consumer(consumerSettings), topic, clients.partitions));
+            readers.add(new Reader(clients.consumer(consumerSettings), topics, clients.partitions));
     }
 
     void fillWithJson() {
@@ -58,7 +58,7 @@ class Records {
         byte[] value = Arrays.copyOfRange(pool, position, position + VALUE_BYTES);
         made++;
         madeSum += sumOf(key, value);
-        return new ProducerRecord<>(topic, key, value);
+        return new ProducerRecord<>(topics[(int) (made % topics.length)], key, value);
     }
 
     synchronized void waitUntilRead() {
@@ -75,10 +75,11 @@ class Records {
         final AtomicLong count = new AtomicLong();
         long sum; // published by the write to `count`
 
-        Reader(KafkaConsumer<byte[], byte[]> consumer, String topic, int partitions) {
+        Reader(KafkaConsumer<byte[], byte[]> consumer, String[] topics, int partitions) {
             this.consumer = consumer;
             List<TopicPartition> all = new ArrayList<>();
-            for (int index = 0; index < partitions; index++) all.add(new TopicPartition(topic, index));
+            for (String topic : topics)
+                for (int index = 0; index < partitions; index++) all.add(new TopicPartition(topic, index));
             consumer.assign(all);
             all.forEach(consumer::position);
             start();

@@ -14,13 +14,11 @@ from benchmarks.side_by_side.brokers import CHECKOUT
 from benchmarks.side_by_side.load import build_programs
 from benchmarks.side_by_side.partitions import steps
 from benchmarks.side_by_side.partitions.clients import JavaClients, build_jar
-from benchmarks.side_by_side.partitions.contest import COUNTED_RUN_S, summary
+from benchmarks.side_by_side.partitions.contest import CLIENT_WARM_UP_S, COUNTED_RUN_S, summary
 from benchmarks.side_by_side.partitions.counters import can_count_system_calls, system_calls_per_record
 from benchmarks.side_by_side.partitions.loads import LOADS, Side
 from benchmarks.side_by_side.slow_disk import Disk
 from tests.judge import home
-
-CLIENT_WARM_UP_S = 4.0
 
 
 def profiler(pids: Sequence[int], command: str) -> subprocess.Popen[bytes]:

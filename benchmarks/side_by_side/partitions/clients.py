@@ -64,6 +64,10 @@ class JavaClients:
 
         return measured(target, run)
 
+    def use(self, name: str) -> None:
+        """Chooses the set of clients that the next calls connect, run or close. The other sets stay connected."""
+        self._ask(f"use {name}")
+
     def _ask(self, command: str) -> str:
         assert self._process.stdin is not None
         assert self._process.stdout is not None

@@ -8,13 +8,14 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-from benchmarks.side_by_side.cells import STOLEN_LIMIT, Figure
+from benchmarks.side_by_side.brokers import CHECKOUT
+from benchmarks.side_by_side.cells import STOLEN_LIMIT, Figure, cpu_without_compilers
 from benchmarks.side_by_side.load import BROKER_CPU, Placement, Run
 from benchmarks.side_by_side.machine import pin
 from benchmarks.side_by_side.partitions.clients import JavaClients, null_brokers
 from benchmarks.side_by_side.partitions.counters import can_count_system_calls, system_calls_per_record
 from benchmarks.side_by_side.partitions.highest_rate import highest_run
-from benchmarks.side_by_side.partitions.loads import BUSY_LOADS, UNLIMITED, Goal, Load, Side
+from benchmarks.side_by_side.partitions.loads import BUSY_LOADS, QUICK_LOADS, UNLIMITED, Goal, Load, RunOnce, Side
 from benchmarks.side_by_side.workloads import SIDES
 from tests.judge.kafka import KafkaBroker
 
@@ -23,6 +24,7 @@ WARM_COMPILER_PART = 0.05
 WARM_RUNS = 2
 # The report marks the row if they took more than this part in the measured runs.
 COLD_COMPILER_PART = 0.1
+CLIENT_WARM_UP_S = 4.0
 COUNTED_RUN_S = 3.0
 CEILING_RUN_S = 3.0
 SEARCH_RUN_S = 3.0
@@ -34,11 +36,14 @@ class PartitionScale(NamedTuple):
     warm_up_seconds: float  # of Kafka, at most
     step_rounds: int
     step_warm_up_seconds: float
+    # For QUICK_LOADS beside another kstore.
+    quick_pairs: int = 12
+    quick_seconds: float = 2
 
 
 FULL = PartitionScale(5, 10, 240, 3, 40)
 BUSY = FULL._replace(seconds=6)
-SHORT = PartitionScale(2, 5, 30, 1, 5)
+SHORT = PartitionScale(2, 5, 30, 1, 5, quick_pairs=2)
 
 
 class LoadContest:
@@ -54,7 +59,8 @@ class LoadContest:
         """Busy loads with the same security share their brokers, so that Kafka compiles the common code once."""
         groups: dict[object, list[Load]] = {}
         for load in loads:
-            groups.setdefault(load.is_secured if load.name in BUSY_LOADS else load.name, []).append(load)
+            security = (load.is_secured, load.has_acls)
+            groups.setdefault(security if load.name in BUSY_LOADS else load.name, []).append(load)
         found: dict[str, list[Figure]] = {}
         for group in groups.values():
             with JavaClients(self.workplace / "clients.log") as clients, self._running(group[0], clients) as sides:
@@ -78,10 +84,26 @@ class LoadContest:
     def _measure(self, load: Load, sides: Mapping[str, Side], clients: JavaClients, warm_up_s: float) -> list[Figure]:
         for side in sides.values():
             side.load = load
+        if load.name in QUICK_LOADS and self.versions["kafka"].startswith(CHECKOUT):
+            return self._measure_quickly(load, sides)
         calls = {name: self._warm_up(side, warm_up_s) for name, side in sides.items()}
         runs = self.runs[load.name] = self._run_pairs(load, sides)
         ceiling = producer_ceiling(clients, load) if load.rate_goal is not None else None
         return figures(load, runs, calls, ceiling)
+
+    def _measure_quickly(self, load: Load, sides: Mapping[str, Side]) -> list[Figure]:
+        """Both sides keep their topics and clients, so the runs of a pair follow each other without a pause."""
+        runs = self.runs[load.name] = {name: [] for name in SIDES}
+        with ExitStack() as stack:
+            loaded = {name: stack.enter_context(side.loaded()) for name, side in sides.items()}
+            for run in loaded.values():
+                run(CLIENT_WARM_UP_S)
+            for number in range(self.scale.quick_pairs):
+                for name in SIDES if number % 2 == 0 else reversed(SIDES):
+                    runs[name].append(sides[name].observe(loaded[name], self.scale.quick_seconds))
+                    self.say(f"{load.name} {number + 1}/{self.scale.quick_pairs}: {name} {summary(runs[name][-1])}")
+            calls = {name: count_system_calls(side, loaded[name]) for name, side in sides.items()}
+        return figures(load, runs, calls, None)
 
     def _warm_up(self, side: Side, longest_s: float) -> list[float]:
         """Ends with the run that counts system calls, and returns their number per record if perf is usable."""
@@ -97,8 +119,8 @@ class LoadContest:
                 warm_runs = warm_runs + 1 if found.compiler_cpu < WARM_COMPILER_PART * found.broker_cpu else 0
                 if time.monotonic() > deadline:
                     warm_runs = WARM_RUNS
-                if warm_runs == WARM_RUNS and can_count_system_calls():
-                    return [system_calls_per_record(side.pids, lambda: run(COUNTED_RUN_S))]
+                if warm_runs == WARM_RUNS:
+                    return count_system_calls(side, run)
         return []
 
     def _run_pairs(self, load: Load, sides: Mapping[str, Side]) -> dict[str, list[Run]]:
@@ -133,6 +155,11 @@ class LoadContest:
         return found
 
 
+def count_system_calls(side: Side, run: RunOnce) -> list[float]:
+    """The number per record in one more run, if perf is usable."""
+    return [system_calls_per_record(side.pids, lambda: run(COUNTED_RUN_S))] if can_count_system_calls() else []
+
+
 def producer_ceiling(clients: JavaClients, load: Load) -> float:
     """Records per second of the producer alone, against brokers that store nothing."""
     with (
@@ -144,10 +171,6 @@ def producer_ceiling(clients: JavaClients, load: Load) -> float:
 
 def rate_of(run: Run) -> float:
     return run.records / run.seconds
-
-
-def cpu_without_compilers(run: Run) -> float:
-    return (run.broker_cpu - run.compiler_cpu) / run.records * 1e6
 
 
 def summary(run: Run) -> str:
@@ -183,6 +206,12 @@ def figures(
         found.append(rate._replace(is_more_better=True, notes=limit, limit=limit))
     if load.max_p99_ms:
         return found[-1:]  # The other figures would compare different rates.
+    if load.groups:
+        title = f"{load.name}: CPU for each fetch"
+        found.append(figure("-fetch", title, "us per fetch", lambda run: run.broker_cpu / run.fetches * 1e6))
+    if runs["kstore"][0].latency_us:
+        title = f"{load.name}: p99 of the latency"
+        found.append(figure("-p99", title, "ms", lambda run: run.latency_us["p99"] / 1000))
     title = f"{load.name}: Produce and Fetch requests"
     found.append(figure("-requests", title, per, lambda run: run.requests / run.records))
     if calls["kstore"]:

@@ -4,6 +4,7 @@ import http.client
 import re
 import shutil
 import subprocess
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
@@ -16,7 +17,7 @@ from tests.judge.java import free_port
 from tests.judge.kafka import KafkaBroker
 
 # Kafka counts each Fetch a second time, as FetchConsumer or FetchFollower.
-REQUESTS = re.compile(r'^kafka_network_requestmetrics_requests_total\{request="(?:Produce|Fetch)"\} (\S+)$', re.M)
+REQUESTS = re.compile(r'^kafka_network_requestmetrics_requests_total\{request="(Produce|Fetch)"\} (\S+)$', re.M)
 PERF_STAT = ("perf", "stat", "-x,", "-e", "raw_syscalls:sys_enter")
 
 
@@ -31,11 +32,12 @@ class RequestCounter:
             command = broker.command()
             broker.arguments = [*command[command.index("--data-dir") :], "--metrics-port", f"127.0.0.1:{self._port}"]
 
-    def read(self) -> int:
+    def read(self) -> Counter[str]:
         """The Produce and Fetch requests since the broker's start, those of followers included."""
         with closing(http.client.HTTPConnection("127.0.0.1", self._port, timeout=30)) as connection:
             connection.request("GET", "/metrics")
-            return sum(int(float(count)) for count in REQUESTS.findall(connection.getresponse().read().decode()))
+            found = REQUESTS.findall(connection.getresponse().read().decode())
+        return sum((Counter({api: int(float(count))}) for api, count in found), Counter())
 
 
 def can_count_system_calls() -> bool:

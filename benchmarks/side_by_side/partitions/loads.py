@@ -1,8 +1,9 @@
 """The loads: each request carries small batches for many partitions, as it does when records have keys."""
 
 import itertools
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
@@ -13,7 +14,7 @@ from benchmarks.side_by_side.load import Run
 from benchmarks.side_by_side.machine import memory_mb
 from benchmarks.side_by_side.partitions.clients import JavaClients
 from benchmarks.side_by_side.partitions.counters import RequestCounter, compiler_seconds
-from benchmarks.side_by_side.partitions.secured import secure
+from benchmarks.side_by_side.partitions.secured import AUTHORIZER, allow_clients, secure
 
 UNLIMITED = 0
 VALUE_BYTES = 500
@@ -34,7 +35,7 @@ class Load(NamedTuple):
     name: str
     title: str
     brokers: int
-    partitions: int
+    partitions: int  # of each topic
     rate: int  # records per second
     cpu_goal: Goal | None
     rate_goal: Goal | None = None
@@ -43,6 +44,9 @@ class Load(NamedTuple):
     window: int = UNLIMITED  # records that may be unacknowledged
     options: Mapping[str, object] = {}  # of Clients.java
     is_secured: bool = False
+    has_acls: bool = False
+    topics: int = 1
+    groups: int = 0  # of one librdkafka consumer each
     unit: str = "record"  # what the clients count
     max_p99_ms: int | None = None  # with it, `rate` is only the start of a search for the highest rate
 
@@ -50,6 +54,7 @@ class Load(NamedTuple):
 REPLICATED = "three brokers, three replicas, 120 partitions, Java clients with random keys"
 FLUSHED = "one broker, flush.messages=1, 16 partitions, Java clients with random keys"
 SPARSE = "three brokers, three replicas, 250 partitions, librdkafka, linger.ms=0"
+WIDE = "one broker, 1,000 partitions, four librdkafka consumers that each read all of them"
 # Without a limit the records queue in the producer until its batches are full, and keys make no difference.
 WINDOW = 1000
 EVERYDAY_LOADS = {
@@ -68,6 +73,7 @@ EVERYDAY_LOADS = {
             window=WINDOW,
         ),
         Load("load-c", f"{SPARSE}, 200 records/s", 3, 250, 200, Goal(0.3, 0.2), is_java=False),
+        Load("wide-consumers", f"{WIDE}, 100 records/s", 1, 1000, 100, None, is_java=False, groups=4),
         Load("load-d", f"{FLUSHED}, 1,000 records/s", 1, 16, 1000, Goal(0.6, 0.4), flushes=True),
         Load(
             "load-d-max",
@@ -111,6 +117,27 @@ BUSY_LOADS = {
         ),
         Load("busy-low", f"{REPLICATED}, 1,000 records/s", 3, 120, 1000, Goal(0.4, 0.25)),
         Load("busy-tls", f"SASL_SSL. {REPLICATED}, 1,000 records/s", 3, 120, 1000, Goal(0.34, 0.2), is_secured=True),
+        Load(
+            "busy-low-consumers",
+            f"20 consumers. {REPLICATED}, each consumer reads all of 1,000 records/s",
+            3,
+            120,
+            1000,
+            None,
+            options={"consumers": 20},
+        ),
+        Load(
+            "busy-topics",
+            f"Ten topics, lz4, SASL_SSL and ACLs. {REPLICATED}, 25,000 records/s of JSON",
+            3,
+            12,
+            25_000,
+            None,
+            options={"values": "json", "compression.type": "lz4"},
+            is_secured=True,
+            has_acls=True,
+            topics=10,
+        ),
         Load(
             "busy-consumers",
             f"20 consumers. {FEW}, each consumer reads all of 1,000 records/s",
@@ -166,6 +193,9 @@ BUSY_LOADS = {
     )
 }
 LOADS = EVERYDAY_LOADS | BUSY_LOADS
+FIXED_RATE_LOADS = ["busy-steady", "busy-low", "busy-low-consumers", "busy-topics"]
+# Beside another kstore these run in many short pairs, on topics that stay.
+QUICK_LOADS = [*FIXED_RATE_LOADS, "wide-consumers"]
 # Kafka's defaults. Other cells have fewer partitions and replicas, for a quick start.
 INTERNAL_TOPICS = {
     "offsets.topic.num.partitions": "50",
@@ -188,7 +218,7 @@ class Side:
         )
         if load.name in BUSY_LOADS:
             for broker in self.brokers:
-                broker.overrides |= INTERNAL_TOPICS
+                broker.overrides |= INTERNAL_TOPICS | (AUTHORIZER if load.has_acls else {})
         self._access = secure(self.brokers, directory / "certificates") if load.is_secured else {}
         self._counters = [RequestCounter(broker) for broker in self.brokers]
         self._topic_numbers = itertools.count()
@@ -206,6 +236,8 @@ class Side:
         self._directory.mkdir(parents=True, exist_ok=True)
         try:
             (self._cluster or self.brokers[0]).start()
+            if self.load.has_acls:
+                allow_clients(self.brokers[0], self.load.name)
             yield self
         finally:
             if self._cluster:
@@ -217,7 +249,9 @@ class Side:
     @contextmanager
     def loaded(self) -> Iterator[RunOnce]:
         """A new topic with connected clients. Deleting it keeps its pages from being written in the other's run."""
-        with self._topic() as name, self._connected(name) as run:
+        with ExitStack() as stack:
+            names = [stack.enter_context(self._topic()) for _ in range(self.load.topics)]
+            run = stack.enter_context(self._connected(",".join(names)))
             run(LEAD_IN_S)
             yield run
 
@@ -225,14 +259,16 @@ class Side:
         """Adds the requests, the compilers' CPU time and the memory to a run."""
         requests, compiler = self._requests(), compiler_seconds(self.pids)
         found = run(seconds)
+        requests = self._requests() - requests
         return found._replace(
             compiler_cpu=compiler_seconds(self.pids) - compiler,
-            requests=self._requests() - requests,
+            requests=requests.total(),
+            fetches=requests["Fetch"],
             resident_mb=max(memory_mb(pid) for pid in self.pids),
         )
 
-    def _requests(self) -> int:
-        return sum(counter.read() for counter in self._counters)
+    def _requests(self) -> Counter[str]:
+        return sum((counter.read() for counter in self._counters), Counter())
 
     def _topic(self) -> AbstractContextManager[str]:
         name = f"{self.load.name}-{next(self._topic_numbers):03}"
@@ -246,10 +282,16 @@ class Side:
         load = self.load
         if load.is_java:
             chosen = {"bootstrap.servers": self.bootstrap, **self._access, **load.options}
-            with self._clients.connected(name, load.partitions, chosen):
-                yield lambda seconds: self._clients.run(self, seconds, self.load.rate, load.window)
+            with self._own_clients().connected(name, load.partitions, chosen):
+                yield lambda seconds: self._own_clients().run(self, seconds, self.load.rate, load.window)
+                self._own_clients()  # for closing them
             return
-        options = {"producers": 1, "groups": 0, "partitions": load.partitions, "rate": load.rate, "size": VALUE_BYTES}
+        options = {"producers": 1, "partitions": load.partitions, "rate": load.rate, "size": VALUE_BYTES}
+        groups = {"groups": load.groups, "group": name, "consumers": 1, "enable__auto__commit": "false"}
         settings = {"acks": "all", "linger__ms": 0, "sticky__partitioning__linger__ms": 0}
-        with Crowd(self, self._directory / "crowd.log", topic=name, **options, **settings) as crowd:
+        with Crowd(self, self._directory / "crowd.log", topic=name, **options, **groups, **settings) as crowd:
             yield crowd.run
+
+    def _own_clients(self) -> JavaClients:
+        self._clients.use(self.bootstrap)
+        return self._clients
