@@ -10,7 +10,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from kstore._native import compression
+from kstore._native import compression, decompression
 from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
@@ -121,7 +121,7 @@ def test_compressed_records_are_checked_alike_in_pieces_of_any_size(
         return
     packed = replace(batch, attributes=batch.attributes | GZIP, payload=compression.compress(GZIP, batch.payload))
     native = RecordBatch(packed.to_bytes())
-    with patch.object(compression, "PIECE_SIZE", piece_size):
+    with patch.object(decompression, "PIECE_SIZE", piece_size):
         found = answer_with_index(lambda: values(native.check_records(NO_LIMIT, consecutive), SUMMARY))
     assert found == answer_with_index(lambda: values(oracle.check_records(packed, batch.payload, consecutive), SUMMARY))
 
@@ -134,7 +134,7 @@ def test_compressed_records_are_read_alike_in_pieces_of_any_size(data: bytes, pi
         return
     packed = replace(batch, attributes=batch.attributes | GZIP, payload=compression.compress(GZIP, batch.payload))
     native = RecordBatch(packed.to_bytes())
-    with patch.object(compression, "PIECE_SIZE", piece_size):
+    with patch.object(decompression, "PIECE_SIZE", piece_size):
         found = collected(native.records)
     assert found == collected(lambda: oracle.records(packed, batch.payload))
 

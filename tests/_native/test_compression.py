@@ -12,8 +12,9 @@ import zstandard
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kstore._native.compression import XERIAL_HEADER, compress, compress_pieces, decompress, decompress_pieces
+from kstore._native.compression import XERIAL_HEADER, compress, compress_pieces
 from kstore._native.compression_types import GZIP, LZ4, NONE, SNAPPY, ZSTD
+from kstore._native.decompression import decompress, decompress_pieces
 from kstore.errors import CorruptRecordError, DecompressionError, UnsupportedCompressionTypeError
 
 CODECS = [GZIP, SNAPPY, LZ4, ZSTD]

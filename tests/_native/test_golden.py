@@ -7,8 +7,8 @@ import pytest
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.builder import BatchBuilder
-from kstore._native.compression import decompress
 from kstore._native.compression_types import COMPRESSION_NAMES
+from kstore._native.decompression import decompress
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.index import OffsetIndex, TimeIndex
 from kstore.errors import UnsupportedForMessageFormatError

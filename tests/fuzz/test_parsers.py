@@ -22,7 +22,8 @@ import pytest
 from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.checksum import crc32c
-from kstore._native.compression import compress, decompress
+from kstore._native.compression import compress
+from kstore._native.decompression import decompress
 from kstore._native.log.producers import BatchMetadata
 from kstore.client.connection import ClientConnection
 from kstore.cluster.image import ClusterImage

@@ -310,18 +310,12 @@ cdef class RecordBatch:
 
         Compressed records are decompressed in pieces, so even a batch of gigabytes needs the memory of one piece only.
         """
-        cdef Py_buffer view
+        cdef bytes piece
         if ks_load16(self.data + KS_BATCH_ATTRIBUTES) & KS_CODEC_MASK == 0:
             return feed(self, walk, self.data + KS_BATCH_HEADER_SIZE, self.size_in_bytes - KS_BATCH_HEADER_SIZE)
-        from kstore._native.compression import decompress_pieces
-
         try:
-            for piece in decompress_pieces(self.compression, self.packed(), max_bytes):
-                PyObject_GetBuffer(piece, &view, PyBUF_SIMPLE)
-                try:
-                    feed(self, walk, <const uint8_t *> view.buf, view.len)
-                finally:
-                    PyBuffer_Release(&view)
+            for piece in pieces_of(self, max_bytes):
+                feed(self, walk, piece, len(piece))
                 if walk.found_offset_delta >= 0:
                     break
         except CorruptRecordError as error:
@@ -350,9 +344,7 @@ cdef class RecordBatch:
             iterator._p = self.data + KS_BATCH_HEADER_SIZE
             iterator._limit = self.data + self.size_in_bytes
         else:
-            from kstore._native.compression import decompress_pieces
-
-            iterator._pieces = decompress_pieces(self.compression, self.packed(), max_bytes)
+            iterator._pieces = pieces_of(self, max_bytes)
         return 0
 
     def control_record(self):
@@ -410,6 +402,17 @@ cdef int start_check(RecordBatch batch, ks_records_walk *walk, bint consecutive)
         )
     ks_records_start(walk, &promise)
     return 0
+
+
+cdef object decompress_pieces = None  # imported for the first compressed batch, because a start needs none
+
+
+cdef object pieces_of(RecordBatch batch, object max_bytes):
+    global decompress_pieces
+    if decompress_pieces is None:
+        from kstore._native.decompression import decompress_pieces
+    cdef int codec = ks_load16(batch.data + KS_BATCH_ATTRIBUTES) & KS_CODEC_MASK
+    return decompress_pieces(codec, batch, max_bytes, KS_BATCH_HEADER_SIZE)
 
 
 cdef int feed(RecordBatch batch, ks_records_walk *walk, const uint8_t *p, Py_ssize_t size) except -1:

@@ -4,7 +4,7 @@ cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_FromStringAndSize
 
-from kstore._native.compression import decompress_pieces
+from kstore._native.decompression import decompress_pieces
 from kstore.errors import CorruptRecordError, InvalidRecordError
 
 from kstore._native.batches.record cimport placed

@@ -102,7 +102,8 @@ class AppendRules(AppendRulesCore):
 
     def recompress(self, batch: RecordBatch) -> RecordBatch:
         """The same records with the topic's compression. They are processed in pieces, to limit the memory use."""
-        from kstore._native.compression import compress_pieces, decompress_pieces
+        from kstore._native.compression import compress_pieces
+        from kstore._native.decompression import decompress_pieces
 
         data = bytearray(batch.memoryview()[:HEADER_SIZE])
         packed = batch.memoryview()[HEADER_SIZE:]

@@ -10,8 +10,9 @@ import pytest
 from kstore._native.batches.batch import HEADER_SIZE, LOG_APPEND_TIME, RecordBatch, iter_batches
 from kstore._native.batches.builder import BatchBuilder, control_batch, empty_batch
 from kstore._native.batches.record import COMMIT_MARKER, Record
-from kstore._native.compression import PIECE_SIZE, compress
+from kstore._native.compression import compress
 from kstore._native.compression_types import COMPRESSION_NAMES, GZIP, LZ4, NONE, SNAPPY, ZSTD
+from kstore._native.decompression import PIECE_SIZE
 from kstore.errors import (
     CorruptRecordError,
     InvalidRecordError,
@@ -215,7 +216,7 @@ NARROW = ["length", "offset delta", "key size", "value size", "header count"]
 def test_numbers_end_after_five_bytes_and_long_ones_after_ten(
     field: str, codec: int, piece_size: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("kstore._native.compression.PIECE_SIZE", piece_size)
+    monkeypatch.setattr("kstore._native.decompression.PIECE_SIZE", piece_size)
     longest = 10 if field == "timestamp delta" else 5
 
     def batch_with(padding: int) -> RecordBatch:

@@ -13,7 +13,8 @@ from hypothesis import strategies as st
 
 from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore._native.batches.builder import BatchBuilder
-from kstore._native.compression import compress, decompress
+from kstore._native.compression import compress
+from kstore._native.decompression import decompress
 from kstore._native.storage.chunks import check_chunk
 from kstore._native.storage.compaction import Compactor
 from kstore._native.storage.plan import ENTRY_SIZE, Plan, siphash128
