@@ -1,0 +1,151 @@
+"""The native readers beside plain ones that have no pieces, no budget and no reused contexts."""
+
+import subprocess
+import sys
+import zlib
+from concurrent.futures import ThreadPoolExecutor
+from random import Random
+
+import lz4.frame
+import pytest
+import snappy
+import zstandard
+
+from kstore._native.batches.batch import RecordBatch
+from kstore._native.compression import XERIAL_HEADER, compress
+from kstore._native.compression_types import COMPRESSION_NAMES, GZIP, LZ4, SNAPPY, ZSTD
+from kstore._native.decompression import decompress, decompress_pieces
+from kstore.errors import DecompressionError, DecompressionLimitError
+from tests._native.odd_compressed import odd_input
+from tests.judge.wire_client import batch
+
+EACH_CODEC = pytest.mark.parametrize("codec", [GZIP, SNAPPY, LZ4, ZSTD], ids=COMPRESSION_NAMES.__getitem__)
+SEEDS = 600
+XERIAL_MAGIC = XERIAL_HEADER[:8]
+REFUSALS = (ValueError, RuntimeError, zlib.error, snappy.UncompressError, zstandard.ZstdError)
+
+
+def require(condition: object) -> None:
+    if not condition:
+        raise ValueError
+
+
+def plain_gzip(data: bytes) -> bytes:
+    member = zlib.decompressobj(wbits=31)
+    content = member.decompress(data)
+    require(member.eof)
+    return content + (plain_gzip(member.unused_data) if member.unused_data.startswith(b"\x1f\x8b\x08") else b"")
+
+
+def plain_snappy_block(block: bytes) -> bytes:
+    require(block and min(block[:4]) < 0x80)  # the library would allocate the 256 MiB or more that the block declares
+    return bytes(snappy.uncompress(block))
+
+
+def plain_snappy(data: bytes) -> bytes:
+    if not data.startswith(XERIAL_MAGIC):
+        return plain_snappy_block(data)
+    require(len(data) >= len(XERIAL_HEADER))
+    blocks = []
+    while len(data) >= 4:
+        end = len(XERIAL_HEADER)
+        if not data.startswith(XERIAL_MAGIC):
+            end = 4 + int.from_bytes(data[:4], "big")
+            require(end <= len(data))
+            blocks.append(plain_snappy_block(data[4:end]))
+        data = data[end:]
+    return b"".join(blocks)
+
+
+def plain_lz4(data: bytes) -> bytes:
+    require(not lz4.frame.get_frame_info(data)["block_linked"])
+    frame = lz4.frame.LZ4FrameDecompressor()
+    content = frame.decompress(data)
+    require(frame.eof)
+    return bytes(content)
+
+
+def plain_zstd(data: bytes) -> bytes:
+    if not data:
+        return b""
+    if data.startswith(zstandard.FRAME_HEADER) and zstandard.frame_content_size(data) == 0:
+        # The library's call for one frame does not decode such a frame, so only damage to its outline is noticed.
+        end = zstandard.frame_header_size(data) + 3
+        if data[end - 3 : end] == b"\x01\0\0":
+            end += 4 * zstandard.get_frame_parameters(data).has_checksum
+            require(end <= len(data))
+            return plain_zstd(data[end:])
+    frame = zstandard.ZstdDecompressor().decompressobj()
+    content = frame.decompress(data)
+    require(frame.eof)
+    return content + plain_zstd(frame.unused_data)
+
+
+PLAIN_READERS = {GZIP: plain_gzip, SNAPPY: plain_snappy, LZ4: plain_lz4, ZSTD: plain_zstd}
+
+
+def compare(codec: int, seed: int) -> bool:
+    """Returns whether the input of this seed is accepted."""
+    data = odd_input(codec, Random(seed))
+    try:
+        expected = PLAIN_READERS[codec](data)
+    except REFUSALS:
+        with pytest.raises(DecompressionError):
+            decompress(codec, data)
+        return False
+    assert decompress(codec, data) == decompress(codec, data, len(expected)) == expected, f"seed {seed}"
+    if expected:
+        with pytest.raises(DecompressionLimitError):
+            decompress(codec, data, len(expected) - 1)
+    return True
+
+
+@EACH_CODEC
+def test_odd_and_damaged_data_are_judged_as_by_a_plain_reader(codec: int) -> None:
+    """Two threads share the idle contexts, which earlier inputs have left in any state."""
+    with ThreadPoolExecutor(2) as threads:
+        accepted = sum(threads.map(compare, [codec] * SEEDS, range(SEEDS)))
+    assert SEEDS / 5 < accepted < SEEDS * 4 / 5
+
+
+@EACH_CODEC
+def test_unfinished_readers_do_not_disturb_others(codec: int) -> None:
+    contents = [Random(seed).randbytes(1000) * 700 for seed in range(3)]
+    readers = [decompress_pieces(codec, compress(codec, content)) for content in contents]
+    firsts = [next(reader) for reader in readers]
+    del readers[2]
+    assert decompress(codec, compress(codec, b"small")) == b"small"
+    assert [firsts[index] + b"".join(reader) for index, reader in enumerate(readers)] == contents[:2]
+
+
+@EACH_CODEC
+def test_an_error_ends_the_pieces(codec: int) -> None:
+    pieces = decompress_pieces(codec, compress(codec, bytes(100_000)), 10)
+    with pytest.raises(DecompressionLimitError):
+        next(pieces)
+    assert list(pieces) == []
+
+
+@pytest.mark.parametrize("position", [-1, 4])
+def test_a_position_outside_the_buffer_is_refused(position: int) -> None:
+    with pytest.raises(ValueError, match="not within"):
+        decompress_pieces(GZIP, b"abc", None, position)
+
+
+@EACH_CODEC
+def test_the_check_of_a_small_batch_runs_no_python_of_kstore(codec: int) -> None:
+    small = RecordBatch(batch([(1, b"key", b"value" * 40)] * 3, codec=COMPRESSION_NAMES[codec]))
+    assert small.compression == codec
+    small.check_records()
+    called = []
+    sys.setprofile(lambda frame, event, _: called.append(frame.f_code.co_name) if event == "call" else None)
+    try:
+        small.check_records(1 << 20)
+    finally:
+        sys.setprofile(None)
+    assert called == (["uncompress"] if codec == SNAPPY else [])  # python-snappy's wrapper
+
+
+def test_importing_the_readers_imports_no_library() -> None:
+    script = "import sys, kstore._native.decompression; assert not {'lz4', 'snappy', 'zstandard'} & set(sys.modules)"
+    subprocess.run([sys.executable, "-c", script], check=True)
