@@ -4,7 +4,6 @@ cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_FromStringAndSize
 
-from kstore._native.decompression import decompress_pieces
 from kstore.errors import CorruptRecordError, InvalidRecordError
 
 from kstore._native.batches.record cimport placed
@@ -107,6 +106,8 @@ cdef class RecordRuns:
     def pieces(self):
         if not self.batch.compression:
             return (self.batch.packed(),)
+        from kstore._native.decompression import decompress_pieces
+
         return decompress_pieces(self.batch.compression, self.batch.packed())
 
 
