@@ -19,7 +19,8 @@ class KeyedClients extends Clients {
     long work(long endNanos, long rate, int window, int[] latenciesUs) {
         Semaphore room = new Semaphore(window > 0 ? window : Integer.MAX_VALUE);
         long started = System.nanoTime(), count = 0;
-        for (long due = started; due < endNanos; ) {
+        long most = options.containsKey("burst") ? number("burst") : Long.MAX_VALUE; // records
+        for (long due = started; due < endNanos && count < most; ) {
             for (long wait; (wait = due - System.nanoTime()) > 0; ) LockSupport.parkNanos(wait);
             send(room, due, latenciesUs, (int) (count++ % LATENCY_SAMPLES));
             due = rate > 0 ? started + count * 1_000_000_000L / rate : System.nanoTime();

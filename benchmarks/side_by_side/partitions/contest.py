@@ -204,6 +204,8 @@ def figures(
         rate = figure("-rate", f"{load.name}: throughput", f"{load.unit}s/s", rate_of, load.rate_goal)
         limit = rate_limit(runs, ceiling) if ceiling else ""
         found.append(rate._replace(is_more_better=True, notes=limit, limit=limit))
+    if "burst" in load.options:
+        found.append(figure("-p99", f"{load.name}: p99", "ms", lambda run: run.latency_us["p99"] / 1000))
     if load.max_p99_ms:
         return found[-1:]  # The other figures would compare different rates.
     if load.groups:

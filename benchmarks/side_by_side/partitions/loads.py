@@ -20,6 +20,7 @@ UNLIMITED = 0
 VALUE_BYTES = 500
 # The first second of a client has its connections, its fetch sessions and the first write to each partition.
 LEAD_IN_S = 1.0
+QUIET_RATE = 1000
 
 RunOnce = Callable[[float], Run]  # for so many seconds
 
@@ -105,6 +106,7 @@ BUSY_LOADS = {
             Goal(1.3, 1.6),
             options=SMALL_BUFFER,
         ),
+        Load("busy-burst", f"{REPLICATED}, a burst of 200 MB", 3, 120, UNLIMITED, None, options={"burst": 400_000}),
         Load(
             "busy-tls-max",
             f"SASL_SSL at full speed. {REPLICATED}, buffer.memory 8 MB",
@@ -252,7 +254,10 @@ class Side:
         with ExitStack() as stack:
             names = [stack.enter_context(self._topic()) for _ in range(self.load.topics)]
             run = stack.enter_context(self._connected(",".join(names)))
-            run(LEAD_IN_S)
+            if "burst" in self.load.options:  # it begins on a quiet cluster
+                self._clients.run(self, LEAD_IN_S, QUIET_RATE, UNLIMITED)
+            else:
+                run(LEAD_IN_S)
             yield run
 
     def observe(self, run: RunOnce, seconds: float) -> Run:
