@@ -1,8 +1,6 @@
 from libc.stdint cimport int32_t
 
-cpdef enum:
-    # Records are written back in aligned pieces of this size, which is a multiple of each page size.
-    PIECE_BYTES = 128 * 1024
+from kstore._native.storage.writeback cimport WritebackCore
 
 
 cdef class DiskSpaceCore:
@@ -11,17 +9,13 @@ cdef class DiskSpaceCore:
     cdef public int loans
 
 
-cdef class WritebackCore:
-    cdef public bint is_congested
-
-
 cdef class LogDirCore:
     cdef public object failure
     cdef public DiskSpaceCore space
     cdef public WritebackCore writeback
 
     cdef inline bint is_congested(self) noexcept:
-        return self.writeback is not None and self.writeback.is_congested
+        return self.writeback is not None and self.writeback.queue.is_congested
 
 
 cdef class LeaderEpochCacheCore:

@@ -1,14 +1,9 @@
-PIECE_BYTES: int
-
 class DiskSpaceCore:
     is_full: bool
     was_refused: bool
     loans: int
     @property
     def is_short(self) -> bool: ...
-
-class WritebackCore:
-    is_congested: bool
 
 class LogDirCore: ...
 

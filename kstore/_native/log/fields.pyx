@@ -10,10 +10,6 @@ cdef class DiskSpaceCore:
         return self.is_full or self.was_refused
 
 
-cdef class WritebackCore:
-    """`log/storage/writeback.py` explains the field."""
-
-
 cdef class LogDirCore:
     """`log/storage/log_dir.py` explains the fields."""
 

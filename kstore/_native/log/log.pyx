@@ -37,7 +37,6 @@ from kstore._native.libkstore cimport (
     ks_sequence_add,
 )
 from kstore._native.log.append_rules cimport single_batch
-from kstore._native.log.fields cimport PIECE_BYTES
 from kstore._native.log.producers cimport BatchMetadata, CompletedTxn, OpenTxn
 from kstore._native.log.recent_records cimport LogTail, RecentRecords
 from kstore._native.log.segment cimport SegmentCore
@@ -428,8 +427,8 @@ cdef class LogCore:
         if self.tail is not None:
             self.tail.add(segment, info.first_offset, start, data, info.size_in_bytes)
         segment.index_batches(data, start, info.size_in_bytes)
-        if self.log_dir.writeback is not None and start // PIECE_BYTES != segment.size // PIECE_BYTES:
-            self.log_dir.writeback.add(segment._records, start, segment.size)
+        if self.log_dir.writeback is not None:
+            self.log_dir.writeback.on_append(segment._records, start, segment.size)
         return start
 
     cdef int add_to_producer(self, RecordBatch batch, SegmentCore segment, int64_t position, int64_t now_ms) except -1:

@@ -27,7 +27,7 @@ cdef tuple uncached_directories = ()
 @cython.final
 @cython.no_gc
 cdef class FileHandle:
-    """A descriptor that is closed with the last reference to it.
+    """A descriptor that is closed with the last reference to it, or after the step of the writeback that uses it then.
 
     Closing may wait for the disk, so it releases the GIL. Cython frees the old value of a field before it stores the
     new one. So a field that other threads read must not lose the last reference (`swap_handle` of its owner).
@@ -37,7 +37,7 @@ cdef class FileHandle:
         self.fd = -1
 
     def __dealloc__(self):
-        if self.fd >= 0:
+        if self.fd >= 0 and not (self.queued is not None and self.queued.take_over(self.fd)):
             with nogil:
                 close(self.fd)
 
